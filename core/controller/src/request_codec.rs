@@ -106,9 +106,7 @@ impl ControllerRequest {
                 request.encode(&mut out);
             }
             Self::Login(request) => request.encode(&mut out),
-            Self::AlterConfigs(request) => {
-                encode_alter_configs(request, &mut out);
-            }
+            Self::AlterConfigs(request) => encode_alter_configs(request, &mut out),
             Self::AllocateProducerIds(request) => {
                 out.u8(ALLOCATE_PRODUCER_IDS);
                 out.i32(request.node_id.0);

@@ -147,7 +147,7 @@ impl Packed {
                 key: key.as_bytes(),
                 value: Some(value.as_bytes()),
             });
-            let headers: Vec<_> = record.headers.clone().chain(notes).collect();
+            let headers: Vec<_> = record.headers.chain(notes).collect();
             let is_data = !header.is_control();
             let (record_key, value) = (
                 record.key.filter(|_| is_data),

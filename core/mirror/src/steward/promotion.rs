@@ -317,7 +317,8 @@ async fn compare(
     topics: &[Arc<TopicImage>],
     ends: &[Ends],
 ) -> Done {
-    if mutant!(PromotedBehind) || mutant!(PromotedUnfenced) {
+    let is_hasty = mutant!(PromotedBehind);
+    if is_hasty || mutant!(PromotedUnfenced) {
         return Ok(());
     }
     let ours: BTreeMap<_, _> = Place::here(topics)

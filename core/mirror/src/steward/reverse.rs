@@ -263,7 +263,7 @@ fn plan(
 fn check_order(here: &TopicImage, there: &DescribedTopic) -> Done {
     let epoch = |it: &Mirrored| Some(it.seams.first()?.leader_epoch);
     let theirs = there.mirrored.as_ref().filter(|it| it.source_id == here.id);
-    if theirs.and_then(epoch) > here.mirrored.as_ref().and_then(|it| epoch(it)) {
+    if theirs.and_then(epoch) > here.mirrored.as_ref().and_then(epoch) {
         return Err(format!(
             "the source has opened topic {} again since. Run `mirror reverse` there",
             here.name

@@ -141,7 +141,7 @@ pub(super) async fn describe(
     let answers = topics.iter().map(|name| {
         let (code, described) = found
             .remove(name.as_str())
-            .unwrap_or((-1, Described::default()));
+            .unwrap_or_else(|| (-1, Described::default()));
         Failure::check(
             code,
             format_args!("read the settings of topic {name} at the source"),

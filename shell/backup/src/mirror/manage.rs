@@ -256,13 +256,13 @@ fn parse_name(text: &str) -> Result<String, String> {
 }
 
 fn parse_rules(text: &str) -> Result<Rules, String> {
-    serde_json::from_value(json!(text)).or(Err("expected all, topics or none".to_owned()))
+    serde_json::from_value(json!(text))
+        .map_err(|_unknown| "expected all, topics or none".to_owned())
 }
 
 fn parse_size(text: &str) -> Result<u64, String> {
-    parse_rate(text).or(Err(
-        "expected bytes above zero, such as 500M or 5G".to_owned()
-    ))
+    parse_rate(text)
+        .map_err(|_of_a_rate| "expected bytes above zero, such as 500M or 5G".to_owned())
 }
 
 const CONFIG_DIR: &str = "chronik.mirror.config.dir";

@@ -38,7 +38,11 @@ impl Forwarded<ControllerRequest> {
     pub(super) fn requests() -> Self {
         Self {
             name: "controller-requests",
-            samples: requests().iter().map(ControllerRequest::encode).collect(),
+            samples: requests()
+                .iter()
+                .chain([&mirror_change()])
+                .map(ControllerRequest::encode)
+                .collect(),
             encode: ControllerRequest::encode,
             decode: ControllerRequest::decode,
             bytes_per_input_byte: 48,
@@ -140,8 +144,12 @@ impl<T: fmt::Debug> Target for Forwarded<T> {
     }
 }
 
-fn mirror_change(partition: TopicPartition) -> ControllerRequest {
-    let topic = partition.topic_id;
+fn mirror_change() -> ControllerRequest {
+    let topic = TopicId([3; 16]);
+    let partition = TopicPartition {
+        topic_id: topic,
+        partition: PartitionIndex(1),
+    };
     ControllerRequest::Mirror(MirrorChange {
         mirror: "old".to_owned(),
         expected_version: Some(9),
@@ -187,7 +195,6 @@ fn requests() -> Vec<ControllerRequest> {
         }],
     };
     vec![
-        mirror_change(partition),
         ControllerRequest::RegisterBroker(RegisterBroker {
             node_id: NodeId(1),
             cluster_id: "hostile".to_owned(),

@@ -27,7 +27,7 @@ use self::case::Terms;
 use self::desk::{Desk, Site};
 use self::pair::Pair;
 use super::{Report, panics};
-use crate::checker::{Excuses, Judge, Rule, Violation};
+use crate::checker::{Excuses, Judge, Rule};
 use crate::random::Seed;
 use crate::world::{Counters, Trace, Tracer, Unwatched, Watch, World};
 
@@ -76,7 +76,7 @@ fn report(seed: Seed, desk: &mut Desk) -> Report {
         counters: counters.into_map(),
         excuses,
         gaps_ms: Vec::new(),
-        violation: desk.violation().map(Violation::clone),
+        violation: desk.violation().cloned(),
         last: std::mem::take(&mut desk.story),
     }
 }

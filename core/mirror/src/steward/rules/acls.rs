@@ -220,7 +220,7 @@ pub(in crate::steward) async fn create_acls(
         for (index, acl) in some.iter().enumerate() {
             let code = answers.get(index).map_or(-1, |it| it.error_code);
             let what = format_args!("create the ACL of {} on {}", acl.principal, acl.name);
-            result = result.and(Failure::check(code, what));
+            result = result.and_then(|()| Failure::check(code, what));
         }
     }
     result

@@ -200,6 +200,10 @@ fn judge_written_back(desk: &mut Desk, logs: &[Snapshot; 2]) -> Result<(), (Rule
 }
 
 /// A mirror gives records up only where the source has lost them, or has written them behind a seam.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "only some cases have a rule of their own"
+)]
 fn judge_aside(desk: &Desk, found: &Found) -> Result<(), (Rule, String)> {
     let may = |record: &&usize| match desk.terms.case {
         MirrorCase::Unclean => desk

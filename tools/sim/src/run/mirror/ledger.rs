@@ -145,6 +145,10 @@ impl Ledger {
         }
         let is_promised = claim.is_read || matches!(end, None | Some(End::Committed(_)));
         let is_there = offsets.get(&claim.record) == Some(&claim.offset);
+        #[expect(
+            clippy::wildcard_enum_match_arm,
+            reason = "only some cases have a rule of their own"
+        )]
         let may_be_aside = match case {
             MirrorCase::Unclean => sent.part == FRAIL,
             _ => matches!(case, MirrorCase::Late | MirrorCase::Failback) && claim.site == Site::Old,
@@ -156,6 +160,10 @@ impl Ledger {
         let has_key =
             |it: &RecordId| (self.sent[*it].part, self.sent[*it].key) == (sent.part, sent.key);
         let mut later = (offsets.keys().chain(&found.aside)).filter(|it| **it > claim.record);
+        #[expect(
+            clippy::wildcard_enum_match_arm,
+            reason = "only some cases have a rule of their own"
+        )]
         let is_gone_at_source = match case {
             MirrorCase::Tombstones => sent.part == KEYS,
             MirrorCase::Unclean => sent.part == FRAIL && claim.site == Site::Old,

@@ -159,7 +159,7 @@ impl Pair {
                 Input::Answer(line, _) if is_abroad && desk.is_apart => {
                     Input::Lost(line, "the other cluster is out of reach".to_owned())
                 }
-                input => input,
+                Input::Answer(..) | Input::Lost(..) | Input::View(_) | Input::Time => input,
             });
         }
     }

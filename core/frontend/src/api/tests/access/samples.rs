@@ -35,6 +35,7 @@ const GROUP: GroupId = GroupId(WORD);
     clippy::wildcard_enum_match_arm,
     reason = "a new row without a sample must fail"
 )]
+#[expect(clippy::too_many_lines, reason = "one line for each API")]
 #[rustfmt::skip] // A table has one line for each row.
 pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
     let (key, oldest) = (row.key, row.min_version);
