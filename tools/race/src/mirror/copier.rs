@@ -125,7 +125,7 @@ impl<'a> Copier<'a> {
         let process = self
             .mirror_maker
             .as_ref()
-            .or(self.target.node(1).process.as_ref());
+            .or_else(|| self.target.node(1).process.as_ref());
         format!(
             "{problem}; {}",
             process.map(Process::last_words).unwrap_or_default()
