@@ -56,6 +56,7 @@ pub(super) async fn run(
     }
     let asked_ms = copier.handle.now().wall_ms;
     round.ask_offsets(line).await?;
+    round.ask_first_batches(line).await?;
     round.ask_epochs(line).await?;
     round.ask_batches(line).await?;
     round.act(asked_ms).await
@@ -110,6 +111,27 @@ impl Round<'_> {
                 facts.since = Some(if at.0 < 0 { facts.source.1 } else { at });
             });
         }
+        Ok(())
+    }
+
+    /// A log start may lie inside a batch. A log that begins anew does so with the whole batch, or its end would go back.
+    async fn ask_first_batches(&mut self, line: &mut Line) -> Result<(), Failure> {
+        let start = |it: &Facts| it.since.map_or(it.source.0, |since| since.max(it.source.0));
+        for (part, facts) in self.cases.values_mut() {
+            part.source_start = facts.source.0;
+        }
+        let mut wants = self.wants(|it| it.ends.log_end < start(it) && start(it) < it.source.1);
+        for want in &mut wants {
+            want.offset = start(&self.cases[&want.key].1);
+        }
+        let answers = reads::headers(line, wants.clone()).await?;
+        self.take(&wants, answers, Hold::of_source, |facts, first| {
+            let base = first.map(|it| it.base_offset());
+            if let Some(base) = base.filter(|it| *it >= facts.ends.log_end) {
+                facts.source.0 = facts.source.0.min(base);
+                facts.since = facts.since.map(|it| it.min(base));
+            }
+        });
         Ok(())
     }
 
@@ -176,6 +198,7 @@ impl Round<'_> {
             copier.change(&key, before.turn, |part| {
                 part.range = Some((facts.ends.log_start, facts.ends.log_end));
                 part.progress.source_end = Some(facts.source.1);
+                part.source_start = before.source_start;
                 let verdict = with_tombstones(part, &facts, facts.verdict()?)?;
                 if let Some(at_least) = higher_epoch(part, &verdict) {
                     let raise = TopicChange::RaiseEpoch {

@@ -18,6 +18,8 @@ pub(super) struct Part {
     pub(super) epoch: LeaderEpoch,
     /// That of the source's leader, with which the log is compared. Every Fetch names it, so another leader refuses.
     pub(super) source_epoch: LeaderEpoch,
+    /// The source's log start in the last comparison. It may lie inside the batch that continues the log.
+    pub(super) source_start: Offset,
     /// The highest epoch of a batch that had to wait for a higher one here.
     pub(super) batch_epoch: LeaderEpoch,
     pub(super) stage: Stage,
@@ -82,6 +84,7 @@ impl Part {
                 ..Progress::default()
             },
             state_since: Mono(0),
+            source_start: Offset::ZERO,
             range: None,
             in_doubt: 0,
             mark: None,

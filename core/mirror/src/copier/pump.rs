@@ -97,7 +97,7 @@ impl Pump {
             let end = part.range.expect("a part that flows was compared").1;
             (
                 (key.clone(), part.turn),
-                part.want(key, end, PARTITION_BYTES),
+                part.want(key, end.max(part.source_start), PARTITION_BYTES),
             )
         });
         let (asked, wants): (Vec<_>, Vec<_>) = asked.into_iter().unzip();
