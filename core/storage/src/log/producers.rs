@@ -159,6 +159,8 @@ impl ProducerTable {
         self.producers.retain(|id, producer| {
             producer.check_activity(now_ms, before_ms) || is_needed(ProducerId(*id))
         });
+        // A map keeps the room of its largest burst. It also doubles when many keys have come and gone.
+        self.producers.shrink_to_fit();
     }
 
     /// Last offsets of the entries below `end` that compaction keeps, a batch at least without records. In order.

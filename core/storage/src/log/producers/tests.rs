@@ -296,6 +296,21 @@ fn a_producer_with_old_timestamps_is_idle_from_its_last_write_on() {
 }
 
 #[test]
+fn producers_that_have_expired_leave_no_memory_behind() {
+    let mut table = ProducerTable::default();
+    for id in 0..1_000 {
+        let batch = Sequenced {
+            producer_id: ProducerId(id),
+            ..batch(0, 0, 0)
+        };
+        table.record(&batch, (Offset(id), Offset(id)), Offset(id));
+    }
+    assert!(outlives(&mut table, 0));
+    assert!(!outlives(&mut table, 25));
+    assert_eq!(table.producers.capacity(), 0);
+}
+
+#[test]
 fn a_start_keeps_a_producer_with_old_timestamps_for_an_hour() {
     let mut bytes = BytesMut::new();
     table().encode(&mut bytes);
