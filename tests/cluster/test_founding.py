@@ -1,5 +1,6 @@
 """Empty nodes do not found a second cluster where they can know better, and those who wait say for whom."""
 
+import re
 import shutil
 import signal
 
@@ -15,10 +16,13 @@ pytestmark = pytest.mark.chronik_only
 
 
 def wipe_two(cluster: Cluster) -> tuple[list[Node], Node]:
-    """The two nodes that have lost their disks and do not run, and the one that runs with a topic."""
+    """The two nodes that have lost their disks and do not run, and the one that runs with two topics."""
     cluster.start(IMPATIENT)
-    cluster.create_topic("kept")
     *wiped, keeper = cluster.nodes
+    # That an entry is committed reaches the disk only with the next one.
+    for topic in ("kept", "next"):
+        cluster.create_topic(topic)
+        cluster.wait_healed(topic)
     for node in wiped:
         node.kill9()
         shutil.rmtree(node.data_dir)
@@ -60,10 +64,10 @@ def test_both_sides_of_a_split_say_which_has_the_data(cluster: Cluster):
     Cluster(wiped).start()
     keeper.spawn()
 
-    for node, earlier, topics in [(keeper, "This node's", 1), (wiped[0], "Node 3's", 0)]:
+    for node, earlier, topics in [(keeper, "This node's", "[12]"), (wiped[0], "Node 3's", "0")]:
         node.wait_for_line("belongs to another cluster", "Clusters never merge")
         assert f"{earlier} cluster has the earlier data" in node.stderr()
-        assert f"Topics in this node's cluster: {topics}" in node.stderr()
+        assert re.search(f"Topics in this node's cluster: {topics}", node.stderr())
     cluster.kill9()
 
 

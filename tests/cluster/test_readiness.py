@@ -101,7 +101,7 @@ def test_removed_nodes_stay_up_and_return_only_with_empty_directories(cluster: C
     for node in added:
         wait_idle(node)
         for brokers in (cluster.bootstrap, node.bootstrap):
-            assert "no member" in wait_turn(brokers, node.node_id)
+            assert "no member" in wait_turn(brokers, node.node_id, "--pre-stop")
     wait_for_quorum(first, cluster.nodes[:3], 3)
     wiped.stop()
     shutil.rmtree(wiped.data_dir)
@@ -119,5 +119,5 @@ def test_removed_nodes_stay_up_and_return_only_with_empty_directories(cluster: C
         kept.spawn()
         wait_idle(kept)
         assert kept.stderr().count(REMOVED) == lives and str(kept.data_dir) in kept.tail(10)
-        assert "no member" in wait_turn(kept.bootstrap, 4)
+        assert "no member" in wait_turn(kept.bootstrap, 4, "--pre-stop")
     wait_for_quorum(first, [*cluster.nodes[:3], wiped], 3)

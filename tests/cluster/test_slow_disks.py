@@ -12,7 +12,7 @@ from writer import Writer
 from clients.deadline import wait_until
 from clients.metrics import scrape
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 
 WRITE_S = 0.01
 STOP_S = 10
