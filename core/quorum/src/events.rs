@@ -32,7 +32,7 @@ pub(super) fn lines(
     let mut lines: Vec<_> = brokers.map(|it| of_broker(it.node_id, it.fenced)).collect();
     lines.extend(delta.brokers_changed.iter().filter_map(|node| {
         let aside = image.last_aside(*node);
-        let is_or_was = image.aside(*node).or(before.aside(*node)).is_some();
+        let is_or_was = image.aside(*node).is_some() || before.aside(*node).is_some();
         let news = aside.filter(|_| is_or_was && aside != before.last_aside(*node));
         news.map(|aside| of_aside(*node, aside))
     }));
