@@ -105,6 +105,11 @@ OTHERS = (
     ),
     Row(
         Subject.MISSING,
+        "`max.connections.per.ip.overrides`",
+        "It has no effect, so `max.connections.per.ip` holds for every address.",
+    ),
+    Row(
+        Subject.MISSING,
         "TLS",
         "There is no TLS before 1.2, and there are no cipher suites with CBC or without forward secrecy.",
     ),
