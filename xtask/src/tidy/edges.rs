@@ -17,6 +17,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("coordinator", &["model"]),
     ("status", &["model"]),
     ("search", &["model"]),
+    ("schema", &["model"]),
     (
         "mirror",
         &["model", "protocol", "security", "controller", "messages"],

@@ -1,0 +1,94 @@
+//! Decimals of any width: two's complement on the wire, and digits in JSON.
+
+/// The widest decimal that is shown as digits. Conversion takes the square of the width.
+const MAX_BYTES: usize = 512;
+/// The most digits of a decimal, and the highest scale. So many always fit in `MAX_BYTES`.
+pub(crate) const MAX_DIGITS: u32 = 1_200;
+const BILLION: u64 = 1_000_000_000;
+
+/// The digits of `unscaled / 10^scale`, with all `scale` places. `None` for no bytes, and beyond the limits.
+pub(crate) fn format(unscaled: &[u8], scale: u32) -> Option<String> {
+    let negative = *unscaled.first()? >= 0x80;
+    if unscaled.len() > MAX_BYTES || scale > MAX_DIGITS {
+        return None;
+    }
+    let mut magnitude = unscaled.to_vec();
+    if negative {
+        negate(&mut magnitude);
+    }
+    // Groups of nine digits, the lowest first.
+    let mut groups: Vec<u64> = Vec::new();
+    for byte in magnitude {
+        let mut carry = u64::from(byte);
+        for group in &mut groups {
+            carry += *group << 8;
+            (*group, carry) = (carry % BILLION, carry / BILLION);
+        }
+        groups.extend((carry > 0).then_some(carry));
+    }
+    let digits: String = groups.iter().rev().map(|it| format!("{it:09}")).collect();
+    let (scale, width) = (scale as usize, scale as usize + 1);
+    let mut text = format!("{:0>width$}", digits.trim_start_matches('0'));
+    if scale > 0 {
+        text.insert(text.len() - scale, '.');
+    }
+    if negative {
+        text.insert(0, '-');
+    }
+    Some(text)
+}
+
+/// The sign and the digits of `number * 10^scale`, without leading zeros: none for 0.
+///
+/// `None` if the text is no number, or if the result is no integer or has more than [`MAX_DIGITS`].
+pub(crate) fn scaled(number: &str, scale: u32) -> Option<(bool, String)> {
+    let unsigned = number.strip_prefix('-').unwrap_or(number);
+    let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let all = format!("{whole}{fraction}");
+    let exponent: i32 = exponent.parse().ok()?;
+    if whole.is_empty() || !all.bytes().all(|it| it.is_ascii_digit()) {
+        return None;
+    }
+    let digits = all.trim_matches('0');
+    if digits.is_empty() {
+        return Some((false, String::new()));
+    }
+    let trailing = all.len() - all.trim_end_matches('0').len();
+    let zeros = i64::from(exponent) + i64::from(scale) + i64::try_from(trailing).ok()?
+        - i64::try_from(fraction.len()).ok()?;
+    let width = digits.len().checked_add(usize::try_from(zeros).ok()?)?;
+    (width <= MAX_DIGITS as usize).then(|| (number.starts_with('-'), format!("{digits:0<width$}")))
+}
+
+/// The integer that a JSON number is, also if it is spelled `1.0` or `1e3`.
+pub(crate) fn integer(number: &str) -> Option<i128> {
+    number.parse().ok().or_else(|| {
+        let (negative, digits) = scaled(number, 0)?;
+        let sign = if negative { "-" } else { "" };
+        format!("{sign}0{digits}").parse().ok()
+    })
+}
+
+/// The shortest two's complement of what [`scaled`] gave, with the highest byte first.
+pub(crate) fn unscaled(negative: bool, digits: &str) -> Vec<u8> {
+    let mut bytes = vec![0; digits.len() / 2 + 2];
+    for digit in digits.bytes() {
+        let mut carry = digit - b'0';
+        for byte in bytes.iter_mut().rev() {
+            [carry, *byte] = (u16::from(*byte) * 10 + u16::from(carry)).to_be_bytes();
+        }
+    }
+    if negative {
+        negate(&mut bytes);
+    }
+    let only_sign = |pair: &&[u8]| matches!(pair, [0, 0..0x80] | [0xff, 0x80..=0xff]);
+    bytes.split_off(bytes.windows(2).take_while(only_sign).count())
+}
+
+fn negate(bytes: &mut [u8]) {
+    let mut carry = true;
+    for byte in bytes.iter_mut().rev() {
+        (*byte, carry) = (!*byte).overflowing_add(carry.into());
+    }
+}

@@ -1,0 +1,154 @@
+//! The one JSON form of all formats.
+
+use base64::Engine;
+use base64::alphabet;
+use base64::engine::general_purpose::STANDARD;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+
+use crate::error::PayloadError;
+use crate::framing::Guid;
+use crate::walk::{Leaf, Visitor};
+use crate::{decimal, time};
+
+/// Writes what it visits as one line of JSON.
+///
+/// Integers and decimals are numbers with all their digits. Dates and times are strings of ISO 8601, or plain numbers outside
+/// the years 1 to 9999. Bytes are in base64. Numbers that JSON lacks are `"NaN"`, `"Infinity"` and `"-Infinity"`.
+#[derive(Debug)]
+pub struct JsonWriter<'a> {
+    out: &'a mut Vec<u8>,
+    /// The length that `out` may reach.
+    most_bytes: usize,
+    /// Whether a value has just ended, so that a comma comes before the next.
+    after_value: bool,
+}
+
+impl<'a> JsonWriter<'a> {
+    /// Appends to `out`. It ends the walk at the value that takes the text beyond `most_bytes`.
+    pub fn new(out: &'a mut Vec<u8>, most_bytes: usize) -> Self {
+        Self {
+            most_bytes: out.len().saturating_add(most_bytes),
+            out,
+            after_value: false,
+        }
+    }
+
+    #[inline]
+    fn begin(&mut self) {
+        if std::mem::take(&mut self.after_value) {
+            self.out.push(b',');
+        }
+    }
+
+    #[inline]
+    fn end(&mut self) -> Result<(), PayloadError> {
+        self.after_value = true;
+        if self.out.len() > self.most_bytes {
+            let reason = "the payload gives too much text for its length";
+            return Err(PayloadError::over_budget(reason));
+        }
+        Ok(())
+    }
+
+    fn raw(&mut self, text: &str) {
+        self.out.extend_from_slice(text.as_bytes());
+    }
+
+    fn text(&mut self, text: &str) {
+        written(serde_json::to_writer(&mut *self.out, text));
+    }
+
+    fn time(&mut self, text: Option<String>, count: i128) {
+        match text {
+            Some(text) => self.text(&text),
+            None => self.raw(&count.to_string()),
+        }
+    }
+
+    fn not_finite(&mut self, number: f64) {
+        self.text(match number {
+            f64::INFINITY => "Infinity",
+            f64::NEG_INFINITY => "-Infinity",
+            _ => "NaN",
+        });
+    }
+}
+
+impl Visitor for JsonWriter<'_> {
+    fn leaf(&mut self, leaf: Leaf<'_>) -> Result<(), PayloadError> {
+        self.begin();
+        let out = &mut *self.out;
+        match leaf {
+            Leaf::Null => self.raw("null"),
+            Leaf::Bool(it) => self.raw(if it { "true" } else { "false" }),
+            Leaf::Int(it) => written(serde_json::to_writer(out, &it)),
+            Leaf::Unsigned(it) => written(serde_json::to_writer(out, &it)),
+            Leaf::Float(it) if it.is_finite() => written(serde_json::to_writer(out, &it)),
+            Leaf::Double(it) if it.is_finite() => written(serde_json::to_writer(out, &it)),
+            Leaf::Float(it) => self.not_finite(it.into()),
+            Leaf::Double(it) => self.not_finite(it),
+            Leaf::Number(it) => self.raw(it),
+            Leaf::Text(it) => self.text(it),
+            Leaf::Bytes(it) => self.text(&STANDARD.encode(it)),
+            Leaf::Decimal { unscaled, scale } => match decimal::format(unscaled, scale) {
+                Some(digits) => self.raw(&digits),
+                None => self.text(&STANDARD.encode(unscaled)),
+            },
+            Leaf::Date(days) => self.time(time::format_date(days), days.into()),
+            Leaf::Time(count, unit) => self.time(time::format_time(count, unit), count.into()),
+            Leaf::Timestamp(count, unit) => {
+                self.time(
+                    time::format_timestamp(count, unit).map(|it| it + "Z"),
+                    count,
+                );
+            }
+            Leaf::LocalTimestamp(count, unit) => {
+                self.time(time::format_timestamp(count.into(), unit), count.into());
+            }
+            Leaf::Uuid(it) => self.text(&Guid(*it).to_string()),
+        }
+        self.end()
+    }
+
+    fn begin_object(&mut self) -> Result<(), PayloadError> {
+        self.begin();
+        self.out.push(b'{');
+        Ok(())
+    }
+
+    fn key(&mut self, name: &str) -> Result<(), PayloadError> {
+        self.begin();
+        self.text(name);
+        self.out.push(b':');
+        Ok(())
+    }
+
+    fn end_object(&mut self) -> Result<(), PayloadError> {
+        self.out.push(b'}');
+        self.end()
+    }
+
+    fn begin_array(&mut self) -> Result<(), PayloadError> {
+        self.begin();
+        self.out.push(b'[');
+        Ok(())
+    }
+
+    fn end_array(&mut self) -> Result<(), PayloadError> {
+        self.out.push(b']');
+        self.end()
+    }
+}
+
+/// The bytes of base64 in either alphabet, with or without padding.
+pub(crate) fn parse_bytes(text: &str) -> Option<Vec<u8>> {
+    const ANY_PADDING: GeneralPurposeConfig =
+        GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
+    const PLAIN: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, ANY_PADDING);
+    const URL: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, ANY_PADDING);
+    PLAIN.decode(text).or_else(|_| URL.decode(text)).ok()
+}
+
+fn written(result: serde_json::Result<()>) {
+    assert!(result.is_ok(), "a vector takes every string and number");
+}

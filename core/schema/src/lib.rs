@@ -1,0 +1,28 @@
+//! Schemas in Avro, Protobuf and JSON Schema, and the records that were written with them.
+//!
+//! A [`Schema`] is parsed from its text and its [`Import`]s. It prints itself as a registry stores it, and a [`Check`]
+//! compares it with earlier versions. [`Framed`] finds the schema's id in a record. [`Schema::walk`] hands the leaves of
+//! a payload to a [`Visitor`]; JSON text and validation are two of them. [`Schema::encode`] goes the other way.
+
+#![cfg_attr(not(test), warn(clippy::indexing_slicing))]
+
+mod avro;
+mod compatibility;
+mod decimal;
+mod error;
+mod form;
+pub mod framing;
+pub mod json;
+mod json_schema;
+mod protobuf;
+mod schema;
+mod time;
+mod walk;
+
+pub use compatibility::{Check, Direction, Finding, Level, Policy};
+pub use error::{PayloadError, SchemaError};
+pub use form::JsonWriter;
+pub use framing::{Framed, Guid, SchemaId};
+pub use schema::{Format, Import, MAX_IMPORTED_BYTES, MAX_SCHEMA_BYTES, Rules, Schema};
+pub use time::Unit;
+pub use walk::{Budget, Leaf, MAX_DEPTH, Visitor};
