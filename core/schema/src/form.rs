@@ -43,6 +43,11 @@ impl<'a> JsonWriter<'a> {
     #[inline]
     fn end(&mut self) -> Result<(), PayloadError> {
         self.after_value = true;
+        self.check_length()
+    }
+
+    #[inline]
+    fn check_length(&self) -> Result<(), PayloadError> {
         if self.out.len() > self.most_bytes {
             let reason = "the payload gives too much text for its length";
             return Err(PayloadError::over_budget(reason));
@@ -64,14 +69,6 @@ impl<'a> JsonWriter<'a> {
             None => self.raw(&count.to_string()),
         }
     }
-
-    fn not_finite(&mut self, number: f64) {
-        self.text(match number {
-            f64::INFINITY => "Infinity",
-            f64::NEG_INFINITY => "-Infinity",
-            _ => "NaN",
-        });
-    }
 }
 
 impl Visitor for JsonWriter<'_> {
@@ -85,8 +82,8 @@ impl Visitor for JsonWriter<'_> {
             Leaf::Unsigned(it) => written(serde_json::to_writer(out, &it)),
             Leaf::Float(it) if it.is_finite() => written(serde_json::to_writer(out, &it)),
             Leaf::Double(it) if it.is_finite() => written(serde_json::to_writer(out, &it)),
-            Leaf::Float(it) => self.not_finite(it.into()),
-            Leaf::Double(it) => self.not_finite(it),
+            Leaf::Float(it) => self.text(not_finite(it.into())),
+            Leaf::Double(it) => self.text(not_finite(it)),
             Leaf::Number(it) => self.raw(it),
             Leaf::Text(it) => self.text(it),
             Leaf::Bytes(it) => self.text(&STANDARD.encode(it)),
@@ -120,7 +117,7 @@ impl Visitor for JsonWriter<'_> {
         self.begin();
         self.text(name);
         self.out.push(b':');
-        Ok(())
+        self.check_length()
     }
 
     fn end_object(&mut self) -> Result<(), PayloadError> {
@@ -147,6 +144,15 @@ pub(crate) fn parse_bytes(text: &str) -> Option<Vec<u8>> {
     const PLAIN: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, ANY_PADDING);
     const URL: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, ANY_PADDING);
     PLAIN.decode(text).or_else(|_| URL.decode(text)).ok()
+}
+
+/// The word for a number that JSON lacks.
+pub(crate) const fn not_finite(number: f64) -> &'static str {
+    match number {
+        f64::INFINITY => "Infinity",
+        f64::NEG_INFINITY => "-Infinity",
+        _ => "NaN",
+    }
 }
 
 fn written(result: serde_json::Result<()>) {

@@ -16,6 +16,8 @@ pub mod json;
 mod json_schema;
 mod protobuf;
 mod schema;
+#[cfg(test)]
+mod tests;
 mod time;
 mod walk;
 

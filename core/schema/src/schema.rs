@@ -261,6 +261,18 @@ impl Schema {
         }
         .inspect_err(|_| out.truncate(start))
     }
+
+    /// As [`Self::encode`], for Avro's own JSON only. That is needed where a text shows no sign of being it: `"abcd"` is
+    /// four bytes there, and three in base64.
+    ///
+    /// # Errors
+    /// As [`Self::encode`], or the schema is not Avro.
+    pub fn encode_avro_json(&self, json: &str, out: &mut Vec<u8>) -> Result<(), PayloadError> {
+        let Parsed::Avro(it) = &self.0 else {
+            return Err(PayloadError::new("Avro's JSON needs an Avro schema"));
+        };
+        it.encode_avro_json(json, &Budget::for_payload(json.len()), out)
+    }
 }
 
 impl Format {
