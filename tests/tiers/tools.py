@@ -42,6 +42,13 @@ def kafka_jars(shell: Shell) -> None:
         shell.run("mvn", "--quiet", "--batch-mode", "-f", "tests/kafka-tools/pom.xml", "package")
 
 
+def schema_peers(shell: Shell) -> None:
+    """Apache Avro's library for Java, and the program through which tests ask `chronik-schema`."""
+    if not any(TARGET.glob("avro/lib/avro-*.jar")):
+        shell.run("mvn", "--quiet", "--batch-mode", "-f", "tests/schemas/java/pom.xml", "package")
+    shell.run("cargo", "build", "--locked", "--example=schema_driver")
+
+
 def console_packages(shell: Shell) -> None:
     """The type checker and bundler of the console's pages, and axe-core."""
     stamp = CONSOLE / "node_modules/.package-lock.json"

@@ -18,7 +18,8 @@ pub enum Unit {
 }
 
 impl Unit {
-    const fn digits(self) -> usize {
+    /// Places after the point.
+    pub(crate) const fn digits(self) -> usize {
         match self {
             Self::Millis => 3,
             Self::Micros => 6,

@@ -33,6 +33,10 @@ enum Fit {
     /// Decoding would spell the value so.
     Exact,
     Possible,
+    /// A double loses digits.
+    Rounded,
+    /// A float loses digits.
+    VeryRounded,
 }
 
 struct Encoder<'a> {
@@ -320,12 +324,14 @@ impl<'a> Encoder<'a> {
             (_, _, Json::Object(_)) if logical == Some(Logical::Duration) => true,
             (_, _, Json::Number(_)) if is_decimal => true,
             (Kind::Primitive(Int | Long), _, Json::Number(it)) => is_whole(it) && logical.is_none(),
-            (Kind::Primitive(Double), _, Json::Number(it)) => !is_whole(it),
-            (Kind::Primitive(Float), _, Json::Number(it)) => {
-                let kept = float::<f32>(value).and_then(|it| it.to_string().parse().ok());
-                !is_whole(it) && kept == float::<f64>(value)
+            (Kind::Primitive(Float), _, Json::Number(it)) if !keeps_digits::<f32>(it) => {
+                return Some(Fit::VeryRounded);
             }
-            (Kind::Primitive(Int | Long), _, Json::Text(_)) if logical.is_some() => true,
+            (Kind::Primitive(Double), _, Json::Number(it)) if !keeps_digits::<f64>(it) => {
+                return Some(Fit::Rounded);
+            }
+            (Kind::Primitive(Float | Double), _, Json::Number(it)) => !is_whole(it),
+            (Kind::Primitive(Int | Long), _, Json::Text(it)) => is_spelled_as(logical?, it),
             (Kind::Primitive(Float | Double), _, Json::Text(_)) => {
                 float::<f64>(value).map(|_| false)?
             }
@@ -382,6 +388,20 @@ fn float<F: std::str::FromStr + Copy + Into<f64>>(value: &Json) -> Option<F> {
     parse_float(value.as_number().or(word)?)
 }
 
+/// Whether the number has the same digits after it was stored as `F`.
+fn keeps_digits<F: std::str::FromStr + std::fmt::LowerExp>(number: &str) -> bool {
+    let digits = |text: &str| {
+        let mantissa = text.split_once(['e', 'E']).map_or(text, |it| it.0);
+        mantissa
+            .replace(['-', '.'], "")
+            .trim_matches('0')
+            .to_owned()
+    };
+    number
+        .parse::<F>()
+        .is_ok_and(|it| digits(&format!("{it:e}")) == digits(number))
+}
+
 fn integer(logical: Option<Logical>, value: &Json) -> Option<i64> {
     let number = match (value, logical) {
         (Json::Number(number), _) => decimal::integer(number),
@@ -394,6 +414,20 @@ fn integer(logical: Option<Logical>, value: &Json) -> Option<i64> {
         _ => None,
     };
     number?.try_into().ok()
+}
+
+/// Whether a time has the digits and the zone that decoding gives it.
+fn is_spelled_as(logical: Logical, text: &str) -> bool {
+    let (unit, zone) = match logical {
+        Logical::Time(unit) | Logical::LocalTimestamp(unit) => (unit, ""),
+        Logical::Timestamp(unit) => (unit, "Z"),
+        Logical::Date => return true,
+        Logical::Decimal { .. } | Logical::BigDecimal | Logical::Uuid | Logical::Duration => {
+            return false;
+        }
+    };
+    let fraction = text.split_once('.').and_then(|it| it.1.strip_suffix(zone));
+    fraction.is_some_and(|it| it.len() == unit.digits())
 }
 
 fn big_decimal(number: &str) -> Option<Vec<u8>> {

@@ -268,6 +268,16 @@ fn a_union_takes_the_branch_that_loses_nothing() {
     check("['long','float','double']", "0.5", 1);
     check("['long','float','double']", "0.123456789012", 2);
     check("['null','double']", "1", 1);
+    check("['float','double']", "0.12345678901234567890123", 1);
+    let wide_decimal = MONEY.replace('6', "38");
+    check(
+        &format!("['double',{wide_decimal}]"),
+        "99999999999999999999.99",
+        1,
+    );
+    let times =
+        "[{'type':'long','logicalType':'time-micros'},{'type':'int','logicalType':'time-millis'}]";
+    check(times, "'08:53:29.599'", 1);
     check("['bytes','string']", "'abcd'", 1);
     check("['int','long']", "{'long':1}", 1);
     let wide = "{'type':'record','name':'Wide','fields':[{'name':'f','type':'int'},{'name':'g','type':'int','default':0}]}";
