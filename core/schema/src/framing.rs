@@ -23,8 +23,7 @@ pub const VALUE_HEADER: &str = "__value_schema_id";
 /// A key or value that names a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Framed<'a> {
-    /// The schema that it was written with.
-    pub id: SchemaId,
+    id: SchemaId,
     /// What follows the id.
     rest: &'a [u8],
     /// The key or value, if the id is in a header.
@@ -71,6 +70,12 @@ impl<'a> Framed<'a> {
         };
         let apart = header.map(|_| data);
         Some(Self { id, rest, apart })
+    }
+
+    /// The schema that it was written with.
+    #[must_use]
+    pub const fn id(&self) -> SchemaId {
+        self.id
     }
 
     /// The rest, once the schema's format is known.

@@ -23,9 +23,9 @@ pub enum Json {
     /// A string without its escapes.
     Text(String),
     /// An array.
-    Array(Vec<Json>),
+    Array(Vec<Self>),
     /// An object. A key that came twice has its first place and its last value.
-    Object(Vec<(String, Json)>),
+    Object(Vec<(String, Self)>),
 }
 
 /// A text is no JSON.

@@ -74,7 +74,9 @@ fn framing_is_before_the_payload_or_in_a_header() {
         let body = framed.body(format).ok()?;
         Some(format!(
             "{} {:?} {:?}",
-            framed.id, body.message, body.payload
+            framed.id(),
+            body.message,
+            body.payload
         ))
     };
     let check = |header, data, format, expected| {
@@ -166,7 +168,7 @@ proptest! {
         out.push(9);
         let framed = Framed::find(None, &out).unwrap();
         let body = framed.body(Format::Protobuf).unwrap();
-        prop_assert_eq!((framed.id, &*body.message, body.payload), (id, &*message, &[9][..]));
+        prop_assert_eq!((framed.id(), &*body.message, body.payload), (id, &*message, &[9][..]));
     }
 
     #[test]
