@@ -1,69 +1,124 @@
-//! JSON Schema.
+//! JSON Schema, drafts 4 to 2020-12.
+//!
+//! One graph of [`node::Node`]s serves comparison and validation. Both count their steps, as a few lines of `allOf` and `$ref`
+//! can ask for 2^64 of them. A `$ref` reaches the schema and its imports, and nothing is fetched.
 
-#![allow(clippy::unused_self, reason = "the format is refused")]
+mod compare;
+mod documents;
+mod load;
+mod node;
+mod number;
+mod pattern;
+#[cfg(test)]
+mod tests;
+mod validate;
 
-use crate::{Budget, Direction, Finding, Import, PayloadError, Rules, SchemaError, Visitor};
+use self::node::Graph;
+use crate::json::Json;
+use crate::walk::Ignore;
+use crate::{
+    Budget, Direction, Finding, Import, PayloadError, Policy, Rules, SchemaError, Visitor,
+};
 
+/// One document, with the parts of its imports that it reaches.
 #[derive(Debug)]
-pub(crate) enum Schema {}
+pub(crate) struct Schema {
+    text: String,
+    normalized: String,
+    title: Option<String>,
+    graph: Graph,
+}
 
 impl Schema {
     pub(crate) fn parse(
-        _text: &str,
-        _imports: &[Import<'_>],
-        _rules: Rules,
+        text: &str,
+        imports: &[Import<'_>],
+        rules: Rules,
     ) -> Result<Self, SchemaError> {
-        Err(SchemaError("JSON Schema is not supported".to_owned()))
+        let mut root = Json::parse(text).map_err(|it| SchemaError(it.to_string()))?;
+        let text = root.to_string();
+        root.sort_keys();
+        let mut imported = Vec::new();
+        for Import { name, text } in imports {
+            let fault = |it| SchemaError(format!("in {}: {it}", crate::error::shortened(name)));
+            let mut json = Json::parse(text).map_err(fault)?;
+            json.sort_keys();
+            imported.push((*name, json));
+        }
+        Ok(Self {
+            graph: load::graph(&root, &imported, rules)?,
+            title: root.get("title").and_then(Json::as_str).map(str::to_owned),
+            normalized: root.to_string(),
+            text,
+        })
     }
 
     pub(crate) fn text(&self) -> String {
-        match *self {}
+        self.text.clone()
     }
 
     pub(crate) fn normalized(&self) -> String {
-        match *self {}
+        self.normalized.clone()
     }
 
     pub(crate) fn identity(&self) -> Vec<u8> {
-        match *self {}
+        self.text().into_bytes()
     }
 
     pub(crate) fn record_name(&self) -> Option<String> {
-        match *self {}
+        self.title.clone()
     }
 
     pub(crate) fn refusals(
         &self,
-        _writer: &Self,
-        _direction: Direction,
-        _policy: crate::Policy,
+        writer: &Self,
+        direction: Direction,
+        policy: Policy,
     ) -> Vec<Finding> {
-        match *self {}
+        compare::refusals(&self.graph, &writer.graph, direction, policy)
     }
 
     pub(crate) fn walk(
         &self,
-        _payload: &[u8],
-        _budget: &mut Budget,
-        _visitor: &mut impl Visitor,
+        payload: &[u8],
+        budget: &mut Budget,
+        visitor: &mut impl Visitor,
     ) -> Result<(), PayloadError> {
-        match *self {}
+        parse_payload(payload)?.walk(0, budget, visitor)
     }
 
     pub(crate) fn encode(
         &self,
-        _json: &str,
-        _budget: &mut Budget,
-        _out: &mut Vec<u8>,
+        json: &str,
+        budget: &mut Budget,
+        out: &mut Vec<u8>,
     ) -> Result<(), PayloadError> {
-        match *self {}
+        let json = Json::parse(json)?;
+        out.extend(json.to_string().into_bytes());
+        self.check(json, budget)
     }
 
-    pub(crate) fn validate(
-        &self,
-        _payload: &[u8],
-        _budget: &mut Budget,
-    ) -> Result<(), PayloadError> {
-        match *self {}
+    pub(crate) fn validate(&self, payload: &[u8], budget: &mut Budget) -> Result<(), PayloadError> {
+        self.check(parse_payload(payload)?, budget)
     }
+
+    fn check(&self, mut json: Json, budget: &mut Budget) -> Result<(), PayloadError> {
+        json.walk(0, budget, &mut Ignore)?;
+        json.sort_keys();
+        validate::payload(&self.graph, &json, budget)
+    }
+}
+
+fn parse_payload(payload: &[u8]) -> Result<Json, PayloadError> {
+    let text = str::from_utf8(payload);
+    let text =
+        text.map_err(|it| PayloadError::new(format!("byte {} is not UTF-8", it.valid_up_to())))?;
+    Ok(Json::parse(text)?)
+}
+
+/// The value under `key`, in an object whose keys are sorted.
+fn member<'a>(json: &'a Json, key: &str) -> Option<&'a Json> {
+    let members = json.as_object()?;
+    let at = members.binary_search_by(|it| it.0.as_str().cmp(key)).ok()?;
+    members.get(at).map(|it| &it.1)
 }

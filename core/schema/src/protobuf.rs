@@ -1,70 +1,163 @@
-//! Protobuf.
+//! Protobuf 2 and 3, as text or as a descriptor in base64.
+//!
+//! `protox-parse` reads the text. Names and options are resolved here, because a registry holds schemas that protoc and its
+//! ports refuse: options without their import, two enums with one symbol, `user_id` beside `userid`.
 
-#![allow(clippy::unused_self, reason = "the format is refused")]
+mod builtin;
+mod compare;
+mod descriptor;
+mod encode;
+mod link;
+mod options;
+mod print;
+mod read;
+#[cfg(test)]
+mod tests;
+mod tokens;
+mod types;
+mod walk;
+mod wire;
 
-use crate::{Budget, Direction, Finding, Import, PayloadError, Rules, SchemaError, Visitor};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prost::Message as _;
 
+use self::descriptor::File;
+use self::options::Options;
+use self::print::Style;
+use self::types::{MessageId, Types};
+use crate::json::Json;
+use crate::{
+    Budget, Direction, Finding, Import, MAX_SCHEMA_BYTES, PayloadError, Rules, SchemaError, Visitor,
+};
+
+/// One file, with the types of all that it imports.
 #[derive(Debug)]
-pub(crate) enum Schema {}
+pub(crate) struct Schema {
+    text: String,
+    normalized: String,
+    /// A `FileDescriptorProto`.
+    descriptor: Vec<u8>,
+    types: Types,
+}
 
 impl Schema {
     pub(crate) fn parse(
-        _text: &str,
-        _imports: &[Import<'_>],
-        _rules: Rules,
+        text: &str,
+        imports: &[Import<'_>],
+        rules: Rules,
     ) -> Result<Self, SchemaError> {
-        Err(SchemaError("Protobuf is not supported".to_owned()))
+        // A descriptor is stored as text. To start from that text makes it the same schema now and after a restart.
+        let text = match read::descriptor(text)? {
+            Some(mut file) => {
+                let (_, options) = resolve(&mut file, imports, rules)?;
+                print::file(&file, &options, Style::AsDeclared)?
+            }
+            None => text.to_owned(),
+        };
+        if text.len() > MAX_SCHEMA_BYTES {
+            return Err(SchemaError(format!(
+                "the descriptor has {} bytes as text, and the limit is {MAX_SCHEMA_BYTES}",
+                text.len()
+            )));
+        }
+        let mut file = read::text(&text)?;
+        let (types, options) = resolve(&mut file, imports, rules)?;
+        file.move_map_entries_last();
+        file.each_options(&mut |target, scope, bytes| options.interpret(target, scope, bytes));
+        Ok(Self {
+            normalized: print::file(&file, &options, Style::Normalized)?,
+            descriptor: file.encode_to_vec(),
+            text,
+            types,
+        })
     }
 
     pub(crate) fn text(&self) -> String {
-        match *self {}
+        self.text.clone()
     }
 
     pub(crate) fn normalized(&self) -> String {
-        match *self {}
+        // Full names make a text longer, and what is stored has to parse.
+        match self.normalized.len() > MAX_SCHEMA_BYTES {
+            true => self.text.clone(),
+            false => self.normalized.clone(),
+        }
     }
 
     pub(crate) fn identity(&self) -> Vec<u8> {
-        match *self {}
+        self.normalized.clone().into_bytes()
     }
 
-    pub(crate) fn record_name(&self, _message: &[u32]) -> Option<String> {
-        match *self {}
+    pub(crate) fn serialized(&self) -> String {
+        STANDARD.encode(&self.descriptor)
     }
 
-    pub(crate) fn refusals(&self, _writer: &Self, _direction: Direction) -> Vec<Finding> {
-        match *self {}
+    pub(crate) fn record_name(&self, message: &[u32]) -> Option<String> {
+        Some(self.types[self.types.at(message)?].name.clone())
+    }
+
+    pub(crate) fn message(&self, name: &str) -> Option<Vec<u32>> {
+        self.types.indexes(name.strip_prefix('.').unwrap_or(name))
+    }
+
+    pub(crate) fn refusals(&self, writer: &Self, direction: Direction) -> Vec<Finding> {
+        compare::refusals(&self.types, &writer.types, direction)
+    }
+
+    pub(crate) fn warnings(&self, earlier: &Self) -> Vec<Finding> {
+        compare::warnings(&self.types, &earlier.types)
     }
 
     pub(crate) fn walk(
         &self,
-        _message: &[u32],
-        _payload: &[u8],
-        _budget: &mut Budget,
-        _visitor: &mut impl Visitor,
+        message: &[u32],
+        payload: &[u8],
+        budget: &mut Budget,
+        visitor: &mut impl Visitor,
     ) -> Result<(), PayloadError> {
-        match *self {}
+        walk::payload(&self.types, self.root(message)?, payload, budget, visitor)
     }
 
     pub(crate) fn encode(
         &self,
-        _message: &[u32],
-        _json: &str,
-        _budget: &mut Budget,
-        _out: &mut Vec<u8>,
+        message: &[u32],
+        json: &str,
+        budget: &mut Budget,
+        out: &mut Vec<u8>,
     ) -> Result<(), PayloadError> {
-        match *self {}
+        let root = self.root(message)?;
+        encode::payload(&self.types, root, &Json::parse(json)?, budget, out)
     }
 
-    pub(crate) fn warnings(&self, _earlier: &Self) -> Vec<Finding> {
-        match *self {}
+    fn root(&self, message: &[u32]) -> Result<MessageId, PayloadError> {
+        self.types.at(message).ok_or_else(|| {
+            PayloadError::new(format!(
+                "the schema has no message with the indexes {message:?}"
+            ))
+        })
     }
+}
 
-    pub(crate) fn serialized(&self) -> String {
-        match *self {}
+/// Writes full names into `file`. Gives the types of its payloads, and those of its options.
+fn resolve(
+    file: &mut File,
+    imports: &[Import<'_>],
+    rules: Rules,
+) -> Result<(Types, Options), SchemaError> {
+    let mut imported = read::imports(file, imports, rules)?;
+    let (types, _) = link::link(file, &mut imported, rules)?;
+    let mut has_options = false;
+    file.each_options(&mut |_, _, _| has_options = true);
+    if !has_options {
+        return Ok((types, Options::default()));
     }
-
-    pub(crate) fn message(&self, _name: &str) -> Option<Vec<u32>> {
-        match *self {}
+    // Linked apart, so that a schema does not keep them in memory, and no field has a type that its file did not import.
+    for name in builtin::OF_OPTIONS {
+        if imported.iter().all(|it| it.name != name) {
+            imported.splice(..0, builtin::file(name));
+        }
     }
+    let (all, names) = link::link(file, &mut imported, Rules::Stored)?;
+    Ok((types, Options::new(all, names)))
 }

@@ -16,6 +16,9 @@ const PURE_CRATES: &[&str] = &[
     "twox-hash",
     "proto-kafka",
     "protobuf",
+    "prost",
+    "prost-types",
+    "protox-parse",
     "raft",
     "regex",
     // Only its digests and signatures: `ring::rand` is impure.
