@@ -6,6 +6,7 @@ use chronik_controller::{ControllerReply, ControllerRequest};
 use chronik_coordinator::{GroupRequest, TxnRequest};
 use chronik_messages::{
     Client, ClusterView, Identity, LoggerChange, Loggers, PartitionAnswer, PartitionOp,
+    RegistryQuestion,
 };
 use chronik_model::rights::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs,
@@ -23,7 +24,7 @@ use chronik_status::Wish;
 pub(crate) use cluster_rights::serve;
 use forward::{
     Answerer, all_coordinators, any_node, fetch_leaders, group_coordinator, named_node,
-    offset_coordinators, owners, produce_leaders, txn_coordinator,
+    offset_coordinators, owners, produce_leaders, registry_leader, txn_coordinator,
 };
 
 pub(crate) mod access;
@@ -86,6 +87,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod partitions;
+mod registry;
 mod renew_delegation_token;
 mod restore;
 mod sasl_authenticate;
@@ -165,6 +167,8 @@ pub(crate) enum Outcome {
     Status(Option<Wish>, AfterPartitions),
     /// Put this question to the host's search index: that is the only answer.
     Search(Bytes, AfterPartitions),
+    /// Put this question to the host's schema registry: that is the only answer.
+    Registry(Box<RegistryQuestion>, AfterPartitions),
     /// Ask the group coordinators of these partitions of `__consumer_offsets`.
     Groups(Vec<(TopicPartition, Box<GroupRequest>)>, AfterPartitions),
     /// Ask the transaction coordinators of these partitions of `__transaction_state`.
@@ -355,6 +359,8 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::Turn, 0, 0, any_node, turn::handle, &[Alter.on(Cluster)]),
     row(ApiKey::Mirror, 0, 0, any_node, mirror::handle, &[Describe.on(Cluster), Alter.on(Cluster)]),
     row(ApiKey::Handover, 0, 0, any_node, handover::handle, &[Describe.on(Cluster), Alter.on(Cluster)]),
+    row(ApiKey::Registry, 0, 0, registry_leader, registry::handle,
+        &[Describe.on(Topic), Write.on(Topic), Delete.on(Topic), AlterConfigs.on(Topic), Alter.on(Cluster), ClusterAction.on(Cluster)]),
 ];
 
 /// The row of an API.

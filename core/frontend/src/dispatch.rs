@@ -217,6 +217,10 @@ impl Frontend {
                 let ticket = self.await_answers(id, 1, finish);
                 out.push(FrontendOutput::Search(ticket, Box::new(question)));
             }
+            Outcome::Registry(question, finish) => {
+                let ticket = self.await_answers(id, 1, finish);
+                out.push(FrontendOutput::Registry(ticket, question));
+            }
             Outcome::Groups(requests, finish) => {
                 let permissions = self.permissions(id);
                 let with_rights = |(partition, it)| (partition, (it, permissions.clone()));

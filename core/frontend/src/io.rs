@@ -41,6 +41,8 @@ pub enum FrontendOutput {
     Status(Ticket, Option<chronik_status::Wish>),
     /// Put the body of a Search request to the search index, and answer with [`chronik_messages::PartitionAnswer::Search`].
     Search(Ticket, Box<Bytes>),
+    /// Put a call to the schema registry, and answer with [`chronik_messages::PartitionAnswer::Registry`].
+    Registry(Ticket, Box<chronik_messages::RegistryQuestion>),
     /// Tell the operator what a client wanted.
     Notice(ConnectionId, Notice),
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_messages::{Client, ConnectionId, Login, Pieces};
-use chronik_model::{Mono, Now, Principal};
+use chronik_model::{Mono, Now};
 use chronik_security::sasl::{Entropy, KeySet, TokenKey};
 
 use super::timers::Timers;
@@ -93,7 +93,7 @@ impl Frontend {
 
     fn login_rules(&self, client: &Client) -> Option<&Arc<LoginRules>> {
         let (rules, _) = self.logins.listeners.get(client.listener)?.as_ref()?;
-        (client.principal != Principal::MIRROR).then_some(rules)
+        (!client.principal.is_of_node()).then_some(rules)
     }
 
     /// Gives a new connection its door, if its listener has SASL.

@@ -173,8 +173,8 @@ impl Frontend {
         );
         let listener = self.connection(id)?.client.listener;
         let is_tunnel = self.connection(id).is_some_and(|it| it.is_introduced);
-        let is_mirror = self.connection(id)?.client.principal == chronik_model::Principal::MIRROR;
-        if !is_served || is_login || is_tunnel || is_mirror || self.is_for_brokers(listener) {
+        let is_own = self.connection(id)?.client.principal.is_of_node();
+        if !is_served || is_login || is_tunnel || is_own || self.is_for_brokers(listener) {
             return None;
         }
         let is_of_follower = || {

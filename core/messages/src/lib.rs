@@ -14,6 +14,7 @@ mod metadata_log;
 mod peers;
 mod permissions;
 mod quorum;
+mod registry;
 mod requests;
 pub mod setbacks;
 mod settings;
@@ -34,6 +35,7 @@ pub use metadata_log::{
 pub use peers::{Levels, LinkId, Peer, PeerTicket, PeersInput, Roster, below_level};
 pub use permissions::Permissions;
 pub use quorum::{Echo, Greeting, Pong, QuorumInput, Sign, SnapshotWritten, micros};
+pub use registry::{RegistryAnswer, RegistryQuestion};
 pub use requests::{
     Acks, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, Login,
     Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart, ProduceRun,

@@ -8,14 +8,14 @@ use bytes::Bytes;
 use chronik_coordinator::{GroupRequest, GroupResponse, TxnRequest, TxnResponse};
 use chronik_model::batch::BatchHeader;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, Principal, TopicPartition};
-use chronik_protocol::own::mirror;
+use chronik_protocol::own::{mirror, registry};
 use chronik_security::authorizer::Subject;
 use chronik_storage::log::producers::ProducerSummary;
 use chronik_storage::log::{Expired, Retention};
 use chronik_storage::request::FileRange;
 
 use crate::setbacks::Setback;
-use crate::{Claim, PeerTicket, Permissions, SentMarker, error_code};
+use crate::{Claim, PeerTicket, Permissions, RegistryAnswer, SentMarker, error_code};
 pub use fetch::{FetchPart, FetchParts, FetchedPart, SessionChange};
 
 /// One event loop's frontend.
@@ -366,6 +366,8 @@ pub enum PartitionOp {
     Mirror(Box<mirror::Append>),
     /// Mirror: how far the log is.
     Ends,
+    /// Registry: the high watermark, after the checked batch if there is one.
+    Registry(Option<Box<registry::Append>>),
     /// A dry run: what retention would delete with these settings.
     PreviewRetention(Box<Retention>),
 }
@@ -416,6 +418,8 @@ pub enum PartitionAnswer {
     Producers(Vec<ProducerSummary>),
     /// A partition as a mirror sees it.
     Ends(Box<mirror::Ends>),
+    /// How far the log of the schema registry is committed.
+    RegistryEnd(Box<registry::End>),
     /// The figures of a dry run.
     Retention(Box<RetentionPreview>),
     /// What the group coordinator says.
@@ -428,6 +432,8 @@ pub enum PartitionAnswer {
     Status(Box<Bytes>),
     /// The answer to `FrontendOutput::Search`: the body of the response.
     Search(Box<Bytes>),
+    /// The answer to `FrontendOutput::Registry`.
+    Registry(Box<RegistryAnswer>),
     /// Refused.
     Failed(ErrorCode),
 }

@@ -24,6 +24,18 @@ impl Principal {
         name: Cow::Borrowed("mirror"),
     };
 
+    /// The schema registry of a node, likewise. The node passes this name on when it forwards the registry's requests.
+    pub const REGISTRY: Self = Self {
+        kind: Cow::Borrowed("Node"),
+        name: Cow::Borrowed("registry"),
+    };
+
+    /// Whether it is a part of a node. Such a part needs no login and no ACL, and has no quota.
+    #[must_use]
+    pub fn is_of_node(&self) -> bool {
+        *self == Self::MIRROR || *self == Self::REGISTRY
+    }
+
     /// The user with this name.
     #[must_use]
     pub fn user(name: &str) -> Self {

@@ -4,6 +4,7 @@
 
 pub mod handover;
 pub mod mirror;
+pub mod registry;
 pub mod restore;
 pub mod turn;
 

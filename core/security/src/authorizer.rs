@@ -84,7 +84,7 @@ impl Authorizer {
     /// Whether `super.users` names the principal, or it is the node itself.
     #[must_use]
     pub fn is_super_user(&self, principal: &Principal) -> bool {
-        self.super_users.contains(principal) || *principal == Principal::MIRROR
+        self.super_users.contains(principal) || principal.is_of_node()
     }
 
     /// Allows or refuses one operation, by the rules at the head of this file.

@@ -19,6 +19,7 @@ mod parked;
 mod partition;
 mod pulse;
 mod reads;
+mod registry;
 mod replicas;
 mod report;
 mod resignation;

@@ -88,6 +88,9 @@ impl Shard {
                 let ends = self.replicas.ends(slot)?;
                 Ok(Some(PartitionAnswer::Ends(Box::new(ends))))
             }
+            PartitionOp::Registry(append) => {
+                self.replicas.keep_registry(asker, slot, append.as_deref())
+            }
             PartitionOp::PreviewRetention(retention) => {
                 let (maintenance, replicas) = (&mut self.maintenance, &self.replicas);
                 let preview = maintenance.preview_retention(now, replicas, slot, *retention, out);

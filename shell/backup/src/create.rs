@@ -11,6 +11,7 @@ use std::time::Instant;
 use chronik_client::{EARLIEST, LATEST, LogMark, now_ms};
 use chronik_mirror::steward::INHERITED_KEYS;
 use chronik_model::{TopicId, calendar};
+use chronik_protocol::own::registry::DEFAULT_TOPIC;
 use serde_json::json;
 
 use crate::args::CreateArgs;
@@ -187,7 +188,16 @@ fn extents(
     cluster: &mut Cluster,
     topics: &[chronik_client::Topic],
 ) -> Vec<Vec<Result<(i64, i64), String>>> {
-    let ends = cluster.offsets(topics, LogMark::committed(LATEST), true);
+    let mut ends = cluster.offsets(topics, LogMark::committed(LATEST), true);
+    // A schema is registered before its first record. With the latest end of all, the registry has those of all records.
+    if let Some(at) = topics
+        .iter()
+        .position(|it| it.name.as_str() == DEFAULT_TOPIC)
+        && ends[at].iter().all(Result::is_ok)
+    {
+        let again = cluster.offsets(&topics[at..=at], LogMark::committed(LATEST), true);
+        ends.splice(at..=at, again);
+    }
     // Patience has run out once already if an end is missing.
     let starts = cluster.offsets(
         topics,

@@ -6,6 +6,7 @@
 mod fill;
 mod plan;
 mod rules;
+mod schemas;
 mod settings;
 
 use std::time::Instant;
@@ -33,6 +34,7 @@ pub(crate) fn run(
     let plan = Plan::checked(options, (backup, snapshot, elsewhere), cluster)?;
     let mut notes = plan.notes.clone();
     notes.extend(snapshot.held_back());
+    notes.extend(schemas::note(&plan, backup, cluster));
     let work = Work::new(("restored", "partitions"), options.rate);
     carry_out(&plan, backup, cluster, &work, &mut notes).map_err(|cause| {
         BackupError::Unfinished {

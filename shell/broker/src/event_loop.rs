@@ -428,6 +428,9 @@ impl EventLoop {
             FrontendOutput::Search(ticket, body) => {
                 self.hub.services.ask(ticket, ClientQuestion::Search(&body))
             }
+            FrontendOutput::Registry(ticket, it) => {
+                self.hub.services.ask(ticket, ClientQuestion::Registry(&it));
+            }
             FrontendOutput::Audit(it) => crate::audit::write(&it.events, it.unlisted),
             FrontendOutput::Notice(id, notice) => self.log_notice(id, &notice),
         }

@@ -166,6 +166,11 @@ impl Work {
 }
 
 impl Visit {
+    /// Who asks.
+    pub const fn caller(&self) -> &HttpCaller {
+        &self.caller
+    }
+
     /// The time since the request got its turn.
     pub fn elapsed(&self) -> Duration {
         self.began.elapsed()

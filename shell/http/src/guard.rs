@@ -1,4 +1,4 @@
-//! What the listeners for clients say about the callers of the console and of the search port. Neither is easier to reach than
+//! What the listeners for clients say about the callers of the ports for HTTP. None is easier to reach than
 //! the listener whose logins it takes.
 
 use axum::extract::ConnectInfo;
@@ -7,7 +7,7 @@ use axum::http::request::Parts;
 use chronik_model::Principal;
 use chronik_model::config::Layers;
 use chronik_security::sasl::Mechanism;
-use chronik_settings::{Place, ServerConfig};
+use chronik_settings::{HostPort, Place, ServerConfig};
 
 use crate::inside::{HttpCaller, Inside};
 use crate::server::Remote;
@@ -59,6 +59,24 @@ impl Guard {
         guard
     }
 
+    /// Producers register their schemas here. [`Inside`] says where a caller needs a name for that.
+    pub fn of_registry(config: &ServerConfig) -> Self {
+        let mut guard = Self::of_logins(config, Place::Registry, "REGISTRY");
+        guard.rules.has_no_pages = true;
+        guard.rules.for_strangers = Some(Need::Change);
+        guard
+    }
+
+    /// Why the port `name` at `address` serves fewer callers than that suggests, if it does.
+    pub fn warning(&self, name: &str, address: &HostPort) -> Option<String> {
+        if let Some(why) = &self.rules.closed {
+            return Some(format!("the {name} port serves nobody: {why}"));
+        }
+        let why = self.rules.closed_to_network.as_ref();
+        let why = why.filter(|_| !address.is_loopback())?;
+        Some(format!("the {name} port serves only this machine: {why}"))
+    }
+
     /// What the settings say about the port.
     pub const fn rules(&self) -> &Rules {
         &self.rules
@@ -87,7 +105,7 @@ impl Guard {
         (head, caller)
     }
 
-    /// What holds for both ports. `name` is that of `port` in `listener.security.protocol.map`.
+    /// What holds for all ports. `name` is that of `port` in `listener.security.protocol.map`.
     fn of_logins(config: &ServerConfig, port: Place, name: &str) -> Self {
         let has_tls = |place| config.tls.iter().any(|it| it.places.contains(&place));
         let mut rules = Rules {
@@ -141,6 +159,7 @@ fn host_names(config: &ServerConfig) -> Vec<String> {
     let addresses = addresses
         .chain([&config.metrics.address])
         .chain(&config.search)
+        .chain(&config.registry)
         .chain(config.cluster.iter().map(|it| &it.advertised));
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let names = addresses.map(|it| &it.host).chain(&config.console.hosts);

@@ -19,9 +19,9 @@ use chronik_settings::ServerConfig;
 use crate::server::Remote;
 use crate::{Node, Visit};
 
-/// Who asks.
-#[derive(Debug)]
-pub(crate) struct HttpCaller {
+/// Who asks. Equal callers get the same login.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HttpCaller {
     address: IpAddr,
     /// It is known to be on this machine, so it could use a listener on loopback.
     is_local: bool,

@@ -21,7 +21,7 @@ mod transport;
 pub use admission::{Lane, LaneLimits, QUERY_BYTES, Visit, Work};
 pub use guard::Guard;
 pub use health::{Health, Statuses};
-pub use inside::Inside;
+pub use inside::{HttpCaller, Inside};
 pub use message::{Head, Problem, Response, decoded};
 pub use port::Port;
 pub use route::{Access, GET_OR_HEAD, Request, Route};

@@ -10,8 +10,6 @@ use chronik_runtime::sync::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-/// Scrapers, probes and a few people.
-const MAX_CONNECTIONS: usize = 64;
 /// A connection has this long for its request, however many wait. A probe behind a full backlog waits about three times as long.
 const GRACE: Duration = Duration::from_millis(250);
 /// How often a connection that waits looks for one that may make way.
@@ -41,9 +39,9 @@ struct Occupancy {
 }
 
 impl Places {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(connections: usize) -> Self {
         Self {
-            free: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
+            free: Arc::new(Semaphore::new(connections)),
             taken: Mutex::default(),
         }
     }

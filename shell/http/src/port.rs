@@ -11,6 +11,9 @@ use chronik_settings::{HostPort, Place, ServerConfig};
 
 use crate::{Access, Begun, Guard, Head, Need, Problem, Request, Route, Service, server};
 
+/// Of the other ports: scrapers, probes and a few people.
+const CONNECTIONS: usize = 64;
+
 /// Services that start together, and the port that they share.
 #[derive(Debug)]
 pub struct Port {
@@ -37,6 +40,9 @@ struct Table {
 }
 
 impl Port {
+    /// Each producer and consumer keeps one. With one more, the one that was idle longest is closed.
+    pub const REGISTRY_CONNECTIONS: usize = 256;
+
     /// Whoever finds the broker finds its metrics too, and a node that waits for its cluster says so.
     pub fn for_metrics(config: &ServerConfig, services: Vec<Arc<dyn Service>>) -> Self {
         Self {
@@ -63,6 +69,19 @@ impl Port {
         }
     }
 
+    /// It has a thread of its own, and more connections than the others.
+    pub fn for_registry(config: &ServerConfig, services: Vec<Arc<dyn Service>>) -> Self {
+        Self {
+            name: "registry",
+            thread: "registry-http",
+            place: Place::Registry,
+            address: config.registry.clone(),
+            is_early: false,
+            guard: Guard::of_registry(config),
+            services,
+        }
+    }
+
     /// Starts to serve, and returns the address that was bound. The thread lives as long as the process.
     ///
     /// # Errors
@@ -74,7 +93,11 @@ impl Port {
             services: services.collect(),
         };
         let app = Router::new().fallback(answer).with_state(Arc::new(table));
-        server::start(address, tls, app, self.thread)
+        let connections = match self.place == Place::Registry {
+            true => Self::REGISTRY_CONNECTIONS,
+            false => CONNECTIONS,
+        };
+        server::start(address, tls, app, self.thread, connections)
     }
 }
 

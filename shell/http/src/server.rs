@@ -70,6 +70,7 @@ pub(crate) fn start(
     tls: Option<Arc<Port>>,
     app: Router,
     name: &str,
+    connections: usize,
 ) -> io::Result<SocketAddr> {
     let sockets = listen(address, Some(BACKLOG), false)?;
     let bound = sockets.first().map(StdListener::local_addr);
@@ -82,7 +83,7 @@ pub(crate) fn start(
         .thread_keep_alive(Duration::MAX)
         .build()?;
     let run = move || {
-        let served = runtime.block_on(serve_all(sockets, tls, app));
+        let served = runtime.block_on(serve_all(sockets, tls, app, connections));
         if let Err(error) = served {
             log!(ERROR, %error, "HTTP is no longer served on {bound}");
         }
@@ -96,8 +97,12 @@ async fn serve_all(
     sockets: Vec<StdListener>,
     tls: Option<Arc<Port>>,
     app: Router,
+    connections: usize,
 ) -> io::Result<()> {
-    let (places, app) = (Arc::new(Places::new()), app.layer(from_fn(keep_seat)));
+    let (places, app) = (
+        Arc::new(Places::new(connections)),
+        app.layer(from_fn(keep_seat)),
+    );
     let mut served = JoinSet::new();
     for socket in sockets {
         let listener = Bounded {

@@ -9,7 +9,9 @@ use std::sync::{Arc, MutexGuard};
 use chronik_client::Login;
 use chronik_metrics::{Sources, StoreSample};
 use chronik_model::NodeId;
-use chronik_node::{Client, ClusterView, Identity, PartitionAnswer, Shard, Ticket};
+use chronik_node::{
+    Client, ClusterView, Identity, PartitionAnswer, RegistryQuestion, Shard, Ticket,
+};
 use chronik_runtime::clock::Clock;
 use chronik_status::{Report, Wish};
 
@@ -152,6 +154,8 @@ pub enum ClientQuestion<'a> {
     Status(Option<Wish>),
     /// A lookup in the search index, with its body.
     Search(&'a [u8]),
+    /// A call of the schema registry.
+    Registry(&'a RegistryQuestion),
 }
 
 /// What a service makes of a request.

@@ -15,7 +15,7 @@ use chronik_metrics::StoreSample;
 use chronik_node::{Identity, Ticket};
 use chronik_runtime::{log, spawn};
 use chronik_search::elastic::{self, Answer};
-use chronik_settings::{HostPort, ServerConfig};
+use chronik_settings::ServerConfig;
 
 use index::{Indexer, Indexes, answer_lookups};
 use queries::Queries;
@@ -63,7 +63,7 @@ impl Search {
             cores: config.limits.cores,
             queries: port.map(|port| Arc::new(Queries::new(config, node, port))),
             lane: Lane::new(node, limits),
-            warning: port.and_then(|port| warning(config, port)),
+            warning: port.and_then(|port| Guard::of_search(config).warning("search", port)),
             about: OnceLock::new(),
         }
     }
@@ -132,19 +132,6 @@ impl Service for Search {
     fn on_step(&self) {
         self.indexes.wake();
     }
-}
-
-fn warning(config: &ServerConfig, port: &HostPort) -> Option<String> {
-    let guard = Guard::of_search(config);
-    let rules = guard.rules();
-    if let Some(why) = &rules.closed {
-        return Some(format!("the search port serves nobody: {why}"));
-    }
-    let why = rules
-        .closed_to_network
-        .as_ref()
-        .filter(|_| !port.is_loopback())?;
-    Some(format!("the search port serves only this machine: {why}"))
 }
 
 /// Elasticsearch's clients refuse a server whose answers do not name that product.

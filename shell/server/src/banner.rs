@@ -38,6 +38,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) has_console: bool,
     /// Address that search is served on.
     pub(crate) search: Option<SocketAddr>,
+    /// Address that the schema registry is served on.
+    pub(crate) registry: Option<SocketAddr>,
     /// The ports that speak TLS.
     pub(crate) tls: &'a [TlsPort],
     /// ACLs decide who may read and write.
@@ -64,6 +66,7 @@ pub(crate) fn announce(ready: &Ready<'_>) {
         http: bound(Place::Metrics),
         has_console: config.console.is_on,
         search: bound(Place::Search),
+        registry: bound(Place::Registry),
         tls: &config.tls,
         has_authorizer: Authorizer::of(&config.static_broker).is_some(),
         // The stdout of an ephemeral server has one line.
@@ -93,6 +96,7 @@ impl Banner<'_> {
                 listeners = %Joined(self.listeners),
                 http = self.http.map(tracing::field::display),
                 search = self.search.map(tracing::field::display),
+                registry = self.registry.map(tracing::field::display),
                 ready_ms = u64::try_from(self.ready_after.as_millis()).unwrap_or(u64::MAX),
                 "ready"
             );
@@ -117,12 +121,13 @@ impl Banner<'_> {
         }
     }
 
-    /// Where this machine reaches the metrics port and the search port.
-    pub(crate) fn urls(&self) -> (Option<String>, Option<String>) {
+    /// Where this machine reaches the ports of metrics, search and the registry.
+    pub(crate) fn urls(&self) -> (Option<String>, Option<String>, Option<String>) {
         let url = |place, address| format!("{}://{}", self.scheme(place), Reachable(address));
         (
             self.http.map(|it| url(Place::Metrics, it)),
             self.search.map(|it| url(Place::Search, it)),
+            self.registry.map(|it| url(Place::Registry, it)),
         )
     }
 
@@ -198,7 +203,7 @@ impl fmt::Display for Banner<'_> {
                 "  kafka   {bound}  ({name}advertised {advertised}{hint})"
             )?;
         }
-        let (http, search) = self.urls();
+        let (http, search, registry) = self.urls();
         if let Some(http) = http {
             writeln!(
                 f,
@@ -208,6 +213,9 @@ impl fmt::Display for Banner<'_> {
         }
         if let Some(search) = search {
             writeln!(f, "  search  {search}   /TOPIC/_search?q=WORDS")?;
+        }
+        if let Some(registry) = registry {
+            writeln!(f, "  schemas {registry}   /subjects")?;
         }
         write!(f, "  ready in {} ms.", self.ready_after.as_millis())?;
         self.suggest_commands(f)
@@ -383,6 +391,7 @@ mod tests {
             http: http.parse().ok(),
             has_console: true,
             search: None,
+            registry: None,
             tls: &[],
             has_authorizer: false,
             in_container: false,

@@ -6,6 +6,7 @@ use chronik_console::Console;
 use chronik_http::{Health, Node, Port, Service, StatusService};
 use chronik_metrics::{Metrics, MetricsView};
 use chronik_mirror_service::Mirrors;
+use chronik_registry_service::Registry;
 use chronik_search_service::Search;
 use chronik_settings::ServerConfig;
 
@@ -32,5 +33,6 @@ pub(crate) fn ports(node: &Arc<dyn Node>, config: &ServerConfig) -> Vec<Port> {
     vec![
         Port::for_metrics(config, first),
         Port::for_search(config, vec![Arc::new(Search::new(node, config))]),
+        Port::for_registry(config, vec![Arc::new(Registry::new(node, config))]),
     ]
 }

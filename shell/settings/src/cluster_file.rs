@@ -75,6 +75,7 @@ pub(super) struct Addresses {
     pub(super) raft: Option<String>,
     metrics: Option<String>,
     search: Option<String>,
+    registry: Option<String>,
 }
 
 /// One of `[[peers]]`.
@@ -122,6 +123,7 @@ fn translate(
     );
     set("metrics.listener", parsed.bind.metrics.clone());
     set("search.listener", parsed.bind.search.clone());
+    set("registry.listener", parsed.bind.registry.clone());
     set("listeners", parsed.bind.kafka.as_deref().map(plaintext));
     let listed = match &cluster {
         Some(cluster) => cluster.kafka.as_deref(),
@@ -191,6 +193,7 @@ impl Addresses {
             ("raft", &self.raft),
             ("metrics", &self.metrics),
             ("search", &self.search),
+            ("registry", &self.registry),
         ];
         all.into_iter()
             .filter_map(|(name, address)| Some((name, address.as_deref()?)))
@@ -335,7 +338,7 @@ const TOP_NAMES: &[&str] = &[
     "peers",
     "config",
 ];
-const ADDRESS_NAMES: &[&str] = &["kafka", "wal", "raft", "metrics", "search"];
+const ADDRESS_NAMES: &[&str] = &["kafka", "wal", "raft", "metrics", "search", "registry"];
 const PEER_NAMES: &[&str] = &["id", "kafka", "wal", "raft"];
 
 #[cfg(test)]

@@ -23,6 +23,9 @@ pub struct ServerFlags {
     /// Port for search over HTTP, with Elasticsearch's requests; 0 for any free one [default: none].
     #[arg(long, value_name = "PORT")]
     pub search_port: Option<u16>,
+    /// Port for the schema registry, with Confluent's REST API; 0 for any free one [default: none].
+    #[arg(long, value_name = "PORT")]
+    pub registry_port: Option<u16>,
     /// Where everything is stored [default: ./chronik-data].
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
@@ -60,6 +63,7 @@ impl ServerFlags {
             kafka_port: self.kafka_port.or(earlier.kafka_port),
             metrics_port: self.metrics_port.or(earlier.metrics_port),
             search_port: self.search_port.or(earlier.search_port),
+            registry_port: self.registry_port.or(earlier.registry_port),
             data_dir: self.data_dir.or(earlier.data_dir),
             node_id: self.node_id.or(earlier.node_id),
             advertise: self.advertise.or(earlier.advertise),

@@ -1,4 +1,4 @@
-//! The keys of the two ports for HTTP.
+//! The keys of the ports for HTTP.
 
 use crate::address::LOCALHOST;
 use crate::cluster::SharedHost;
@@ -40,13 +40,14 @@ pub(crate) fn default_address(
     HostPort::new(host, if flags.ephemeral { 0 } else { usual })
 }
 
-/// With only a port, search is open to those who reach the first listener: both give out the same records.
-pub(crate) fn search_address(
+/// That of search or of the registry, which `key` names. With only a port, it is open to those who reach the first listener.
+pub(crate) fn optional_address(
     settings: &Settings,
+    key: &str,
     port: Option<u16>,
     listeners: &[Listener],
 ) -> Option<HostPort> {
-    let named: Option<HostPort> = parsed(settings, "search.listener");
+    let named: Option<HostPort> = parsed(settings, key);
     let Some(port) = port else {
         return named;
     };

@@ -123,6 +123,7 @@ fn load_from(
 
     let sizing = Sizing::of(&settings, cgroup::memory_limit(read_file));
     let static_broker = static_broker(&settings, &data_dir, &sizing);
+    let address = |key, port| http::optional_address(&settings, key, port, &listeners);
     let given = Given {
         settings: &settings,
         flags,
@@ -135,10 +136,13 @@ fn load_from(
             flags.metrics_port.or(environment.metrics_port),
             http::default_address(host, shared_host, flags),
         ),
-        search: http::search_address(
-            &settings,
+        search: address(
+            "search.listener",
             flags.search_port.or(environment.search_port),
-            &listeners,
+        ),
+        registry: address(
+            "registry.listener",
+            flags.registry_port.or(environment.registry_port),
         ),
         listeners,
         broker: BrokerConfig::resolve(&Layers::of_static(&static_broker)),
@@ -174,6 +178,7 @@ struct Given<'a> {
     listeners: Vec<Listener>,
     metrics: MetricsConfig,
     search: Option<HostPort>,
+    registry: Option<HostPort>,
     static_broker: BTreeMap<String, String>,
     broker: BrokerConfig,
     sizing: Sizing,
@@ -219,6 +224,7 @@ impl Given<'_> {
             alone: None,
             metrics: self.metrics.clone(),
             search: self.search.clone(),
+            registry: self.registry.clone(),
             tls,
             logins,
             static_broker: self.static_broker.clone(),

@@ -121,6 +121,7 @@ pub const LOGGERS: &[&str] = &[
     "chronik_server::logging",
     "chronik_server::logins",
     "chronik_server::mirror",
+    "chronik_server::registry",
     "chronik_server::search",
     "chronik_server::server",
     "chronik_server::tls",

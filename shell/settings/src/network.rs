@@ -47,6 +47,11 @@ impl Network {
                     "a node that is only a controller does not search: open the search port on a broker",
                 ));
             }
+            if given.registry.is_some() {
+                return Err(ConfigFailure::invalid(
+                    "a node that is only a controller has no schema registry: open the registry port on a broker",
+                ));
+            }
             listeners.clear();
             cluster.broker_listener = None;
         }

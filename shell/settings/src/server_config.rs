@@ -32,6 +32,8 @@ pub struct ServerConfig {
     pub metrics: MetricsConfig,
     /// Where search is served over HTTP, if at all.
     pub search: Option<HostPort>,
+    /// Where the schema registry is served over HTTP, if at all.
+    pub registry: Option<HostPort>,
     /// The listeners that speak TLS.
     pub tls: Vec<TlsPort>,
     /// The listeners that have SASL, and this node's own logins.
@@ -102,6 +104,7 @@ impl ServerConfig {
         for (name, address) in [
             ("metrics.listener", Some(&self.metrics.address)),
             ("search.listener", self.search.as_ref()),
+            ("registry.listener", self.registry.as_ref()),
         ] {
             let shown = address.map(|it| (name.to_owned(), it.to_string()));
             self.static_broker.extend(shown);

@@ -268,7 +268,13 @@ fn check_form(name: &str, value: &str) -> Result<(), String> {
         "cluster.id" => check_cluster_id(value),
         super::console::HOSTS => super::console::check_hosts(value),
         "log.level" => crate::parse_level(value).map(drop),
-        "metrics.listener" | "search.listener" => parsed::<super::HostPort>(value),
+        "metrics.listener" | "registry.listener" | "search.listener" => {
+            parsed::<super::HostPort>(value)
+        }
+        "registry.topic" => match chronik_model::TopicName::new(value) {
+            Ok(name) if name.is_internal() => Err("that topic belongs to the cluster".to_owned()),
+            checked => checked.map(drop).map_err(|it| it.to_string()),
+        },
         _ => Ok(()),
     }
 }

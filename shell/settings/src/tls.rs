@@ -17,6 +17,7 @@ use super::{Given, ServerConfig, listeners};
 /// Names of the HTTP ports in `listener.security.protocol.map` and in prefixes, unless listeners for clients have them.
 const METRICS: &str = "METRICS";
 const SEARCH: &str = "SEARCH";
+const REGISTRY: &str = "REGISTRY";
 
 /// A listener name with TLS.
 #[derive(Debug, Clone)]
@@ -46,6 +47,8 @@ pub enum Place {
     Metrics,
     /// The search port.
     Search,
+    /// The registry port.
+    Registry,
 }
 
 impl TlsPort {
@@ -173,7 +176,7 @@ fn check_builders(settings: &Settings, failure: &mut ConfigFailure) {
     }
 }
 
-/// Unless the map names it, search is as well protected as the first listener: both give out the same records.
+/// Unless the map names them, search and the registry are as well protected as the first listener: they give out its records.
 fn add_http(
     given: &Given<'_>,
     network: &Network,
@@ -182,7 +185,9 @@ fn add_http(
     failure: &mut ConfigFailure,
 ) {
     let search = given.search.as_ref().map(|_| (SEARCH, Place::Search));
-    for (name, place) in search.into_iter().chain([(METRICS, Place::Metrics)]) {
+    let registry = given.registry.as_ref().map(|_| (REGISTRY, Place::Registry));
+    let metrics = Some((METRICS, Place::Metrics));
+    for (name, place) in [search, registry, metrics].into_iter().flatten() {
         let is_taken = network.listeners.iter().any(|it| it.name == name);
         match protocols.get(name).filter(|_| !is_taken).map(String::as_str) {
             Some("PLAINTEXT") => {}
@@ -190,7 +195,7 @@ fn add_http(
             Some(other) => failure.add(format!(
                 "listener.security.protocol.map: {name} is a port for HTTP, and can not be {other}: write PLAINTEXT or SSL"
             )),
-            None if place == Place::Search => {
+            None if place != Place::Metrics => {
                 let first = ports.iter_mut().find(|it| it.places.contains(&Place::Listener(0)));
                 first.into_iter().for_each(|it| it.places.push(place));
             }

@@ -18,6 +18,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("status", &["model"]),
     ("search", &["model"]),
     ("schema", &["model"]),
+    ("registry", &["model", "protocol", "schema"]),
     (
         "mirror",
         &["model", "protocol", "security", "controller", "messages"],
@@ -117,6 +118,13 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "registry-service",
+        &[
+            "model", "protocol", "security", "registry", "node", "client", "http", "runtime",
+            "settings",
+        ],
+    ),
+    (
         "mirror-service",
         &[
             "model", "mirror", "node", "client", "http", "metrics", "runtime", "settings",
@@ -139,21 +147,26 @@ const EDGES: &[(&str, &[&str])] = &[
             "runtime",
             "search-service",
             "mirror-service",
+            "registry-service",
             "settings",
         ],
     ),
     (
         "client",
-        &["model", "protocol", "security", "status", "search", "tls"],
+        &[
+            "model", "protocol", "security", "status", "search", "schema", "tls",
+        ],
     ),
     (
         "cli",
-        &["model", "protocol", "status", "search", "mirror", "client"],
+        &[
+            "model", "protocol", "status", "search", "schema", "mirror", "client",
+        ],
     ),
     (
         "backup",
         &[
-            "model", "protocol", "search", "mirror", "client", "cli", "tls",
+            "model", "protocol", "search", "mirror", "registry", "client", "cli", "tls",
         ],
     ),
     ("bench", &["client", "protocol", "model"]),
@@ -173,6 +186,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "hostile",
         &[
             "model",
+            "schema",
             "protocol",
             "storage",
             "controller",

@@ -13,6 +13,8 @@ const PURE_CRATES: &[&str] = &[
     "flate2",
     "imbl",
     "lz4_flex",
+    "md-5",
+    "percent-encoding",
     "twox-hash",
     "proto-kafka",
     "protobuf",

@@ -20,6 +20,7 @@ use chronik_protocol::messages::StrBytes;
 use chronik_security::authorizer::Resource;
 
 use super::access::not_allowed;
+use super::registry::keep_compaction;
 use super::support::results;
 use super::{Context, HandlerError, Outcome};
 
@@ -147,6 +148,9 @@ pub(super) fn alter(
                 let broker = cordoned.unwrap_or(context.view.node_id);
                 let resource = parse(resource_type, &resource_name, broker)?;
                 check_name(&resource)?;
+                if let ConfigResource::Topic(name) = &resource {
+                    keep_compaction(context.view, name, &changes, mode.incremental)?;
+                }
                 asked.push(ResourceChanges {
                     resource: resource.clone(),
                     changes,

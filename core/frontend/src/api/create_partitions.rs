@@ -13,6 +13,7 @@ use chronik_protocol::messages::{CreatePartitionsRequest, CreatePartitionsRespon
 use chronik_security::authorizer::Resource;
 
 use super::access::forbidden_topics;
+use super::registry::keep_partitions;
 use super::support::{ReplyTo, decode, results, text, verdict};
 use super::{Context, HandlerError, Outcome, Request};
 
@@ -22,9 +23,17 @@ pub(super) fn handle(
 ) -> Result<Outcome, HandlerError> {
     let body: CreatePartitionsRequest = decode(request)?;
     let reply_to = ReplyTo::new(request);
-    let (topics, forbidden): (Vec<NewPartitions>, Vec<NewPartitions>) = (body.topics.into_iter())
-        .map(new_partitions)
-        .partition(|topic| context.allows(Alter, Resource::topic(&topic.name)));
+    let (mut topics, forbidden): (Vec<NewPartitions>, Vec<NewPartitions>) =
+        (body.topics.into_iter())
+            .map(new_partitions)
+            .partition(|topic| context.allows(Alter, Resource::topic(&topic.name)));
+    let mut kept = Vec::new();
+    topics.retain(|topic| {
+        let refusal = keep_partitions(context.view, &topic.name).err();
+        let is_free = refusal.is_none();
+        kept.extend(refusal.map(|it| (topic.name.clone(), Err(it))));
+        is_free
+    });
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let create = CreatePartitions {
         topics,
@@ -41,13 +50,17 @@ pub(super) fn handle(
                 }
             })?;
             let forbidden = forbidden_topics(forbidden.into_iter().map(|it| it.name));
-            let topics = created.into_iter().chain(forbidden).map(|(name, result)| {
-                let (code, message) = verdict(&result);
-                CreatePartitionsTopicResult::default()
-                    .with_name(TopicName(text(name)))
-                    .with_error_code(code)
-                    .with_error_message(message)
-            });
+            let topics = created
+                .into_iter()
+                .chain(kept)
+                .chain(forbidden)
+                .map(|(name, result)| {
+                    let (code, message) = verdict(&result);
+                    CreatePartitionsTopicResult::default()
+                        .with_name(TopicName(text(name)))
+                        .with_error_code(code)
+                        .with_error_message(message)
+                });
             reply_to.encode(&CreatePartitionsResponse::default().with_results(topics.collect()))
         }),
     ))

@@ -142,6 +142,15 @@ pub(super) fn named_node(incoming: Incoming<'_>) -> Planned {
     incoming.plan(named.into_iter().collect(), ANSWER_MS, Box::new(merge))
 }
 
+/// The leader of the schema registry's topic, for the steps of nodes.
+pub(super) fn registry_leader(incoming: Incoming<'_>) -> Planned {
+    let Some(leader) = super::registry::leader(incoming.context.view, incoming.request.body)?
+    else {
+        return Ok(None);
+    };
+    incoming.for_one(Some(leader), ANSWER_MS)
+}
+
 /// Every coordinator. A list that lacks the entries of one node would look like a whole one, so it is an error.
 pub(super) fn all_coordinators<L: List>(incoming: Incoming<'_>) -> Planned {
     // This finds a malformed request.
@@ -181,7 +190,11 @@ impl Incoming<'_> {
         let Some(id) = reader.nullable_string()? else {
             return Ok(None);
         };
-        let owner = coordinator_in(self.context.view, topic, id);
+        self.for_one(coordinator_in(self.context.view, topic, id), wait_ms)
+    }
+
+    /// The answer of `owner` is the whole reply.
+    fn for_one(&self, owner: Option<NodeId>, wait_ms: i64) -> Planned {
         let refusal = self.refusal()?;
         let merge = |answers: Frames| {
             answers

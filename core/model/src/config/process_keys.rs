@@ -34,9 +34,9 @@ config_keys! { PROCESS:
     "console.enable" Boolean ["true"] ANY, ReadOnly Honoured
         "Serves the console and its API on the metrics port.";
     "console.hosts" List [""] ANY, ReadOnly Honoured
-        "More host names under which callers may reach the console and the search port, such as that of a load balancer.";
+        "More host names under which callers may reach the console, the search port and the registry port, such as that of a load balancer.";
     "console.localhost.trust.enable" Boolean ["true"] ANY, ReadOnly Honoured
-        "Trusts callers of the console and the search port on localhost. Set it to false behind a proxy or sidecar on the same machine.";
+        "Trusts callers of the console, the search port and the registry port on localhost. Set it to false behind a proxy or sidecar on the same machine.";
     "formation.timeout.ms" Long ["10000"] between(-1, MOST_MS), ReadOnly Honoured
         "Milliseconds that a majority of the listed nodes waits for the rest before it forms a new cluster. -1 waits for all, and is the default under Kubernetes.";
     "log.format" String ["auto"] Validator::OneOf(LOG_FORMATS), ReadOnly Honoured
@@ -51,6 +51,10 @@ config_keys! { PROCESS:
         "Exports metrics of single partitions.";
     "org.apache.kafka.sasl.oauthbearer.allowed.urls" Password [] ANY, ReadOnly Honoured
         "URLs that sasl.oauthbearer.jwks.endpoint.url may name, separated by commas. The value is hidden, as a URL can hold a password.";
+    "registry.listener" String [] ANY, ReadOnly Honoured
+        "Address for the schema registry's REST API, as host:port. If it is unset, there is no registry port.";
+    "registry.topic" String ["_schemas"] ANY, ReadOnly Honoured
+        "Topic in which the schema registry is kept. It must be the same on all nodes.";
     "search.listener" String [] ANY, ReadOnly Honoured
         "Address for search over HTTP, as host:port. If it is unset, there is no search port.";
     "shutdown.timeout.ms" Long ["30000"] between(0, MOST_MS), ReadOnly Honoured

@@ -55,6 +55,7 @@ impl Form<'_> {
             Self::Question(58 | 59) => ONE,
             Self::Request(10_007, 0) => ONE,
             Self::Request(10_009, 0) => ONE,
+            Self::Request(10_010, 0) => ONE,
             Self::Key("chronik.slow.node.detection.enable") => ONE,
             Self::Key("chronik.version.initial") => ONE,
 

@@ -62,6 +62,14 @@ pub(super) fn seat(
     ports
 }
 
+/// Open files that the ports need beyond the usual reserve: the registry's callers, and their ways into the node.
+pub(super) const fn more_files(config: &ServerConfig) -> usize {
+    match config.registry {
+        Some(_) => Port::REGISTRY_CONNECTIONS + 64,
+        None => 0,
+    }
+}
+
 /// Returns the addresses that were bound.
 pub(super) fn open(
     hub: &Hub,

@@ -61,7 +61,8 @@ impl Startup<'_> {
     pub(super) fn run(self, mut data: DataDirectory) -> Result<Option<Running>, Failure> {
         let (config, program, clock) = (self.config, self.program, self.clock);
         let cores = config.limits.cores;
-        let open_files = OpenFiles::claim(data.meta.journal_files, DEFAULT_WORKERS, cores)?;
+        let own_files = data.meta.journal_files + ports::more_files(config);
+        let open_files = OpenFiles::claim(own_files, DEFAULT_WORKERS, cores)?;
         let identity = identity(config, &data);
         // In a cluster one core is left to the fetchers and the journal. Each further shard has rounds of its own with every node.
         let shards = (cores - usize::from(config.cluster.is_some())).max(1);

@@ -104,7 +104,7 @@ fn values(key: &ConfigKey) -> String {
 
 /// The sections about brokers, each with how the names of its keys begin.
 #[rustfmt::skip] // A table has one line for each row.
-const SUBJECTS: [(&str, &str); 15] = [
+const SUBJECTS: [(&str, &str); 16] = [
     ("Node and cluster", "broker. chronik.cores chronik.removed. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
     ("Listeners and connections", "advertised. chronik.forwarding. connections. controller.listener. fetch. inter. listener max. security. socket."),
     ("Disk and memory", "chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
@@ -119,6 +119,7 @@ const SUBJECTS: [(&str, &str); 15] = [
     ("ACLs and quotas", "allow. authorizer. client.quota. controller.quota. quota. super."),
     ("Logging, metrics and console", "console. log.format log.level metrics."),
     ("Search", "chronik.search. search."),
+    ("Schema registry", "registry."),
     ("Mirrors", "chronik.mirror."),
 ];
 

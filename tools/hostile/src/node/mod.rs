@@ -294,6 +294,7 @@ impl Node {
             FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
             FrontendOutput::Volume(ticket)
             | FrontendOutput::Status(ticket, _)
+            | FrontendOutput::Registry(ticket, _)
             | FrontendOutput::Search(ticket, _) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 let reply = ShardReply::Partition { ticket, answer };

@@ -252,6 +252,7 @@ impl Node {
             }
             FrontendOutput::Volume(ticket)
             | FrontendOutput::Status(ticket, _)
+            | FrontendOutput::Registry(ticket, _)
             | FrontendOutput::Search(ticket, _) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 inputs.push_back(FrontendInput::Shard(vec![ShardReply::Partition {

@@ -16,6 +16,7 @@ mod markers;
 mod offsets;
 mod partitions;
 mod refusals;
+mod registry;
 mod replicated;
 mod rights;
 mod suspects;
@@ -157,7 +158,7 @@ impl Cluster {
                 let answers = requests.iter().map(|_| transactions::answer());
                 after(&context(&self.view, &self.identity), answers.collect())
             }
-            Outcome::Status(_, after) | Outcome::Search(_, after) => {
+            Outcome::Status(_, after) | Outcome::Search(_, after) | Outcome::Registry(_, after) => {
                 after(&context(&self.view, &self.identity), Vec::new())
             }
             Outcome::Random(then) => self.finish(then([7; 16])),
@@ -236,7 +237,7 @@ fn partition_answer(op: PartitionOp) -> PartitionAnswer {
             PartitionAnswer::EpochEnd(Some((epoch, end)))
         }
         PartitionOp::Restore(batches) => PartitionAnswer::LogEnd(batches.at),
-        PartitionOp::Mirror(_) | PartitionOp::Ends => {
+        PartitionOp::Mirror(_) | PartitionOp::Ends | PartitionOp::Registry(_) => {
             PartitionAnswer::Failed(ErrorCode::InvalidRequest)
         }
         PartitionOp::PreviewRetention(_) => PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower),

@@ -7,6 +7,7 @@ use chronik_model::codec::field::Field;
 use chronik_protocol::messages::*;
 use chronik_protocol::own::handover::{HandoverRequest, HandoverStep};
 use chronik_protocol::own::mirror::MirrorRequest;
+use chronik_protocol::own::registry::RegistryRequest;
 use chronik_protocol::own::restore::RestoreRequest;
 use chronik_protocol::own::turn::{TurnRequest, TurnStep};
 use chronik_protocol::{ApiKey, RequestHeader};
@@ -86,6 +87,7 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::Mirror => return Some(raw(row, &MirrorRequest::Append(Vec::new()).encode())),
         ApiKey::Turn => return Some(raw(row, &TurnRequest { node_id: chronik_model::NodeId(1), step: TurnStep::Wait }.encode())),
         ApiKey::Handover => return Some(raw(row, &HandoverRequest { mirror: "m".into(), step: HandoverStep::List }.encode())),
+        ApiKey::Registry => return Some(raw(row, &RegistryRequest::End.encode())),
         ApiKey::DescribeAcls => ask!(DescribeAclsRequest),
         ApiKey::CreateAcls => ask!(CreateAclsRequest, creations: one()),
         ApiKey::DeleteAcls => ask!(DeleteAclsRequest, filters: one()),

@@ -1,0 +1,208 @@
+//! `/config` and `/mode`, of a subject, of a context, or of all contexts.
+
+use chronik_model::rights::Operation::{Alter, AlterConfigs, Describe};
+use chronik_schema::{Level, Policy};
+use serde_json::{Map, Value, json};
+
+use super::{Answer, Step, answer};
+use crate::record::{ConfigValue, Key, ModeValue};
+use crate::settings::{Config, Mode};
+use crate::subject::{self, DEFAULT_CONTEXT, GLOBAL};
+use crate::{Refusal, RuleSet, Version};
+
+/// The level has this name in answers and records, and the other in a change and its answer.
+const LEVEL: &str = "compatibilityLevel";
+const LEVEL_OF_CHANGE: &str = "compatibility";
+
+pub(super) fn config(step: &mut Step<'_>) -> Answer {
+    let scope = scope_to_read(step)?;
+    let inherited = step.image.config(&scope);
+    if is_top(&scope) || step.request.is_set("defaultToGlobal") {
+        return answer(&inherited);
+    }
+    let unset = || {
+        Refusal::new(
+            40408,
+            format!("Subject '{scope}' does not have subject-level compatibility configured"),
+        )
+    };
+    answer(&Config {
+        compatibility_level: inherited.compatibility_level,
+        ..step.image.own_config(&scope).ok_or_else(unset)?.clone()
+    })
+}
+
+/// A field that the body lacks stays as it is, and one that is `null` is unset.
+pub(super) fn set_config(step: &mut Step<'_>) -> Answer {
+    let scope = scope_to_change(step)?;
+    let mut change: Map<String, Value> = step.request.body()?;
+    if let Some(level) = change.remove(LEVEL_OF_CHANGE) {
+        change.insert(LEVEL.to_owned(), level);
+    }
+    let levels = Level::ALL.map(Level::name).join(", ");
+    rename(
+        &mut change,
+        LEVEL,
+        |it| Level::from_name(it).map(Level::name),
+        &levels,
+    )?;
+    let policy = |name: &str| Policy::from_name(name).map(Policy::name);
+    rename(
+        &mut change,
+        "compatibilityPolicy",
+        policy,
+        "STRICT, LENIENT",
+    )?;
+    let before = step.image.own_config(&scope).cloned().unwrap_or_default();
+    let mut fields = fields_of(&before);
+    fields.extend(change);
+    let invalid = |error| Refusal::new(422, format!("The body is invalid: {error}"));
+    let config: Config = serde_json::from_value(fields.into()).map_err(invalid)?;
+    let rules = [&config.default_rule_set, &config.override_rule_set];
+    rules.into_iter().flatten().try_for_each(RuleSet::check)?;
+    step.require_writable(&scope)?;
+    if config != before {
+        let (subject, config) = (scope.as_str(), &config);
+        step.records
+            .push(Key::Config(scope.clone()).record(&ConfigValue { subject, config }));
+    }
+    let mut shown = fields_of(&config);
+    if let Some(level) = shown.remove(LEVEL) {
+        shown.insert(LEVEL_OF_CHANGE.to_owned(), level);
+    }
+    answer(&shown)
+}
+
+pub(super) fn delete_config(step: &mut Step<'_>) -> Answer {
+    let scope = scope_to_change(step)?;
+    step.require_writable(&scope)?;
+    let inherited = step.image.config(&scope);
+    match step.image.own_config(&scope) {
+        Some(own) => {
+            step.records = step.image.tombstones(&Key::Config(scope));
+            answer(&Config {
+                compatibility_level: inherited.compatibility_level,
+                ..own.clone()
+            })
+        }
+        None if is_top(&scope) => answer(&inherited),
+        None => Err(Refusal::no_subject(&scope)),
+    }
+}
+
+pub(super) fn mode(step: &mut Step<'_>) -> Answer {
+    let scope = scope_to_read(step)?;
+    let unset = || {
+        Refusal::new(
+            40409,
+            format!("Subject '{scope}' does not have subject-level mode configured"),
+        )
+    };
+    let mode = match is_top(&scope) || step.request.is_set("defaultToGlobal") {
+        true => step.image.mode(&scope),
+        false => step.image.own_mode(&scope).ok_or_else(unset)?,
+    };
+    answer(&json!({"mode": mode}))
+}
+
+pub(super) fn set_mode(step: &mut Step<'_>) -> Answer {
+    let body: Map<String, Value> = step.request.body()?;
+    let name = body.get("mode").and_then(Value::as_str).unwrap_or_default();
+    let mode = match name.to_ascii_uppercase().as_str() {
+        "READWRITE" => Mode::ReadWrite,
+        "READONLY" => Mode::ReadOnly,
+        "READONLY_OVERRIDE" => Mode::ReadOnlyOverride,
+        "IMPORT" => Mode::Import,
+        _ => {
+            let why =
+                "Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT";
+            return Err(Refusal::new(42204, why));
+        }
+    };
+    let scope = step.scope();
+    if mode == Mode::Import {
+        step.require(Alter, None)?;
+        subject::check_scope(&scope)?;
+        let is_forced = step.request.is_set("force") || step.image.mode(&scope) == Mode::Import;
+        let is_in_the_way = |it: &Version| !it.is_deleted && covers(&scope, &it.subject);
+        if !is_forced && step.image.all().any(is_in_the_way) {
+            let why = "Cannot import since found existing subjects: import into another context, or set force=true";
+            return Err(Refusal::not_permitted(why));
+        }
+    } else {
+        scope_to_change(step)?;
+    }
+    if step.image.own_mode(&scope) != Some(mode) {
+        let subject = Some(scope.clone()).filter(|it| !it.is_empty());
+        step.records
+            .push(Key::Mode(scope).record(&ModeValue { subject, mode }));
+    }
+    answer(&json!({"mode": mode}))
+}
+
+/// With `recursive=true` the subjects of a context lose their modes too.
+pub(super) fn delete_mode(step: &mut Step<'_>) -> Answer {
+    let (scope, is_recursive) = (scope_to_change(step)?, step.request.is_set("recursive"));
+    if step.image.own_mode(&scope).is_none() && !is_top(&scope) && !is_recursive {
+        return Err(Refusal::no_subject(&scope));
+    }
+    let scopes = step.image.scopes_with_mode();
+    for each in scopes.filter(|it| *it == scope || (is_recursive && covers(&scope, it))) {
+        step.records
+            .extend(step.image.tombstones(&Key::Mode(each.to_owned())));
+    }
+    let mode = step.image.own_mode(&scope);
+    answer(&json!({"mode": mode.unwrap_or_else(|| step.image.mode(&scope))}))
+}
+
+/// Everybody may read the settings of a context.
+fn scope_to_read(step: &mut Step<'_>) -> Result<String, Refusal> {
+    let scope = step.scope();
+    if !is_context(&scope) {
+        step.require(Describe, Some(&scope))?;
+    }
+    Ok(scope)
+}
+
+fn scope_to_change(step: &mut Step<'_>) -> Result<String, Refusal> {
+    let scope = step.scope();
+    match is_context(&scope) {
+        true => step.require(Alter, None)?,
+        false => step.require(AlterConfigs, Some(&scope))?,
+    }
+    subject::check_scope(&scope).map(|()| scope)
+}
+
+fn is_context(scope: &str) -> bool {
+    subject::split(scope).1.is_empty()
+}
+
+/// Such a scope has the defaults if nothing is set.
+fn is_top(scope: &str) -> bool {
+    scope == GLOBAL || subject::split(scope) == (DEFAULT_CONTEXT, "")
+}
+
+fn covers(scope: &str, other: &str) -> bool {
+    scope == other || scope == GLOBAL || (is_context(scope) && subject::has_prefix(other, scope))
+}
+
+fn fields_of(config: &Config) -> Map<String, Value> {
+    let Ok(Value::Object(fields)) = serde_json::to_value(config) else {
+        panic!("a config is an object");
+    };
+    fields
+}
+
+/// Gives a field the spelling that `known` has for it.
+fn rename(
+    change: &mut Map<String, Value>,
+    field: &str,
+    known: impl Fn(&str) -> Option<&'static str>,
+    valid: &str,
+) -> Result<(), Refusal> {
+    if let Some(value) = change.get_mut(field).filter(|it| !it.is_null()) {
+        let invalid = || Refusal::new(42203, format!("Invalid {field}. Valid values are {valid}"));
+        *value = value.as_str().and_then(known).ok_or_else(invalid)?.into();
+    }
+    Ok(())
+}

@@ -1,0 +1,145 @@
+//! A call, once it has found its route.
+
+use std::str::FromStr;
+
+use bytes::Bytes;
+use chronik_protocol::own::registry::Call;
+use percent_encoding::percent_decode_str;
+use serde::de::DeserializeOwned;
+
+use crate::Refusal;
+use crate::api::{ROUTES, Route};
+use crate::subject::{self, DEFAULT_CONTEXT};
+
+/// The largest body of a call.
+pub const MAX_BODY_BYTES: usize = 1 << 20;
+
+/// One request of the REST API.
+#[derive(Debug, Clone)]
+pub struct Request {
+    pub(crate) route: &'static Route,
+    /// The one that the path begins with, as in `/contexts/.prod/subjects`.
+    pub(crate) context: String,
+    /// For the names in the route's path, in their order.
+    values: Vec<String>,
+    parameters: Vec<(String, String)>,
+    body: Bytes,
+}
+
+/// How new an image must be for a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Need {
+    /// The request does not look at it.
+    Nothing,
+    /// The request names a schema. Once that is found, the answer hardly ever changes.
+    Schema,
+    /// It has all that was committed when the request came.
+    Current,
+}
+
+impl Request {
+    /// Finds the route of a call.
+    ///
+    /// # Errors
+    /// There is none, or the call is too large or no UTF-8.
+    pub fn parse(call: &Call) -> Result<Self, Refusal> {
+        if call.body.len() > MAX_BODY_BYTES {
+            let why = format!(
+                "The request has more than {MAX_BODY_BYTES} bytes: divide the schema with references"
+            );
+            return Err(Refusal::new(413, why));
+        }
+        let (path, query) = call.path.split_once('?').unwrap_or((&call.path, ""));
+        // A subject may have an escaped slash, so the path is split first.
+        let parts = path.split('/').filter(|it| !it.is_empty());
+        let parts: Vec<String> = parts.map(unescaped).collect::<Result<_, _>>()?;
+        let (context, parts) = match parts.as_slice() {
+            [first, name, rest @ ..] if first == "contexts" && !rest.is_empty() => {
+                (subject::context_named(name), rest)
+            }
+            all => (DEFAULT_CONTEXT.to_owned(), all),
+        };
+        let mut fitting = ROUTES
+            .iter()
+            .filter_map(|it| Some((it, it.values(parts)?)))
+            .peekable();
+        let unserved = match fitting.peek() {
+            Some(_) => Refusal::new(405, "HTTP 405 Method Not Allowed"),
+            None => Refusal::new(404, "HTTP 404 Not Found"),
+        };
+        let method = if call.method == "HEAD" {
+            "GET"
+        } else {
+            &call.method
+        };
+        let (route, values) = fitting.find(|it| it.0.method == method).ok_or(unserved)?;
+        let query = query.replace('+', " ");
+        let parameters = query.split('&').filter(|it| !it.is_empty()).map(|it| {
+            let (name, value) = it.split_once('=').unwrap_or((it, ""));
+            Ok((unescaped(name)?, unescaped(value)?))
+        });
+        Ok(Self {
+            route,
+            context,
+            values,
+            parameters: parameters.collect::<Result<_, Refusal>>()?,
+            body: call.body.clone(),
+        })
+    }
+
+    /// How new the image must be.
+    #[must_use]
+    pub const fn need(&self) -> Need {
+        self.route.need
+    }
+
+    /// The value at this place among the names of the path; empty if the route has fewer.
+    pub(crate) fn value(&self, index: usize) -> &str {
+        self.values.get(index).map_or("", String::as_str)
+    }
+
+    pub(crate) fn parameters<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        let named = self.parameters.iter().filter(move |it| it.0 == name);
+        named.map(|it| it.1.as_str())
+    }
+
+    pub(crate) fn parameter<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        self.parameters(name).next()
+    }
+
+    pub(crate) fn is_set(&self, name: &str) -> bool {
+        self.parameter(name)
+            .is_some_and(|it| it.eq_ignore_ascii_case("true"))
+    }
+
+    /// The items that `offset` and `limit` select. Without a limit they are `most`.
+    pub(crate) fn page<I: Iterator>(&self, items: I, most: usize) -> Result<Vec<I::Item>, Refusal> {
+        let count = |name| -> Result<Option<usize>, Refusal> {
+            let wrong = |_| Refusal::new(400, format!("The parameter {name} must be a number"));
+            let number = self.parameter(name).map(i64::from_str).transpose();
+            Ok(number.map_err(wrong)?.and_then(|it| it.try_into().ok()))
+        };
+        let limit = count("limit")?.filter(|it| *it > 0).unwrap_or(most);
+        Ok(items
+            .skip(count("offset")?.unwrap_or(0))
+            .take(limit)
+            .collect())
+    }
+
+    pub(crate) fn body<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+        // Serde would also read a struct from an array.
+        if !self.body.trim_ascii_start().starts_with(b"{") {
+            return Err(Refusal::new(400, "The body must be a JSON object"));
+        }
+        serde_json::from_slice(&self.body).map_err(|error| match error.is_data() {
+            true => Refusal::new(422, format!("The body is invalid: {error}")),
+            false => Refusal::new(400, format!("The body is no JSON: {error}")),
+        })
+    }
+}
+
+fn unescaped(text: &str) -> Result<String, Refusal> {
+    let text = percent_decode_str(text).decode_utf8();
+    let wrong = |error| Refusal::new(400, format!("The URL is no UTF-8: {error}"));
+    Ok(text.map_err(wrong)?.into_owned())
+}

@@ -1,0 +1,142 @@
+//! Many requests, with compaction, races and lost answers.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+
+use super::*;
+
+/// A request about one of few subjects and schemas, so that requests meet.
+fn any_request() -> impl Strategy<Value = (String, Value)> {
+    let subject = prop::sample::select(vec!["a", "b", ":.c:a"]);
+    (0..16, subject, 1..4_usize, 1..5_i32).prop_map(|(kind, subject, fields, number)| {
+        let post = format!("POST /subjects/{subject}/versions");
+        let (line, body) = match kind {
+            0..=3 => (post, order(fields)),
+            4 => (post, parcel("a", number)),
+            5 => (
+                post,
+                with(
+                    order(fields),
+                    &json!({"id": 100 + fields, "version": number}),
+                ),
+            ),
+            6 | 7 => (format!("DELETE /subjects/{subject}"), json!({})),
+            8 => (
+                format!("DELETE /subjects/{subject}?permanent=true"),
+                json!({}),
+            ),
+            9 => (
+                format!("DELETE /subjects/{subject}/versions/{number}"),
+                json!({}),
+            ),
+            10 => (
+                format!("DELETE /subjects/{subject}/versions/latest?permanent=true"),
+                json!({}),
+            ),
+            11 => (
+                format!("DELETE /subjects/{subject}/versions/latest"),
+                json!({}),
+            ),
+            12 => (
+                format!("PUT /config/{subject}"),
+                json!({"compatibility": "NONE"}),
+            ),
+            13 => (
+                format!("PUT /mode/{subject}?force=true"),
+                json!({"mode": "IMPORT"}),
+            ),
+            _ => (format!("DELETE /mode/{subject}"), json!({})),
+        };
+        (line, body)
+    })
+}
+
+/// One of several nodes, with the request that it works on.
+#[derive(Default)]
+struct Node {
+    replica: Replica,
+    work: Option<(Request, Write)>,
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn any_compaction_of_a_history_gives_the_same_image(
+        steps in prop::collection::vec((any_request(), 0..8_i64, 0..8_i64), 1..50),
+    ) {
+        let mut registry = Registry::default();
+        for ((line, body), dirty, young) in steps {
+            registry.decision(&line, &body);
+            let mut compacted = registry.log.clone();
+            compacted.compact(compacted.end - dirty, compacted.end - young);
+            prop_assert_eq!(&compacted.load(), &registry.replica.image, "after {}", line);
+        }
+    }
+
+    /// Nodes decide on old images, and leaders die before and after the commit.
+    #[test]
+    fn an_answered_id_is_in_the_log_and_never_names_two_schemas(
+        steps in prop::collection::vec((0..3_usize, 0..8, any_request()), 1..120),
+    ) {
+        let (mut log, mut nodes) = (Memory::default(), <[Node; 3]>::default());
+        let mut answered = BTreeMap::new();
+        for (node, chance, (line, body)) in steps {
+            let Node { replica, work } = &mut nodes[node];
+            if chance < 3 {
+                *replica = replica.caught_up(&mut log, true, &mut |_, why| panic!("{why}")).unwrap();
+                continue;
+            }
+            log.failure = (chance < 5).then_some(chance == 3);
+            // The ids of an import are the caller's business.
+            let body = with(body, &json!({"id": null, "version": null}));
+            let (request, write) = work.get_or_insert_with(|| (request(&line, &body).unwrap(), Write::default()));
+            let decide = |image: &Image| decided(image, &Acls(None), request);
+            match write.attempt(&mut log, replica, NOW_MS, decide) {
+                Ok(Some(decision)) => {
+                    *work = None;
+                    let logged = |batch: &Vec<(i64, Record)>| batch.iter().map(|it| &it.1).eq(&decision.records);
+                    prop_assert!(decision.records.is_empty() || log.batches.iter().any(logged));
+                    let told: Value = serde_json::from_slice(&decision.answer.body).unwrap();
+                    if let Some((id, subject)) = told["id"].as_i64().zip(told["subject"].as_str()) {
+                        let first = answered.entry((subject.starts_with(':'), id)).or_insert_with(|| told["guid"].clone());
+                        prop_assert_eq!(&*first, &told["guid"]);
+                    }
+                }
+                Ok(None) => {}
+                Err(_) => log.epoch += 1,
+            }
+        }
+    }
+}
+
+#[test]
+fn a_deletion_whose_answer_is_lost_is_made_once() {
+    for is_committed in [false, true] {
+        let mut registry = Registry::default();
+        (1..=3).for_each(|fields| _ = registry.register("a", &order(fields)).unwrap());
+        registry.log.failure = Some(is_committed);
+        registry.check(
+            "DELETE /subjects/a/versions/latest => 3
+            GET /subjects/a/versions => [1, 2]",
+        );
+    }
+}
+
+#[test]
+fn a_replica_starts_anew_with_another_leader_and_after_a_long_time() {
+    let mut registry = Registry::default();
+    registry.register("a", &order(1)).unwrap();
+    let old = registry.replica.clone();
+    registry.check("DELETE /subjects/a => [1]\nDELETE /subjects/a?permanent=true => [1]");
+    registry.log.compact(i64::MAX, i64::MAX);
+    let versions = |log: &mut Memory, is_recent| {
+        let replica = old.caught_up(log, is_recent, &mut |_, _| {}).unwrap();
+        replica.image.all().count()
+    };
+    assert_eq!(versions(&mut registry.log, true), 1);
+    assert_eq!(versions(&mut registry.log, false), 0);
+    registry.log.epoch += 1;
+    assert_eq!(versions(&mut registry.log, true), 0);
+}
