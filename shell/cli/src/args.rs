@@ -18,6 +18,7 @@ use crate::cluster::ClusterCommand;
 use crate::config::{ChangeArgs, RevertArgs};
 use crate::consume::ConsumeArgs;
 use crate::quota::QuotaCommand;
+use crate::schema::{EncodeArgs, SchemaArgs};
 use crate::search::SearchArgs;
 use crate::time::{parse_datetime, parse_iso_duration};
 use crate::user::UserCommand;
@@ -88,6 +89,8 @@ pub enum ClientCommand {
     Consume(ConsumeArgs),
     /// Find records by words, fields, keys and times, newest first.
     Search(SearchArgs),
+    /// Register, list, check, compare and copy the schemas of records.
+    Schema(SchemaArgs),
     /// List, describe, move and delete consumer groups.
     #[command(subcommand)]
     Group(GroupCommand),
@@ -186,6 +189,9 @@ pub struct ProduceArgs {
     /// Print where each batch was written.
     #[arg(short, long)]
     pub verbose: bool,
+    /// The schemas of keys and values.
+    #[command(flatten)]
+    pub encode: EncodeArgs,
 }
 
 /// How a consumed record is printed.

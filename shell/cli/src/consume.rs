@@ -1,6 +1,7 @@
 //! `consume`: reads partitions from their leaders and prints the records.
 
 mod args;
+mod decoding;
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -18,6 +19,7 @@ use chronik_search::Aborted;
 use crate::args::{GlobalArgs, OutputFormat, RecordFormat, StartOffset};
 use crate::record_format::write_record;
 pub use args::ConsumeArgs;
+use decoding::Decoding;
 
 /// Runs `consume` until its count, its end or its timeout is reached; for ever without any of them.
 pub(crate) fn run(
@@ -34,6 +36,7 @@ pub(crate) fn run(
         args,
         client,
         format,
+        decoding: Decoding::new(args, format, globals)?,
         out,
         positions: BTreeMap::new(),
         printed: 0,
@@ -61,6 +64,7 @@ struct Consumer<'a> {
     args: &'a ConsumeArgs,
     client: &'a mut Client,
     format: RecordFormat,
+    decoding: Decoding,
     out: &'a mut dyn Write,
     positions: BTreeMap<PartitionIndex, Position>,
     printed: u64,
@@ -377,7 +381,15 @@ impl Consumer<'_> {
                 return Ok(record.offset);
             }
             if record.offset >= position.next {
-                write_record(&self.args.topic, index, &record, self.format, self.out)?;
+                let decoded = self.decoding.decode(self.client, index, &record)?;
+                write_record(
+                    &self.args.topic,
+                    index,
+                    &record,
+                    &decoded,
+                    self.format,
+                    self.out,
+                )?;
                 self.printed += 1;
                 // Whoever reads the output may be slow: that is no reason to lose the membership.
                 if let Some(member) = &mut self.member

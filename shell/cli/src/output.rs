@@ -103,6 +103,11 @@ pub(crate) fn write_json(value: &Value, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "{value:#}")
 }
 
+/// One line on standard error. The command goes on, also if nobody reads it.
+pub(crate) fn warn(text: &str) {
+    drop(writeln!(io::stderr(), "warning: {}", plain(text)));
+}
+
 /// An object from names and values.
 pub(crate) fn object<const N: usize>(fields: [(&str, Value); N]) -> Value {
     let fields = fields

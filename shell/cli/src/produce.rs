@@ -6,16 +6,22 @@ use bytes::Bytes;
 use chronik_client::{Client, ClientError, ClientResult, NewRecord, WriteOptions, Writer, Written};
 use serde_json::json;
 
-use crate::args::{OutputFormat, ProduceArgs};
+use crate::args::{GlobalArgs, OutputFormat, ProduceArgs};
+use crate::schema::Encoder;
 
 /// Runs `produce`; `input` is read when there are no values among the arguments.
 pub(crate) fn run(
     args: &ProduceArgs,
     client: &mut Client,
     input: impl Read,
-    format: OutputFormat,
+    globals: &GlobalArgs,
     out: &mut dyn Write,
 ) -> ClientResult<()> {
+    if args.encode.encodes_keys() && args.key.is_none() && args.key_separator.is_none() {
+        let why = "--key-schema needs keys: add --key or --key-separator";
+        return Err(ClientError::Usage(why.to_owned()));
+    }
+    let source = RecordSource::new(args, args.encode.encoders(&args.topic, client, globals)?);
     let options = WriteOptions {
         acks: args.acks,
         compression: args.compression,
@@ -24,11 +30,11 @@ pub(crate) fn run(
     };
     let mut producer = Producer {
         writer: Writer::new(client, &args.topic, options)?,
-        format,
+        format: globals.output,
         verbose: args.verbose,
         out: Some(out),
     };
-    match feed(args, input, &mut producer) {
+    match feed(args, &source, input, &mut producer) {
         // What stands before the faulty line is sent, so that its number says where to go on.
         Err(error @ (ClientError::Usage(_) | ClientError::Input(_))) => {
             producer.flush().and(Err(error))
@@ -38,8 +44,12 @@ pub(crate) fn run(
     }
 }
 
-fn feed(args: &ProduceArgs, input: impl Read, producer: &mut Producer<'_>) -> ClientResult<()> {
-    let source = RecordSource::new(args);
+fn feed(
+    args: &ProduceArgs,
+    source: &RecordSource,
+    input: impl Read,
+    producer: &mut Producer<'_>,
+) -> ClientResult<()> {
     for value in &args.values {
         let bytes = Bytes::copy_from_slice(value.as_bytes());
         producer.add(&source.record(bytes, || format!("value '{value}'"))?)?;
@@ -57,29 +67,54 @@ fn feed(args: &ProduceArgs, input: impl Read, producer: &mut Producer<'_>) -> Cl
         let Some(line) = read_line(&mut input, number)? else {
             break;
         };
+        if source.value_encoder.is_some() && line.trim_ascii().is_empty() {
+            continue;
+        }
         producer.add(&source.record(line, || format!("line {number}"))?)?;
     }
     Ok(())
 }
 
-/// Splits lines into keys and values.
+/// Splits lines into keys and values, and encodes those that have a schema.
 #[derive(Debug)]
 struct RecordSource {
     separator: Option<Bytes>,
     key: Option<Bytes>,
+    key_encoder: Option<Encoder>,
+    value_encoder: Option<Encoder>,
 }
 
 impl RecordSource {
-    fn new(args: &ProduceArgs) -> Self {
+    fn new(args: &ProduceArgs, [key_encoder, value_encoder]: [Option<Encoder>; 2]) -> Self {
         let bytes = |text: &String| Bytes::copy_from_slice(text.as_bytes());
         Self {
             separator: args.key_separator.as_ref().map(bytes),
             key: args.key.as_ref().map(bytes),
+            key_encoder,
+            value_encoder,
         }
     }
 
     /// `place` names the line for the person who has to mend it.
     fn record(&self, line: Bytes, place: impl Fn() -> String) -> ClientResult<NewRecord> {
+        let NewRecord { key, value } = self.split(line, &place)?;
+        let encoded = |encoder: &Option<Encoder>, text: Bytes, part: &str| {
+            match encoder {
+            Some(encoder) => encoder.encode(&text).map_err(|why| {
+                let place = place();
+                ClientError::Usage(format!("{part}{place} does not fit the schema: {why}; what stands before it was written"))
+            }),
+            None => Ok(text),
+        }
+        };
+        let key = key.map(|it| encoded(&self.key_encoder, it, "the key of "));
+        Ok(NewRecord {
+            key: key.transpose()?,
+            value: encoded(&self.value_encoder, value, "")?,
+        })
+    }
+
+    fn split(&self, line: Bytes, place: impl Fn() -> String) -> ClientResult<NewRecord> {
         let Some(separator) = &self.separator else {
             return Ok(NewRecord {
                 key: self.key.clone(),

@@ -15,7 +15,7 @@ struct Line {
 
 fn source(line: &str) -> RecordSource {
     let words = ["produce", "t"].into_iter().chain(line.split_whitespace());
-    RecordSource::new(&Line::try_parse_from(words).unwrap().args)
+    RecordSource::new(&Line::try_parse_from(words).unwrap().args, [None, None])
 }
 
 #[test]

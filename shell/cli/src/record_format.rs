@@ -2,36 +2,57 @@
 
 use std::io::{self, Write};
 
+use chronik_client::registry::{Decoded, Part};
 use chronik_client::{plain, record_json};
 use chronik_model::batch::RecordView;
 use chronik_model::{PartitionIndex, TopicName, calendar};
 
 use crate::args::RecordFormat;
 
-/// Writes a record and a line feed.
+/// Writes a record and a line feed. `decoded` has the parts that name a schema.
 pub(crate) fn write_record(
     topic: &TopicName,
     partition: PartitionIndex,
     record: &RecordView<'_>,
+    decoded: &[(Part, Decoded)],
     format: RecordFormat,
     out: &mut dyn Write,
 ) -> io::Result<()> {
+    let json = |part| {
+        let (_, found) = decoded.iter().find(|it| it.0 == part)?;
+        found.json.as_ref().ok().map(String::as_bytes)
+    };
+    let (key, value) = (
+        json(Part::Key).or(record.key),
+        json(Part::Value).or(record.value),
+    );
     match format {
         RecordFormat::Simple => {
             let (partition, offset) = (partition.0, record.offset);
             let time = calendar::format(record.timestamp);
-            let (key, value) = (text(record.key), text(record.value));
+            let (key, value) = (text(key), text(value));
             writeln!(
                 out,
                 "{topic} [{partition}] offset {offset}  {time}  {key} -> {value}"
             )
         }
         RecordFormat::Value => {
-            out.write_all(record.value.unwrap_or_default())?;
+            out.write_all(value.unwrap_or_default())?;
             out.write_all(b"\n")
         }
         RecordFormat::Json => {
-            writeln!(out, "{}", record_json(topic, partition, record, usize::MAX))
+            // The decoded text is put in as it is: a `Value` would round its numbers and sort its fields.
+            let object = record_json(topic, partition, record, usize::MAX).to_string();
+            out.write_all(object.strip_suffix('}').unwrap_or(&object).as_bytes())?;
+            for (part, Decoded { schema, json }) in decoded {
+                let part = part.name();
+                write!(out, r#","{part}_schema":{schema}"#)?;
+                match json {
+                    Ok(json) => write!(out, r#","{part}_decoded":{json}"#),
+                    Err(why) => write!(out, r#","{part}_error":{}"#, serde_json::json!(why)),
+                }?;
+            }
+            out.write_all(b"}\n")
         }
     }
 }
@@ -84,7 +105,7 @@ mod tests {
             .unwrap();
         let mut out = Vec::new();
         let topic = TopicName::new("t").unwrap();
-        write_record(&topic, PartitionIndex(3), &record, format, &mut out).unwrap();
+        write_record(&topic, PartitionIndex(3), &record, &[], format, &mut out).unwrap();
         out
     }
 

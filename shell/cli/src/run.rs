@@ -6,7 +6,9 @@ use std::process::ExitCode;
 use chronik_client::{Client, ClientResult};
 
 use crate::args::{ClientCommand, GlobalArgs};
-use crate::{acl, cluster, config, consume, doctor, group, produce, quota, search, topic, user};
+use crate::{
+    acl, cluster, config, consume, doctor, group, produce, quota, schema, search, topic, user,
+};
 
 /// Runs a command against the cluster of `globals`: results go to `stdout`, one line about a
 /// failure goes to `stderr`. `produce` without values reads the standard input of the process.
@@ -50,8 +52,9 @@ fn execute(command: &ClientCommand, globals: &GlobalArgs, out: &mut dyn Write) -
         ClientCommand::Doctor => doctor::run(globals, client.login(), out),
         ClientCommand::Group(command) => group::run(command, &mut client, globals.output, out),
         ClientCommand::Produce(args) => {
-            produce::run(args, &mut client, io::stdin().lock(), globals.output, out)
+            produce::run(args, &mut client, io::stdin().lock(), globals, out)
         }
+        ClientCommand::Schema(args) => schema::run(args, &mut client, globals, out),
         ClientCommand::Search(args) => search::run(args, &mut client, globals, out),
         ClientCommand::Consume(args) => consume::run(args, &mut client, globals, out),
     }

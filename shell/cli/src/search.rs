@@ -76,7 +76,14 @@ pub(crate) fn run(
     while args.count != Some(printed) {
         match walk.step(&mut logs) {
             Step::Hit(hit) => {
-                write_record(&hit.topic, hit.partition, &hit.record.view(), format, out)?;
+                write_record(
+                    &hit.topic,
+                    hit.partition,
+                    &hit.record.view(),
+                    &[],
+                    format,
+                    out,
+                )?;
                 printed += 1;
             }
             Step::Read => {

@@ -16,6 +16,7 @@ mod offsets;
 mod output;
 mod partitioner;
 mod reader;
+pub mod registry;
 mod retry;
 mod status;
 mod stream;

@@ -1,6 +1,7 @@
 //! How a client gets in: TLS and SASL, as Kafka's client properties describe them.
 
 mod properties;
+mod registry;
 mod sasl;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use rustls::ClientConfig;
 use crate::error::{ClientError, ClientResult};
 use crate::java::JavaOptions;
 use properties::Properties;
+pub(crate) use registry::RegistryLogin;
 pub use sasl::{SaslExchange, SaslStep};
 pub use tls::{TLS_SCRATCH_BYTES, Tls};
 pub(crate) use tls::{explain, failure_of};

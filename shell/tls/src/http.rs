@@ -38,6 +38,49 @@ pub struct Http {
     proxy: Option<(&'static str, Proxy)>,
 }
 
+/// A client that keeps its connection to one server, for a series of requests.
+#[derive(Debug)]
+pub struct KeptHttp {
+    way: Http,
+    client: blocking::Client,
+}
+
+/// A request of a [`KeptHttp`].
+#[derive(Clone, Copy)]
+#[expect(missing_debug_implementations, reason = "a header may have a password")]
+pub struct HttpRequest<'a> {
+    /// In capitals.
+    pub method: &'a str,
+    /// What follows the server's address: a path and a query, with their escapes.
+    pub path: &'a str,
+    /// Names and values.
+    pub headers: &'a [(&'a str, &'a [u8])],
+    /// It may be empty.
+    pub body: &'a [u8],
+}
+
+impl KeptHttp {
+    /// Status and body of the answer. No redirect is followed, and a user in the address is not sent.
+    ///
+    /// # Errors
+    /// There is no answer in time, or it has more than `most_bytes`.
+    pub fn send(
+        &self,
+        request: HttpRequest<'_>,
+        most_bytes: u64,
+    ) -> Result<(u16, Vec<u8>), String> {
+        let method = request.method.parse().map_err(|error| format!("{error}"))?;
+        let base = without_password(self.way.url.as_str());
+        let url = format!("{}{}", base.trim_end_matches('/'), request.path);
+        let mut builder = self.client.request(method, url).body(request.body.to_vec());
+        for (name, value) in request.headers {
+            builder = builder.header(*name, *value);
+        }
+        let (status, body) = self.way.answer(builder, most_bytes)?;
+        Ok((status.as_u16(), body))
+    }
+}
+
 impl Http {
     /// `trusted` gives the authorities, and is called only if the way has TLS. Nothing is sent yet.
     ///
@@ -128,6 +171,20 @@ impl Http {
         })
     }
 
+    /// A client for many requests, each within `time`. `tls` replaces the trusted authorities, and can show a certificate.
+    ///
+    /// # Errors
+    /// The client can not be made.
+    pub fn kept(self, tls: Option<&ClientConfig>, time: Duration) -> Result<KeptHttp, String> {
+        let builder = match tls {
+            Some(tls) => self.client(time).tls_backend_preconfigured(tls.clone()),
+            None => self.client(time),
+        };
+        let client = blocking::ClientBuilder::from(builder).timeout(time).build();
+        let client = client.map_err(|error| self.explain(&error))?;
+        Ok(KeptHttp { way: self, client })
+    }
+
     /// Why a request has failed, in one line without its address.
     #[must_use]
     pub fn explain(&self, error: &(dyn Error + 'static)) -> String {
@@ -162,10 +219,17 @@ impl Http {
     ) -> Result<(StatusCode, Vec<u8>), String> {
         let client = blocking::ClientBuilder::from(self.client(DOCUMENT_TIME).redirect(redirects));
         let client = client.build().map_err(|error| self.explain(&error))?;
-        let answer = request(&client).send();
-        let answer = answer.map_err(|error| self.explain(&error))?;
+        self.answer(request(&client), MAX_DOCUMENT_BYTES)
+    }
+
+    fn answer(
+        &self,
+        request: blocking::RequestBuilder,
+        most_bytes: u64,
+    ) -> Result<(StatusCode, Vec<u8>), String> {
+        let answer = request.send().map_err(|error| self.explain(&error))?;
         let (status, mut body) = (answer.status(), Vec::new());
-        let read = answer.take(MAX_DOCUMENT_BYTES + 1).read_to_end(&mut body);
+        let read = answer.take(most_bytes + 1).read_to_end(&mut body);
         // Some servers end an answer by closing, without TLS's last message. JSON that is cut short is no JSON.
         let is_closed = |error: &io::Error| {
             let mut causes = iter::successors(error.source(), |it| (*it).source());
@@ -174,9 +238,10 @@ impl Http {
         };
         match read {
             Err(error) if !is_closed(&error) => Err(self.explain(&error)),
-            _ if body.len() as u64 > MAX_DOCUMENT_BYTES => {
-                Err("its answer is larger than 1 MiB".to_owned())
-            }
+            _ if body.len() as u64 > most_bytes => Err(format!(
+                "its answer is larger than {} MiB",
+                most_bytes >> 20
+            )),
             _ => Ok((status, body)),
         }
     }

@@ -27,7 +27,7 @@ pub use context::{
     Acceptor, TlsContext, TlsFiles, check_renewal, client_config, system_roots, try_handshake,
 };
 pub use failure::{TlsError, TlsFailure};
-pub use http::{Http, first_cause, variable, without_password};
+pub use http::{Http, HttpRequest, KeptHttp, first_cause, variable, without_password};
 pub use mapping::MappingRules;
 pub use name::rfc_2253;
 pub use session::{RECORD_BYTES, Session, encrypted_bytes};

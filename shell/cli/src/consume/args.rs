@@ -1,10 +1,12 @@
 //! The options of `consume`.
 
+use chronik_client::registry::Decode;
 use chronik_client::{Isolation, parse_partition, parse_topic};
 use chronik_model::{PartitionIndex, TopicName};
 use clap::Args;
 
 use crate::args::{RecordFormat, StartOffset, parse_non_empty};
+use crate::schema::RegistryArgs;
 
 /// Arguments of `consume`.
 #[derive(Debug, Clone, Args)]
@@ -37,6 +39,12 @@ pub struct ConsumeArgs {
     /// How a record is printed; `-o json` implies `json`.
     #[arg(short, long, value_enum, default_value_t)]
     pub format: RecordFormat,
+    /// Print keys and values that name a schema as JSON [default: the topic's chronik.schema.decode; with `-f value`, false].
+    #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "WHEN")]
+    pub decode: Option<Decode>,
+    /// Where the schemas are.
+    #[command(flatten)]
+    pub registry: RegistryArgs,
 }
 
 impl ConsumeArgs {

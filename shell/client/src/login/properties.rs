@@ -72,6 +72,14 @@ impl Properties {
         keys.iter().find_map(|key| self.get(key))
     }
 
+    /// The keys that begin with `prefix`, without it.
+    pub(super) fn under(&self, prefix: &str) -> Self {
+        let entries = self.0.iter();
+        let own = entries
+            .filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())));
+        Self(own.collect())
+    }
+
     /// A key that is set and is about TLS or SASL.
     pub(super) fn first_of_security(&self) -> Option<&str> {
         let mut keys = self.0.keys().map(String::as_str);

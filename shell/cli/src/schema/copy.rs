@@ -1,0 +1,295 @@
+//! `schema export` and `schema import`.
+//!
+//! An import sets IMPORT on each subject and not on the registry, so other subjects can be written meanwhile. It skips what
+//! is there already, so it can be run again after any failure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, BufReader, Read};
+use std::path::Path;
+use std::time::Duration;
+
+use chronik_client::registry::{Registry, Session, Version, context_of, escaped};
+use chronik_client::{Client, ClientError, ClientResult, plain};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::args::ImportArgs;
+use super::{Run, file, setting_path};
+use crate::output::{Table, warn};
+
+/// A schema of the largest size, with an escape for every byte, fits in a line of an export.
+const MAX_LINE_BYTES: u64 = 8 << 20;
+/// The code of a refusal to delete a version that another refers to.
+const REFERENCED: i64 = 42_206;
+
+/// One line of an export.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Line {
+    Version(Box<Version>),
+    /// Of a subject, of a context such as `:.prod:`, or the default if `subject` is empty.
+    Config {
+        subject: String,
+        config: Map<String, Value>,
+    },
+}
+
+impl Run<'_> {
+    pub(super) fn export(&mut self) -> ClientResult<()> {
+        let lines = read_registry(&mut self.session)?;
+        Ok(lines
+            .iter()
+            .try_for_each(|it| writeln!(self.out, "{}", json!(it)))?)
+    }
+
+    pub(super) fn import(&mut self, args: &ImportArgs, timeout: Duration) -> ClientResult<()> {
+        let lines = if args.source.contains("://") {
+            let source =
+                Registry::open(Some(&args.source), args.source_config.as_deref(), timeout)?;
+            read_registry(&mut source.through(&mut Client::for_brokers(Vec::new(), timeout)))?
+        } else {
+            read_file(Path::new(&args.source))?
+        };
+        let (mut versions, mut configs) = (Vec::new(), Vec::new());
+        for line in lines {
+            match line.within(args.context.as_deref()) {
+                Line::Version(version) => versions.push(*version),
+                Line::Config { subject, config } => configs.push((subject, config)),
+            }
+        }
+        let versions = in_order(versions)?;
+        let subjects: BTreeSet<_> = versions.iter().map(|it| it.subject.as_str()).collect();
+        let has_others = self
+            .session
+            .subjects(true)?
+            .iter()
+            .any(|it| !subjects.contains(it.as_str()));
+        let mut modes = Vec::new();
+        let copied = (subjects
+            .iter()
+            .try_for_each(|it| self.open_subject(it, &mut modes)))
+        .and_then(|()| self.put_versions(&versions))
+        .and_then(|()| self.put_configs(configs, has_others));
+        let closed = modes
+            .into_iter()
+            .try_for_each(|(subject, mode)| self.set_mode(&subject, mode.as_deref()));
+        copied.and(closed)?;
+        let mut table = Table::new(["subjects", "versions", "result"]);
+        table.push(vec![
+            json!(subjects.len()),
+            json!(versions.len()),
+            json!("imported"),
+        ]);
+        Ok(table.write(self.format, self.out)?)
+    }
+
+    /// Sets IMPORT, and notes the mode to return to.
+    fn open_subject(
+        &mut self,
+        subject: &str,
+        modes: &mut Vec<(String, Option<String>)>,
+    ) -> ClientResult<()> {
+        let what = format!("read the mode of {subject}");
+        let own: Option<Value> = self
+            .session
+            .get(&setting_path("mode", subject), &what)?
+            .found()?;
+        // An import that was killed has left IMPORT.
+        let own = own
+            .as_ref()
+            .and_then(|it| it["mode"].as_str())
+            .filter(|it| *it != "IMPORT");
+        self.set_mode(subject, Some("IMPORT"))?;
+        modes.push((subject.to_owned(), own.map(str::to_owned)));
+        Ok(())
+    }
+
+    fn set_mode(&mut self, subject: &str, mode: Option<&str>) -> ClientResult<()> {
+        let (path, what) = (
+            setting_path("mode", subject),
+            format!("set the mode of {subject}"),
+        );
+        match mode.map(|it| json!({"mode": it})) {
+            Some(body) => self
+                .session
+                .call("PUT", &(path + "?force=true"), Some(&body), &what)?
+                .json::<Value>()
+                .map(drop),
+            None => self
+                .session
+                .call("DELETE", &path, None, &what)?
+                .found::<Value>()
+                .map(drop),
+        }
+    }
+
+    /// Deletions come last, as a registry may refuse a reference to a deleted version.
+    fn put_versions(&mut self, versions: &[Version]) -> ClientResult<()> {
+        let path = |it: &Version| format!("/subjects/{}/versions", escaped(&it.subject));
+        let what = |it: &Version| format!("import version {} of {}", it.version, it.subject);
+        for version in versions {
+            let mut body = json!(version.definition);
+            (body["id"], body["version"]) = (version.id.into(), version.version.into());
+            self.session
+                .call("POST", &path(version), Some(&body), &what(version))?
+                .json::<Value>()?;
+        }
+        for version in versions.iter().rev().filter(|it| it.deleted) {
+            let numbered = format!("{}/{}", path(version), version.version);
+            let answer = self
+                .session
+                .call("DELETE", &numbered, None, &what(version))?;
+            match answer.code() {
+                Some(REFERENCED) => warn(&format!(
+                    "version {} of {} is not deleted here: a schema refers to it",
+                    version.version, version.subject
+                )),
+                _ => drop(answer.found::<Value>()?),
+            }
+        }
+        Ok(())
+    }
+
+    /// The source's default is not forced on subjects that were here before.
+    fn put_configs(
+        &mut self,
+        configs: Vec<(String, Map<String, Value>)>,
+        has_others: bool,
+    ) -> ClientResult<()> {
+        for (scope, mut config) in configs {
+            let path = setting_path("config", &scope);
+            let what = format!(
+                "set the config of {}",
+                if scope.is_empty() {
+                    "all subjects"
+                } else {
+                    &scope
+                }
+            );
+            if scope.is_empty() && has_others {
+                if self
+                    .session
+                    .get(&path, "read the default config")?
+                    .json::<Map<_, _>>()?
+                    != config
+                {
+                    warn(&format!(
+                        "the source's default config is not taken, as other subjects are here: {}",
+                        json!(config)
+                    ));
+                }
+                continue;
+            }
+            if let Some(level) = config.remove("compatibilityLevel") {
+                config.insert("compatibility".to_owned(), level);
+            }
+            self.session
+                .call("PUT", &path, Some(&config.into()), &what)?
+                .json::<Value>()?;
+        }
+        Ok(())
+    }
+}
+
+impl Line {
+    /// The default context becomes `context`, and the context `other` becomes `context.other`.
+    fn within(mut self, context: Option<&str>) -> Self {
+        let Some(context) = context else {
+            return self;
+        };
+        let moved = |subject: &str| match context_of(subject) {
+            ("", name) => format!(":.{context}:{name}"),
+            (other, name) => format!(":.{context}.{other}:{name}"),
+        };
+        match &mut self {
+            Self::Config { subject, .. } => *subject = moved(subject),
+            Self::Version(version) => {
+                version.subject = moved(&version.subject);
+                let references = version.definition.references.iter_mut().flatten();
+                for reference in references.filter(|it| it.subject.starts_with(":.")) {
+                    reference.subject = moved(&reference.subject);
+                }
+            }
+        }
+        self
+    }
+}
+
+fn read_registry(session: &mut Session<'_>) -> ClientResult<Vec<Line>> {
+    let (mut lines, mut scopes) = (Vec::new(), BTreeSet::from([String::new()]));
+    for subject in session.subjects(true)? {
+        lines.extend(
+            session
+                .versions(&subject, true)?
+                .into_iter()
+                .map(|it| Line::Version(it.into())),
+        );
+        scopes.extend(
+            Some(context_of(&subject).0)
+                .filter(|it| !it.is_empty())
+                .map(|it| format!(":.{it}:")),
+        );
+        scopes.insert(subject);
+    }
+    for subject in scopes {
+        let config = session
+            .get(&setting_path("config", &subject), "read a config")?
+            .found()?;
+        lines.extend(config.map(|config| Line::Config { subject, config }));
+    }
+    Ok(lines)
+}
+
+fn read_file(path: &Path) -> ClientResult<Vec<Line>> {
+    let wrong =
+        |why: String| ClientError::Usage(format!("cannot import {}: {why}", path.display()));
+    let mut input = BufReader::new(file::open(path).map_err(|error| wrong(error.to_string()))?);
+    let mut lines = Vec::new();
+    for number in 1_u64.. {
+        let mut line = Vec::new();
+        let read = (&mut input)
+            .take(MAX_LINE_BYTES)
+            .read_until(b'\n', &mut line);
+        if read.map_err(|error| wrong(error.to_string()))? == 0 {
+            break;
+        }
+        if !line.trim_ascii().is_empty() {
+            let foreign = || {
+                wrong(format!(
+                    "line {number} is no line of schema export. Nothing was imported"
+                ))
+            };
+            lines.push(serde_json::from_slice(&line).ok().ok_or_else(foreign)?);
+        }
+    }
+    Ok(lines)
+}
+
+/// Each version behind those that it refers to. One that the source lacks may be in the target.
+fn in_order(versions: Vec<Version>) -> ClientResult<Vec<Version>> {
+    let mut waiting: BTreeMap<_, _> = versions
+        .into_iter()
+        .map(|it| ((it.subject.clone(), it.version), it))
+        .collect();
+    let mut ordered = Vec::new();
+    while let Some(((subject, number), _)) = waiting.first_key_value() {
+        let is_ready = |version: &Version| {
+            let mut references = version.definition.references().iter();
+            references
+                .all(|it| !waiting.contains_key(&(it.subject_from(&version.subject), it.version)))
+        };
+        let ready: Vec<_> = waiting
+            .iter()
+            .filter(|it| is_ready(it.1))
+            .map(|it| it.0.clone())
+            .collect();
+        if ready.is_empty() {
+            return Err(ClientError::cannot(
+                format!("import version {number} of {}", plain(subject)),
+                "its references form a circle",
+            ));
+        }
+        ordered.extend(ready.iter().filter_map(|it| waiting.remove(it)));
+    }
+    Ok(ordered)
+}
