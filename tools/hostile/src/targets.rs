@@ -17,6 +17,7 @@ mod properties;
 mod reads;
 mod recovery;
 mod samples;
+mod schemas;
 mod wire;
 
 use crate::target::Target;
@@ -64,6 +65,9 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
         (3, Box::new(certificates::Certificates::Names)),
         (2, Box::new(certificates::Certificates::Rules)),
         (3, Box::new(chains::Chains::new())),
+        (1, Box::new(schemas::Schemas::new(schemas::Input::Text))),
+        (4, Box::new(schemas::Schemas::new(schemas::Input::Payload))),
+        (2, Box::new(schemas::Schemas::new(schemas::Input::Value))),
     ];
     for kind in recovery::Kind::ALL {
         let directory = match kind {
