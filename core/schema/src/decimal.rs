@@ -16,17 +16,7 @@ pub(crate) fn format(unscaled: &[u8], scale: u32) -> Option<String> {
     if negative {
         negate(&mut magnitude);
     }
-    // Groups of nine digits, the lowest first.
-    let mut groups: Vec<u64> = Vec::new();
-    for byte in magnitude {
-        let mut carry = u64::from(byte);
-        for group in &mut groups {
-            carry += *group << 8;
-            (*group, carry) = (carry % BILLION, carry / BILLION);
-        }
-        groups.extend((carry > 0).then_some(carry));
-    }
-    let digits: String = groups.iter().rev().map(|it| format!("{it:09}")).collect();
+    let digits = digits_of(&magnitude);
     let (scale, width) = (scale as usize, scale as usize + 1);
     let mut text = format!("{:0>width$}", digits.trim_start_matches('0'));
     if scale > 0 {
@@ -84,6 +74,27 @@ pub(crate) fn unscaled(negative: bool, digits: &str) -> Vec<u8> {
     }
     let only_sign = |pair: &&[u8]| matches!(pair, [0, 0..0x80] | [0xff, 0x80..=0xff]);
     bytes.split_off(bytes.windows(2).take_while(only_sign).count())
+}
+
+/// The digits of an unsigned number, perhaps behind zeros.
+fn digits_of(magnitude: &[u8]) -> String {
+    if magnitude.len() <= size_of::<u128>() {
+        let bytes = magnitude.iter();
+        return bytes
+            .fold(0, |all, it| all << 8 | u128::from(*it))
+            .to_string();
+    }
+    // Groups of nine digits, the lowest first.
+    let mut groups: Vec<u64> = Vec::new();
+    for byte in magnitude {
+        let mut carry = u64::from(*byte);
+        for group in &mut groups {
+            carry += *group << 8;
+            (*group, carry) = (carry % BILLION, carry / BILLION);
+        }
+        groups.extend((carry > 0).then_some(carry));
+    }
+    groups.iter().rev().map(|it| format!("{it:09}")).collect()
 }
 
 fn negate(bytes: &mut [u8]) {

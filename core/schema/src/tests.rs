@@ -153,6 +153,8 @@ proptest! {
     fn decimals_come_back(number: i128, shift in 0..127_u32, scale in 0..45_u32) {
         let number = number >> shift;
         let text = decimal::format(&number.to_be_bytes(), scale).unwrap();
+        let wide = [&[if number < 0 { 0xff } else { 0 }][..], &number.to_be_bytes()].concat();
+        prop_assert_eq!(&decimal::format(&wide, scale).unwrap(), &text);
         prop_assert_eq!(text.replace('.', "").parse(), Ok(number));
         let (negative, digits) = decimal::scaled(&text, scale).unwrap();
         let bytes = decimal::unscaled(negative, &digits);
