@@ -27,9 +27,7 @@ use self::options::Options;
 use self::print::Style;
 use self::types::{MessageId, Types};
 use crate::json::Json;
-use crate::{
-    Budget, Direction, Finding, Import, MAX_SCHEMA_BYTES, PayloadError, Rules, SchemaError, Visitor,
-};
+use crate::{Budget, Direction, Finding, Import, PayloadError, Rules, SchemaError, Visitor};
 
 /// One file, with the types of all that it imports.
 #[derive(Debug)]
@@ -55,12 +53,6 @@ impl Schema {
             }
             None => text.to_owned(),
         };
-        if text.len() > MAX_SCHEMA_BYTES {
-            return Err(SchemaError(format!(
-                "the descriptor has {} bytes as text, and the limit is {MAX_SCHEMA_BYTES}",
-                text.len()
-            )));
-        }
         let mut file = read::text(&text)?;
         let (types, options) = resolve(&mut file, imports, rules)?;
         file.move_map_entries_last();
@@ -79,7 +71,7 @@ impl Schema {
 
     pub(crate) fn normalized(&self) -> String {
         // Full names make a text longer, and what is stored has to parse.
-        match self.normalized.len() > MAX_SCHEMA_BYTES {
+        match read::check_size(&self.normalized).is_err() {
             true => self.text.clone(),
             false => self.normalized.clone(),
         }

@@ -9,7 +9,7 @@ use super::descriptor::File;
 use super::tokens::Tokens;
 use crate::error::shortened;
 use crate::form::parse_bytes;
-use crate::{Import, Rules, SchemaError};
+use crate::{Import, MAX_SCHEMA_BYTES, Rules, SchemaError};
 
 /// The longest full name.
 pub(super) const MAX_NAME_BYTES: usize = 512;
@@ -85,7 +85,8 @@ pub(super) fn imports(
     count(file)?;
     let mut files = Vec::new();
     for import in given {
-        let read = descriptor(import.text).and_then(|it| it.map_or_else(|| text(import.text), Ok));
+        let read = check_length(import.text).and_then(|()| descriptor(import.text));
+        let read = read.and_then(|it| it.map_or_else(|| text(import.text), Ok));
         let name = import.name.to_owned();
         let read = read.map_err(|it| SchemaError(format!("in {}: {it}", shortened(&name))))?;
         count(&read)?;
@@ -113,9 +114,19 @@ pub(super) fn imports(
     Ok(files)
 }
 
+fn check_length(text: &str) -> Result<(), SchemaError> {
+    match text.len() {
+        ..=MAX_SCHEMA_BYTES => Ok(()),
+        bytes => Err(SchemaError(format!(
+            "the schema has {bytes} bytes as text, and the limit is {MAX_SCHEMA_BYTES}"
+        ))),
+    }
+}
+
 /// Refuses what would make the parser allocate far more than the text has. It copies the name after `extend` for each field,
 /// and the options after `extensions` for each range.
-fn check_size(text: &str) -> Result<(), SchemaError> {
+pub(super) fn check_size(text: &str) -> Result<(), SchemaError> {
+    check_length(text)?;
     let refuse = |reason: String| Err(SchemaError(reason));
     if Tokens(text).next() == Some("edition") {
         return refuse(NO_EDITIONS.to_owned());

@@ -51,6 +51,10 @@ fn each_keyword_takes_one_value_and_refuses_another() {
             "{'a': 1}", "{'a': 2}", "a: the schema allows nothing here",
         ),
         (
+            "{@2020, 'anyOf': [{'allOf': [{'properties': {'a': {}}}, false]}, {}], 'unevaluatedProperties': false}",
+            "{}", "{'a': 1}", "a: the schema allows nothing here",
+        ),
+        (
             "{@2020, '$ref': 'list', '$defs': {'item': {'$dynamicAnchor': 'item', 'type': 'null'},
               'list': {'$id': 'list', 'items': {'$dynamicRef': '#item'}, '$defs': {'any': {'$dynamicAnchor': 'item'}}}}}",
             "[null]", "[1]", "[0]: expected null, and found 1",

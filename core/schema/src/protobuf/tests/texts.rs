@@ -276,6 +276,20 @@ fn what_is_no_schema_gets_one_line() {
 }
 
 #[test]
+fn an_import_and_a_normalized_text_keep_the_limits_of_a_schema() {
+    let refused = parse("", &[("a", &"IgAiACIA".repeat(140_000))], Rules::Stored).unwrap_err();
+    assert_eq!(
+        refused.0,
+        "in a: the schema has 1120000 bytes as text, and the limit is 1048576"
+    );
+    let wide = schema(&format!(
+        "enum A {{ B = 0; reserved {} 1; }}",
+        "1,".repeat(67_000)
+    ));
+    assert!(wide.normalized() == wide.text());
+}
+
+#[test]
 fn options_that_nest_without_end_stay_as_they_were_spelled() {
     let head = "syntax = \"proto2\"; import \"google/protobuf/descriptor.proto\"; message R { optional R r = 1; optional int32 i = 2; }
         extend google.protobuf.FileOptions { optional R o = 5000; }";
