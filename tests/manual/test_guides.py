@@ -29,7 +29,9 @@ def test_the_tutorial_does_what_it_shows(terminal: Terminal) -> None:
     terminal.follow(DOCS / "start/tutorial.md", varying=(*layouts, r"(?<= 0 1000 )\d+$"))
 
 
-@pytest.mark.parametrize("page", ["../README.md", "use/topics.md", "use/transactions.md", "use/console.md"])
+@pytest.mark.parametrize(
+    "page", ["../README.md", "use/topics.md", "use/transactions.md", "use/console.md", "use/schema-commands.md"]
+)
 def test_a_page_does_what_it_shows(terminal: Terminal, page: str) -> None:
     start_broker(terminal)
     terminal.follow(DOCS / page)

@@ -184,8 +184,6 @@ def test_what_can_not_be_decoded_stays_bytes(node: Node):
     node.write("unnamed", whole, in_header)
     assert ["value_decoded" in it for it in node.records("unnamed")] == [False, True]
     assert "value_decoded" in node.records("unnamed", "--decode")[0]
-    node.run("config", "set", "--topic", "unnamed", "chronik.schema.decode=true")
-    assert "value_decoded" in node.records("unnamed")[0]
 
 
 def test_a_subject_is_checked_compared_configured_and_deleted(node: Node):
@@ -277,3 +275,11 @@ def test_an_outside_registry_is_reached_with_stores_of_its_own(node: Node, tmp_p
     with guard(node.url, None, tls) as url:
         assert "certificate" in node.run("schema", "list", "--registry", url, status=1)[1]
         assert len(node.json("schema", "list", "--registry", url, "--command-config", properties)) == 1
+
+
+def test_a_cluster_of_level_0_prints_bytes_without_a_warning(new_broker: BrokerFactory):
+    old = Node(new_broker(properties={"chronik.version.initial": "0"}), "")
+    old.broker.start()
+    old.write("orders", {"value": framed(1, b"abc")})
+    out, err = old.run("consume", "orders", "-b", "-e")
+    assert (out[-4:], err) == ("abc\n", "")

@@ -77,8 +77,7 @@ impl Registry {
     }
 
     /// Whether somebody has named it.
-    #[must_use]
-    pub const fn is_outside(&self) -> bool {
+    const fn is_outside(&self) -> bool {
         self.0.is_some()
     }
 
@@ -133,10 +132,12 @@ impl Session<'_> {
         self.call("GET", path, None, what)
     }
 
-    /// Whether there is a registry to ask.
+    /// Whether there is a registry to ask. Apache Kafka lacks the request, and a cluster of level 0 answers 501.
     fn exists(&mut self) -> ClientResult<bool> {
         let request = OwnRequest::<REGISTRY>(Bytes::new());
-        Ok(self.registry.is_outside() || self.client.serves(Target::Any, &request)?)
+        Ok(self.registry.is_outside()
+            || (self.client.serves(Target::Any, &request)?
+                && self.get("/mode", "ask the schema registry")?.status != 501))
     }
 
     fn ask_cluster(&mut self, call: &Call, what: &str) -> ClientResult<(u16, Bytes)> {

@@ -39,7 +39,7 @@ pub struct ConsumeArgs {
     /// How a record is printed; `-o json` implies `json`.
     #[arg(short, long, value_enum, default_value_t)]
     pub format: RecordFormat,
-    /// Print keys and values that name a schema as JSON [default: the topic's chronik.schema.decode; with `-f value`, false].
+    /// Print keys and values that name a schema as JSON [default: auto; with `-f value`, false].
     #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "WHEN")]
     pub decode: Option<Decode>,
     /// Where the schemas are.

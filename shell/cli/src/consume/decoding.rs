@@ -47,7 +47,11 @@ impl Decoding {
             None => Default::default(),
         };
         Ok(Self {
-            decoder: Decoder::new(registry, args.topic.clone(), args.decode),
+            decoder: Decoder::new(
+                registry,
+                args.topic.clone(),
+                args.decode.unwrap_or(Decode::Auto),
+            ),
             parts,
             is_demanded,
             paused_until: None,

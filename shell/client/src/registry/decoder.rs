@@ -11,12 +11,9 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 
 use super::{Registry, escaped};
-use crate::admin::configs::{self, ConfigResource};
 use crate::client::Client;
 use crate::error::ClientResult;
 
-/// The topic's key that says what [`Decode`] says.
-const DECODE_KEY: &str = "chronik.schema.decode";
 /// After so long, a subject or schema that was missing is asked for again.
 const MISS_TIME: Duration = Duration::from_secs(1);
 /// Bytes that only look like framing name any number of schemas. At so many, all are forgotten.
@@ -56,8 +53,7 @@ pub struct Decoded {
 pub struct Decoder {
     registry: Registry,
     topic: TopicName,
-    /// `None` until the topic's setting is read.
-    decode: Option<Decode>,
+    decode: Decode,
     subjects: BTreeMap<Part, Known<()>>,
     /// An id may have another schema in the context of the other part.
     schemas: BTreeMap<(Part, SchemaId), Known<Result<Schema, String>>>,
@@ -70,9 +66,9 @@ enum Known<T> {
 }
 
 impl Decoder {
-    /// Without `decode` the topic's `chronik.schema.decode` decides.
+    /// Nothing is asked yet.
     #[must_use]
-    pub const fn new(registry: Registry, topic: TopicName, decode: Option<Decode>) -> Self {
+    pub const fn new(registry: Registry, topic: TopicName, decode: Decode) -> Self {
         Self {
             registry,
             topic,
@@ -104,10 +100,13 @@ impl Decoder {
         let Some(framed) = data.and_then(|it| Framed::find(header, it)) else {
             return Ok(None);
         };
-        let is_wanted = match self.setting(client)? {
+        let is_wanted = match self.decode {
             Decode::True => true,
             Decode::False => false,
-            Decode::Auto => header.is_some() || self.has_subject(client, part)?,
+            Decode::Auto => {
+                self.has_registry(client)?
+                    && (header.is_some() || self.has_subject(client, part)?)
+            }
         };
         if !is_wanted {
             return Ok(None);
@@ -129,25 +128,15 @@ impl Decoder {
         }))
     }
 
-    fn setting(&mut self, client: &mut Client) -> ClientResult<Decode> {
-        if let Some(decode) = self.decode {
-            return Ok(decode);
+    /// To have none is no failure. It is asked only until the registry has answered something else.
+    fn has_registry(&mut self, client: &mut Client) -> ClientResult<bool> {
+        if self.subjects.is_empty()
+            && self.schemas.is_empty()
+            && !self.registry.through(client).exists()?
+        {
+            self.decode = Decode::False;
         }
-        let decode = match self.registry.through(client).exists()? {
-            // To read a topic, nobody needs the right to read its settings. Nor do other brokers have this one.
-            true => {
-                let entries =
-                    configs::entries(client, &ConfigResource::Topic(self.topic.clone()), &[]);
-                let entry = entries
-                    .into_iter()
-                    .flatten()
-                    .find(|it| it.key == DECODE_KEY);
-                let value = entry.and_then(|it| Decode::from_str(it.value?.trim(), true).ok());
-                value.unwrap_or(Decode::Auto)
-            }
-            false => Decode::False,
-        };
-        Ok(*self.decode.insert(decode))
+        Ok(self.decode != Decode::False)
     }
 
     fn has_subject(&mut self, client: &mut Client, part: Part) -> ClientResult<bool> {
