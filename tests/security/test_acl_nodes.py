@@ -22,6 +22,7 @@ from encrypted_nodes import make_encrypted_nodes
 from encrypted_nodes import start as start_encrypted
 from logins import plain_users as users_with_own
 from nodes import HOST, PATIENCE_S, Node, make_nodes
+from registries import Registry, basic, fixed
 from routes import CALM
 
 from clients.deadline import wait_until
@@ -234,3 +235,13 @@ def test_certificates_name_nodes_and_those_who_search(
         (done,) = client.create_topics([NewTopic("spread", 3, replica_assignment=[[1], [2], [3]])]).values()
         done.result(PATIENCE_S)
         commit_twice(ca.librdkafka(admin) | {"bootstrap.servers": first.node.bootstrap}, "spread", 3)
+
+
+def test_each_node_writes_schemas_in_its_own_name_for_callers_with_the_right(nodes: list[Node]):
+    """Two of the nodes forward to the leader of the registry's topic."""
+    registries = [Registry(node) for node in nodes]
+    start(nodes)
+    root, ann = (basic(user, password(user)) for user in ("root", "ann"))
+    for number, registry in enumerate(registries, 1):
+        assert registry.register(f"s{number}", fixed(number), **root) == number
+        assert registry.error("POST /subjects/other/versions", fixed(9), **ann) == 40301

@@ -87,13 +87,7 @@ impl Log for Memory {
         });
         for (offset, Record { key, value }) in found.into_iter().flatten() {
             builder
-                .append_at(
-                    Offset(*offset),
-                    NOW_MS,
-                    Some(key),
-                    value.as_deref(),
-                    [].into_iter(),
-                )
+                .append_at(Offset(*offset), NOW_MS, Some(key), value.as_deref(), [])
                 .unwrap();
         }
         if found.is_none() {

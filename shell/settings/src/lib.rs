@@ -123,6 +123,8 @@ fn load_from(
 
     let sizing = Sizing::of(&settings, cgroup::memory_limit(read_file));
     let static_broker = static_broker(&settings, &data_dir, &sizing);
+    let search_port = flags.search_port.or(environment.search_port);
+    let registry_port = flags.registry_port.or(environment.registry_port);
     let address = |key, port| http::optional_address(&settings, key, port, &listeners);
     let given = Given {
         settings: &settings,
@@ -136,14 +138,8 @@ fn load_from(
             flags.metrics_port.or(environment.metrics_port),
             http::default_address(host, shared_host, flags),
         ),
-        search: address(
-            "search.listener",
-            flags.search_port.or(environment.search_port),
-        ),
-        registry: address(
-            "registry.listener",
-            flags.registry_port.or(environment.registry_port),
-        ),
+        search: address("search.listener", search_port),
+        registry: address("registry.listener", registry_port),
         listeners,
         broker: BrokerConfig::resolve(&Layers::of_static(&static_broker)),
         static_broker,

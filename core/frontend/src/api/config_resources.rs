@@ -147,10 +147,7 @@ pub(super) fn alter(
                 let cordoned = cordoned_broker(mode, &resource_name, &changes);
                 let broker = cordoned.unwrap_or(context.view.node_id);
                 let resource = parse(resource_type, &resource_name, broker)?;
-                check_name(&resource)?;
-                if let ConfigResource::Topic(name) = &resource {
-                    keep_compaction(context.view, name, &changes, mode.incremental)?;
-                }
+                check_topic(context, &resource, &changes, mode)?;
                 asked.push(ResourceChanges {
                     resource: resource.clone(),
                     changes,
@@ -208,11 +205,22 @@ fn origin(context: &Context<'_>, mode: Mode) -> ChangeOrigin {
     }
 }
 
-/// Refuses names that no topic can have. Kafka has another code for the one that is missing.
-fn check_name(resource: &ConfigResource) -> Result<(), RequestError> {
+/// Refuses what is wrong for a topic whatever the controller knows.
+fn check_topic(
+    context: &Context<'_>,
+    resource: &ConfigResource,
+    changes: &[ConfigChange],
+    mode: Mode,
+) -> Result<(), RequestError> {
     let ConfigResource::Topic(name) = resource else {
         return Ok(());
     };
+    check_name(name)?;
+    keep_compaction(context.view, name, changes, mode.incremental)
+}
+
+/// Refuses names that no topic can have. Kafka has another code for the one that is missing.
+fn check_name(name: &str) -> Result<(), RequestError> {
     let code = if name.is_empty() {
         ErrorCode::InvalidRequest
     } else {

@@ -75,6 +75,30 @@ proptest! {
         }
     }
 
+    #[test]
+    fn damaged_records_and_requests_end_nothing(
+        steps in prop::collection::vec((any_request(), any::<prop::sample::Index>(), "[-\":.,%/0-9{}]{0,10}"), 1..40),
+    ) {
+        let mut registry = Registry::default();
+        for ((line, body), place, noise) in steps {
+            let damaged = |bytes: &[u8]| {
+                let (head, tail) = bytes.split_at(place.index(bytes.len()));
+                Bytes::from([head, noise.as_bytes(), &tail[1..]].concat())
+            };
+            for Record { key, value } in registry.decision(&line, &body).records {
+                let value = value.as_deref().map(damaged);
+                let keys = [damaged(&key), key];
+                registry.log.push(keys.map(|key| Record { key, value: value.clone() }).into());
+            }
+            let (method, path) = line.split_once(' ').unwrap();
+            let path = String::from_utf8_lossy(&damaged(path.as_bytes())).into_owned();
+            registry.decision(&format!("{method} {path}"), &body);
+            let text = body["schema"].as_str().map(|it| damaged(it.as_bytes()));
+            registry.decision(&line, &json!({"schema": text.as_deref().map(String::from_utf8_lossy)}));
+            prop_assert!(registry.ask("GET /schemas?subjectPrefix=:*:&deleted=true").is_ok());
+        }
+    }
+
     /// Nodes decide on old images, and leaders die before and after the commit.
     #[test]
     fn an_answered_id_is_in_the_log_and_never_names_two_schemas(
@@ -109,6 +133,21 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn a_second_deletion_of_a_subject_keeps_what_the_first_has_deleted() {
+    let mut registry = Registry::default();
+    (1..=2).for_each(|fields| _ = registry.register("a", &order(fields)).unwrap());
+    registry.check(
+        r#"DELETE /subjects/a => [1, 2]
+        PUT /mode/a {"mode": "IMPORT"} => {"mode": "IMPORT"}"#,
+    );
+    let first = with(order(1), &json!({"id": 1, "version": 1}));
+    assert_eq!(registry.register("a", &first), Ok((1, 1)));
+    registry.check("DELETE /subjects/a => [1]");
+    registry.log.compact(i64::MAX, 0);
+    assert_eq!(registry.log.load().live("a").count(), 0);
 }
 
 #[test]

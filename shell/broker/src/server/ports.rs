@@ -62,12 +62,13 @@ pub(super) fn seat(
     ports
 }
 
-/// Open files that the ports need beyond the usual reserve: the registry's callers, and their ways into the node.
-pub(super) const fn more_files(config: &ServerConfig) -> usize {
-    match config.registry {
-        Some(_) => Port::REGISTRY_CONNECTIONS + 64,
-        None => 0,
-    }
+/// Open files beyond the usual reserve: those of the journal, the registry's callers, and their ways into the node.
+pub(super) fn own_files(config: &ServerConfig, meta: &MetaProperties) -> usize {
+    let of_registry = config
+        .registry
+        .as_ref()
+        .map(|_| Port::REGISTRY_CONNECTIONS + 64);
+    meta.journal_files + of_registry.unwrap_or(0)
 }
 
 /// Returns the addresses that were bound.

@@ -28,6 +28,7 @@ use chronik_storage::store::StoreLimits;
 use super::directory::{DataDirectory, adopt_cluster_id};
 use super::listeners::{self, Sockets};
 use super::open_files::OpenFiles;
+use super::ports::own_files;
 use super::process::{Process, spawn};
 use super::retirement::Retirement;
 use super::{
@@ -61,8 +62,7 @@ impl Startup<'_> {
     pub(super) fn run(self, mut data: DataDirectory) -> Result<Option<Running>, Failure> {
         let (config, program, clock) = (self.config, self.program, self.clock);
         let cores = config.limits.cores;
-        let own_files = data.meta.journal_files + ports::more_files(config);
-        let open_files = OpenFiles::claim(own_files, DEFAULT_WORKERS, cores)?;
+        let open_files = OpenFiles::claim(own_files(config, &data.meta), DEFAULT_WORKERS, cores)?;
         let identity = identity(config, &data);
         // In a cluster one core is left to the fetchers and the journal. Each further shard has rounds of its own with every node.
         let shards = (cores - usize::from(config.cluster.is_some())).max(1);

@@ -1,0 +1,120 @@
+"""The registry port of a broker, and Confluent's serializers in the three formats."""
+
+import base64
+import json
+from collections.abc import Callable
+from http.client import HTTPConnection
+from typing import Any, NamedTuple
+
+from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient
+from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
+from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
+from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format
+from nodes import Node
+
+from clients.harness import ChronikBroker, free_port
+
+PATIENCE_S = 60.0
+
+
+class Registry:
+    """The registry port of a broker that has not started yet."""
+
+    def __init__(self, broker: ChronikBroker):
+        self.broker, self.number = broker, free_port()
+        self.url = f"http://{broker.host}:{self.number}"
+        if not isinstance(broker, Node):
+            # In a container it would listen on all addresses.
+            broker.properties.setdefault("listeners", f"PLAINTEXT://{broker.bootstrap}")
+        broker.extra_args += ["--registry-port", str(self.number)]
+
+    def connect(self) -> HTTPConnection:
+        return HTTPConnection(self.broker.host, self.number, timeout=PATIENCE_S)
+
+    def ask(self, line: str, body: dict | bytes | None = None, **headers: str) -> tuple[int, Any]:
+        """`line` is the method and the path."""
+        connection = self.connect()
+        try:
+            connection.request(*line.split(" "), json.dumps(body) if isinstance(body, dict) else body, headers)
+            answer = connection.getresponse()
+            assert ("WWW-Authenticate" in answer.headers) == (answer.status == 401)
+            return answer.status, json.load(answer)
+        finally:
+            connection.close()
+
+    def get(self, line: str, body: dict | None = None, **headers: str) -> Any:
+        status, answer = self.ask(line, body, **headers)
+        assert status == 200, f"{line}: {answer}"
+        return answer
+
+    def error(self, line: str, body: dict | bytes | None = None, **headers: str) -> int:
+        status, answer = self.ask(line, body, **headers)
+        assert status != 200, f"{line}: {answer}"
+        return answer["error_code"]
+
+    def register(self, subject: str, body: dict, **headers: str) -> int:
+        return self.get(f"POST /subjects/{subject}/versions", body, **headers)["id"]
+
+
+def basic(user: str, secret: str) -> dict[str, str]:
+    return {"Authorization": "Basic " + base64.b64encode(f"{user}:{secret}".encode()).decode()}
+
+
+def fixed(size: int) -> dict:
+    """A body whose schema differs with each size."""
+    return {"schema": json.dumps({"type": "fixed", "name": "F", "size": size}, separators=(",", ":"))}
+
+
+class Serde(NamedTuple):
+    """Orders with a customer, whose schema is a reference."""
+
+    order: Callable[[int], Any]
+    serializer: Callable
+    deserializer: Callable
+
+
+def as_dict(number: int) -> dict:
+    return {"number": number, "customer": {"name": f"name {number}"}}
+
+
+def avro(writing: SchemaRegistryClient, reading: SchemaRegistryClient, conf: dict) -> Serde:
+    customer = {"type": "record", "name": "shop.Customer", "fields": [{"name": "name", "type": "string"}]}
+    writing.register_schema("shop/customer.avsc", Schema(json.dumps(customer), "AVRO"))
+    fields = [{"name": "number", "type": "long"}, {"name": "customer", "type": "shop.Customer"}]
+    order = json.dumps({"type": "record", "name": "Order", "namespace": "shop", "fields": fields})
+    schema = Schema(order, "AVRO", [SchemaReference("shop.Customer", "shop/customer.avsc", 1)])
+    return Serde(as_dict, AvroSerializer(writing, schema, conf=conf), AvroDeserializer(reading))
+
+
+def json_schema(writing: SchemaRegistryClient, reading: SchemaRegistryClient, conf: dict) -> Serde:
+    customer = {"type": "object", "properties": {"name": {"type": "string"}}}
+    writing.register_schema("shop/customer.json", Schema(json.dumps(customer), "JSON"))
+    properties = {"number": {"type": "integer"}, "customer": {"$ref": "customer.json"}}
+    order = json.dumps({"title": "Order", "type": "object", "properties": properties})
+    schema = Schema(order, "JSON", [SchemaReference("customer.json", "shop/customer.json", 1)])
+    deserializer = JSONDeserializer(None, schema_registry_client=reading)
+    return Serde(as_dict, JSONSerializer(schema, writing, conf=conf), deserializer)
+
+
+PROTOS = (
+    """name: "shop/customer.proto" package: "shop" syntax: "proto3"
+    message_type { name: "Customer" field { name: "name" number: 1 type: TYPE_STRING label: LABEL_OPTIONAL } }""",
+    """name: "shop/order.proto" package: "shop" syntax: "proto3" dependency: "shop/customer.proto"
+    message_type { name: "First" }
+    message_type {
+      name: "Order"
+      field { name: "number" number: 1 type: TYPE_INT64 label: LABEL_OPTIONAL }
+      field { name: "customer" number: 2 type: TYPE_MESSAGE type_name: ".shop.Customer" label: LABEL_OPTIONAL }
+    }""",
+)
+
+
+def protobuf(writing: SchemaRegistryClient, reading: SchemaRegistryClient, conf: dict) -> Serde:
+    """The serializer registers the import by itself."""
+    pool = descriptor_pool.DescriptorPool()
+    for text in PROTOS:
+        pool.AddSerializedFile(text_format.Parse(text, descriptor_pb2.FileDescriptorProto()).SerializeToString())
+    order = message_factory.GetMessageClass(pool.FindMessageTypeByName("shop.Order"))
+    deserializer = ProtobufDeserializer(order, schema_registry_client=reading)
+    return Serde(lambda number: order(**as_dict(number)), ProtobufSerializer(order, writing, conf), deserializer)
