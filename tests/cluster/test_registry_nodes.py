@@ -1,6 +1,7 @@
 """Any node serves the schema registry, also while nodes die."""
 
 import os
+import signal
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -121,6 +122,26 @@ def test_an_answered_id_is_known_everywhere_at_once_and_for_good(cluster: Cluste
         assert all(stored[number] == fixed(size)["schema"] for number, size in answered.items())
     record_property("ids answered", len(answered))
     record_property("seconds from a kill to 30 more ids", pauses)
+
+
+def test_a_leader_that_wakes_from_a_pause_denies_no_schema_and_gives_out_no_id_twice(cluster: Cluster):
+    registries = {node.node_id: Registry(node) for node in cluster.nodes}
+    cluster.start()
+    registries[1].register("s1", fixed(1))
+    cluster.wait_in_sync("_schemas")
+    old = registries.pop(cluster.leader("_schemas").node_id)
+    other = next(iter(registries.values()))
+    old.get("GET /subjects")
+    with ThreadPoolExecutor(2) as pool:
+        old.broker.process.send_signal(signal.SIGSTOP)
+        try:
+            wait_until("a write", PATIENCE_S, lambda: other.ask("POST /subjects/s2/versions", fixed(2))[0] == 200)
+            read = pool.submit(old.ask, "GET /schemas/ids/2")
+            write = pool.submit(old.ask, "POST /subjects/s3/versions", fixed(3))
+        finally:
+            old.broker.process.send_signal(signal.SIGCONT)
+        assert read.result()[0] in (200, 503)
+        assert write.result()[0] == 503 or write.result()[1]["id"] == 3
 
 
 def test_a_node_without_a_leader_serves_what_it_has_and_denies_nothing(cluster: Cluster):

@@ -42,6 +42,11 @@ def test_the_searches_find_what_the_page_shows(terminal: Terminal) -> None:
     terminal.follow(DOCS / "use/search.md")
 
 
+def test_the_registry_answers_what_the_page_shows(terminal: Terminal) -> None:
+    start_broker(terminal, "--registry-port 8081")
+    terminal.follow(DOCS / "use/schemas.md")
+
+
 @pytest.mark.kafka_tools
 def test_the_programs_for_clients_print_their_record(terminal: Terminal) -> None:
     require_tool("java")
