@@ -79,24 +79,27 @@ class Table:
         assassin = Assassin(moment, self.broker.data_dir, self._chance.randrange(DELAYS_US[moment]))
         assassin.name_victim(self.broker)
         deadline = Deadline(DEADLINE_S)
-        while self._sent < end or not assassin.struck():
+        while not assassin.struck():
             deadline.check(f"the kill in a {moment}")
             self._send()
         came = assassin.reap(self.broker)
         self.counts[f"kills: {moment}" if came else f"missed: {moment}"] += 1
         self.broker.start()
+        while self._sent < end:
+            deadline.check("room in the producer's queue")
+            self._send()
         assert self._producer.flush(deadline.remaining()) == 0, "records are still unacknowledged"
         assert not self._failures, self._failures[0]
 
     def _send(self) -> None:
+        """Sends one update if the queue has room. It does not wait for room: only the caller can restart the broker."""
         key = b"key-%d" % self._chance.randrange(KEYS)
         value = struct.pack(">q", self._sent) + b"." * 24
-        while True:
-            try:
-                self._producer.produce(self._topic, key=key, value=value, on_delivery=self._on_delivery)
-                break
-            except BufferError:
-                self._producer.poll(0.01)
+        try:
+            self._producer.produce(self._topic, key=key, value=value, on_delivery=self._on_delivery)
+        except BufferError:
+            self._producer.poll(0.01)
+            return
         self._producer.poll(0)
         self._last[key] = self._sent
         self._sent += 1
