@@ -249,7 +249,8 @@ impl MetadataImage {
     }
 
     fn has_had_topic_id(&self, topic_id: TopicId) -> bool {
-        self.topic(topic_id).is_some() || self.mirrors.retired_ids.contains(&topic_id)
+        self.topic(topic_id).is_some()
+            || (self.mirrors.retired_ids.contains(&topic_id) && !mutant!(DeletedIdReturns))
     }
 }
 

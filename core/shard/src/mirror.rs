@@ -73,8 +73,8 @@ impl Shard {
         let is_behind_seam = seam.is_some_and(|it| log.epochs.latest() > Some(it.leader_epoch));
         let ordered = missed.filter(|_| known.is_some()).map(|cut| cut.end);
         let has_batches = log.log_start < log.log_end && log.epochs.latest().is_some();
-        let bound = seam.filter(|_| has_batches).map(|seam| seam.end);
-        let end = ordered.into_iter().chain(bound).min();
+        let bound = seam.filter(|_| has_batches && !mutant!(TailBehindSeamKept));
+        let end = ordered.into_iter().chain(bound.map(|it| it.end)).min();
         let mut end = end.filter(|end| *end < log.log_end && !is_behind_seam);
         if mutant!(CutOnlyAtLeader) {
             end = end.filter(|_| self.replicas.view().leads(topic, partition.partition));
@@ -103,7 +103,8 @@ impl Shard {
         out: &mut ShardOutputs,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
         self.replicas.admit_copier(slot, append)?;
-        let continues = self.replicas.held_log(slot).log_end == append.at;
+        let continues =
+            self.replicas.held_log(slot).log_end == append.at || mutant!(CopierAppendsAnywhere);
         // Deleting comes first: it may be what a full disk needs.
         self.follow_log_start(slot, continues.then_some(append.start), out);
         if continues && self.replicas.append_source_batches(slot, append)? {
@@ -112,7 +113,7 @@ impl Shard {
         let mut ends = self.replicas.ends(slot)?;
         ends.progress = Bytes::new();
         let until = ends.log_end;
-        if append.records.is_empty() || until <= ends.high_watermark {
+        if append.records.is_empty() || until <= ends.high_watermark || mutant!(CopyAnsweredEarly) {
             return Ok(Some(PartitionAnswer::Ends(Box::new(ends))));
         }
         ends.high_watermark = until;

@@ -171,7 +171,7 @@ impl Changes<'_> {
         let is_free = new.source_id != TopicId::ZERO && !image.has_had_topic_id(new.source_id);
         let id = if is_free { new.source_id } else { drawn };
         self.add_partitions(id, first_epoch, records);
-        if let Some(newest_epoch) = new.restored_epoch {
+        if let Some(newest_epoch) = new.restored_epoch.filter(|_| !mutant!(CopyForgetsRestore)) {
             let restore = Restore {
                 origin: [0; 16],
                 newest_epoch,

@@ -40,7 +40,7 @@ impl Replicas {
     /// Covers the skipped offsets with an empty batch, such as compaction leaves. Consumers step over it.
     fn skip_offsets(&mut self, slot: LogSlot, seam: Seam) {
         let lacking = (seam.end + i64::from(seam.skip)).since(self.held_log(slot).log_end);
-        if seam.skip <= 0 || lacking <= 0 {
+        if seam.skip <= 0 || lacking <= 0 || mutant!(SkipIgnored) {
             return;
         }
         let mut builder = BatchBuilder::new(BatchSpec::default());

@@ -3,7 +3,7 @@
 use chronik_controller::{ControllerReply, ControllerRequest, decode_snapshot, encode_snapshot};
 use chronik_messages::{Acks, PartitionOp, SentMarker, ShardInput, ShardReply, ShardRequest};
 use chronik_model::batch::{BatchBuilder, BatchMut, BatchSpec, ControlKind, Marker, ProducerState};
-use chronik_model::mirror::{DocumentChange, MirrorChange, TopicChange};
+use chronik_model::mirror::{DocumentChange, MirrorChange, NewMirroredTopic, TopicChange};
 use chronik_model::{ProducerEpoch, ProducerId, TopicId, TopicPartition, killed_by};
 use chronik_protocol::markers::Dispatch;
 use chronik_storage::checkpoint::LogCheckpoint;
@@ -302,6 +302,67 @@ fn batches_are_answered_and_settled_when_the_follower_has_them() {
     assert!(matches!(replies[0], ShardReply::Partition { .. }));
     assert!(bench.ends().is_settled);
 }
+killed_by!(
+    CopyAnsweredEarly,
+    batches_are_answered_and_settled_when_the_follower_has_them
+);
+
+#[test]
+fn a_log_begins_anew_without_its_transactions_for_a_copier_that_knows_its_end() {
+    let mut bench = Bench::new(&[1]);
+    bench.append(begun()).unwrap();
+    let mut begin_anew = |at| {
+        let append = Append {
+            partition: bench.partition,
+            leader_epoch: bench.epoch(),
+            at: Offset(at),
+            start: Offset(9),
+            records: batch(9, 5).into(),
+            progress: Bytes::new(),
+        };
+        bench.operate(PartitionOp::Mirror(append.into())).unwrap();
+        let ends = bench.ends();
+        (ends.log_end.0, ends.open_transactions.len())
+    };
+    assert_eq!(begin_anew(0), (1, 1));
+    assert_eq!(begin_anew(1), (10, 0));
+}
+killed_by!(
+    CopierAppendsAnywhere,
+    a_log_begins_anew_without_its_transactions_for_a_copier_that_knows_its_end
+);
+killed_by!(
+    HoleKeepsTransactions,
+    a_log_begins_anew_without_its_transactions_for_a_copier_that_knows_its_end
+);
+
+#[test]
+fn a_copy_has_the_restored_epochs_of_its_source_and_an_id_that_is_new_here() {
+    let mut bench = Bench::new(&[1]);
+    let source_id = bench.partition.topic_id;
+    bench.cluster.delete(source_id);
+    let restored_epoch = Some(LeaderEpoch(5));
+    bench.change(TopicChange::Create(NewMirroredTopic {
+        name: "u".to_owned(),
+        source_id,
+        partitions: 1,
+        replication_factor: 1,
+        configs: Vec::new(),
+        first_epoch: LeaderEpoch(100),
+        restored_epoch,
+    }));
+    let copy = bench.cluster.view.image.topic_by_name("u").unwrap();
+    assert_ne!(copy.id, source_id);
+    assert_eq!(copy.restore.map(|it| it.newest_epoch), restored_epoch);
+}
+killed_by!(
+    DeletedIdReturns,
+    a_copy_has_the_restored_epochs_of_its_source_and_an_id_that_is_new_here
+);
+killed_by!(
+    CopyForgetsRestore,
+    a_copy_has_the_restored_epochs_of_its_source_and_an_id_that_is_new_here
+);
 
 #[test]
 fn a_fetch_beyond_the_end_waits_unless_its_epoch_is_over() {
@@ -371,6 +432,10 @@ fn the_seam_bounds_a_follower_and_is_of_the_present_leader() {
     assert_eq!(bench.cluster.view.image.offset(), before);
 }
 killed_by!(
+    TailBehindSeamKept,
+    the_seam_bounds_a_follower_and_is_of_the_present_leader
+);
+killed_by!(
     StaleSeamAccepted,
     the_seam_bounds_a_follower_and_is_of_the_present_leader
 );
@@ -391,6 +456,7 @@ fn an_opened_log_skips_and_aborts_once() {
     bench.change(TopicChange::Unfence(bench.partition.topic_id));
     assert_eq!(bench.produce(), Ok(Offset(13)));
 }
+killed_by!(SkipIgnored, an_opened_log_skips_and_aborts_once);
 killed_by!(OpenedWithoutAborts, an_opened_log_skips_and_aborts_once);
 
 #[test]

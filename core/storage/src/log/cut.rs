@@ -141,7 +141,9 @@ impl PartitionLog {
         self.restart_at(start);
         self.epochs = EpochHistory::default();
         self.producers = ProducerTable::default();
-        self.transactions.restart_at(start);
+        if !mutant!(HoleKeepsTransactions) {
+            self.transactions.restart_at(start);
+        }
         self.note_cut(Offset(i64::MIN), Some(start), removed, None);
         if let Some(switch) = &mut self.switch {
             (switch.at, switch.since) = (start, start);
