@@ -62,6 +62,9 @@ pub struct CheckArgs {
     from_config: Option<PathBuf>,
     #[command(flatten)]
     topics: Selection,
+    /// Check a move by backup and restore, and not one by a mirror.
+    #[arg(long)]
+    backup: bool,
     /// The same as --output json.
     #[arg(long)]
     json: bool,
@@ -132,12 +135,13 @@ fn survey(args: &CheckArgs, globals: &GlobalArgs) -> Result<Survey, BackupError>
         let why = "--brokers must be a cluster of Chronik that can restore: check that it is not the source, or upgrade it";
         return Err(Usage(why.to_owned()));
     }
-    let source = source::read(&mut there, &args.topics)?;
+    let source = source::read(&mut there, &args.topics, args.backup)?;
     Ok(Survey {
         target: target::read(&mut here, brokers, &source.topics)?,
         source,
         now_ms: now_ms(),
         is_whole: args.topics.is_everything(),
+        is_by_backup: args.backup,
     })
 }
 
@@ -175,7 +179,30 @@ fn is_denial(error: &ClientError) -> bool {
 }
 
 fn source_failure(error: ClientError) -> BackupError {
-    BackupError::Failed(format!("the source (--from): {}", about_source(&error)))
+    let why = match &error {
+        // The client would advise to start a server of Chronik.
+        ClientError::Unreachable {
+            brokers,
+            reason,
+            next,
+        } if next.contains("standalone") => {
+            format!(
+                "cannot reach any of {brokers}: {reason}. Check the address, and that the source runs"
+            )
+        }
+        ClientError::Unsupported {
+            address,
+            api: "Metadata",
+            theirs,
+            ..
+        } if theirs == "none" => {
+            format!(
+                "{address} is no broker's listener, but perhaps a controller's. Give the address that clients use"
+            )
+        }
+        _ => about_source(&error),
+    };
+    BackupError::Failed(format!("the source (--from): {why}"))
 }
 
 /// The client's advice names the option that holds a login.

@@ -25,6 +25,9 @@ impl FromStr for BrokerAddress {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        if let Some((listener, _)) = text.split_once("://") {
+            return Err(format!("expected HOST:PORT: leave out {listener}://"));
+        }
         let (host, port) = match text.strip_prefix('[') {
             Some(rest) => {
                 let (host, rest) = rest.split_once(']').ok_or("a ']' is missing")?;

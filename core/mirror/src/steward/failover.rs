@@ -38,6 +38,7 @@ pub(super) async fn step(steward: &Steward, order: &Order, skip: i32) -> Done {
         "Opened {} without the source.",
         promotion::size(&topics)
     )];
+    report.push("The source is not fenced. If it runs or returns, keep its producers away: for 24 hours the mirror sets their records aside.".to_owned());
     report.extend(transactions(steward, &places, &ends).await?);
     report.extend(lags(&places, &ends, now_ms));
     let open = |state: &mut State, lines: &mut Vec<String>| {

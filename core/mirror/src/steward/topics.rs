@@ -38,7 +38,22 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
             let is_orphan = mirrored.phase == Phase::Orphaned;
             (is_free && is_orphan && is_wanted(&stored, there, &seen)).then_some(Phase::Orphaned)
         });
-        if phase.is_some() || is_wanted(&stored, there, &seen) {
+        // A deleted mirror of the same name may have opened it.
+        let is_opened = stored.document.steward.opened.contains_key(name.as_str());
+        let phase = phase.filter(|it| *it != Phase::Open || is_opened);
+        let copier = here
+            .mirrored
+            .as_ref()
+            .filter(|it| it.phase == Phase::Following && view.image.mirror(&it.mirror).is_some());
+        if let Some(other) = copier.filter(|_| phase.is_none()) {
+            let note = || {
+                format!(
+                    "topic {name} is not copied, because mirror {} copies it",
+                    other.mirror
+                )
+            };
+            notes.extend(is_wanted(&stored, there, &seen).then(note));
+        } else if phase.is_some() || is_wanted(&stored, there, &seen) {
             match decide(here, phase, there) {
                 Ok(decided) => changes.extend(decided.into_iter().map(|it| (name.clone(), it))),
                 Err(note) => notes.push(note),

@@ -114,6 +114,11 @@ pub(super) async fn plan(
                     end.0
                 ));
             }
+            if end.0 > seam && !state.opened.contains_key(name) {
+                return Err(format!(
+                    "a mirror that was deleted has promoted {place}, and the source may have its records already. To copy the topic again, delete it here"
+                ));
+            }
             routes.insert(place.index().0, Route::new(seam, end.0));
         }
         planned.push((name.to_owned(), WriteBack { producer, routes }));
@@ -176,7 +181,7 @@ pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Done {
         let readers = groups::readers(&steward.here, &names).await?;
         if !readers.is_empty() {
             let why = format!(
-                "groups still read these topics here: {}. Stop their consumers first",
+                "groups still read these topics here: {}. Stop their consumers first, and wait until their sessions have ended",
                 listed(&readers)
             );
             return steward.refuse(order, &why).await;
@@ -210,12 +215,15 @@ pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Done {
         }
     }
     let refusals = Box::pin(offsets::copy(steward, &names, &mut Committed::new())).await?;
+    // There is no later pass, and the group would read its records again.
+    if let Some(refusal) = refusals.into_iter().next() {
+        return Err(refusal);
+    }
     let end = |state: &mut State, lines: &mut Vec<String>| {
         state.write_back.clear();
         state.notes.remove(SUBJECT);
         let size = promotion::size(&topics);
         lines.push(format!("The source has all records and offsets of {size}. They take no more records here: point the clients at the source."));
-        lines.extend(refusals.iter().map(|it| format!("Note: {it}.")));
         Vec::new()
     };
     steward.conclude(order, None, end).await

@@ -220,6 +220,11 @@ fn await_outcome(
                 if let Some(order) = document.steward.order().filter(|it| it.id == id) {
                     seen = Instant::now();
                     if !order.waits_for.is_empty() && order.line() != told {
+                        if told.is_empty() && !order.is_aborted {
+                            crate::tell(&format!(
+                                "the brokers go on even after Ctrl-C. To undo the command, run: mirror promote {name} --abort"
+                            ));
+                        }
                         told = order.line();
                         crate::tell(&plain(&told));
                     }

@@ -1,6 +1,6 @@
 //! `mirror status`: the documents from any broker, and each partition from its leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
@@ -147,7 +147,7 @@ impl Status {
             .following()
             .any(|it| it.progress.state >= State::Stopped);
         let has_topics =
-            self.topics.len() >= topics || self.document.steward.notes.contains_key("topics");
+            self.copied_topics() >= topics || self.document.steward.notes.contains_key("topics");
         has_stopped || (has_topics && all_copy)
     }
 
@@ -162,7 +162,7 @@ impl Status {
             .notes
             .get("topics")
             .and_then(|it| it.first());
-        let note = note.filter(|_| self.topics.len() < topics);
+        let note = note.filter(|_| self.copied_topics() < topics);
         held.map(|it| &it.progress.reason)
             .or(note)
             .map(|it| plain(it).to_string())
@@ -170,7 +170,8 @@ impl Status {
 
     /// Whether every partition has all that the source had at the first look. `first_ms` keeps that time by each leader's clock.
     fn has_passed(&self, first_ms: &mut BTreeMap<Option<NodeId>, i64>) -> bool {
-        let mut has_passed = !self.topics.is_empty();
+        let is_left_out = self.document.steward.notes.contains_key("topics");
+        let mut has_passed = self.copied_topics() > 0 || !(self.topics.is_empty() || is_left_out);
         for it in self.following() {
             let is_copying = it.progress.state == State::Copying;
             has_passed &= is_copying && {
@@ -179,6 +180,11 @@ impl Status {
             };
         }
         has_passed
+    }
+
+    /// A deleted mirror of the same name leaves topics behind that do not follow.
+    fn copied_topics(&self) -> usize {
+        self.topics.iter().filter(|it| it.follows()).count()
     }
 
     fn following(&self) -> impl Iterator<Item = &Partition> {
@@ -267,10 +273,12 @@ impl Status {
                 1 => format!("{topic} [{index}]: {reason}"),
                 _ => format!("{topic} [{index}] and {} more: {reason}", count - 1),
             });
+        let mut said = BTreeSet::new();
         reasons
             .chain(notes)
             .chain(self.groups.lines())
             .chain(self.document.steward.lines())
+            .filter(|it| said.insert(it.clone()))
             .collect()
     }
 

@@ -50,6 +50,7 @@ impl Round {
         }
         pairs.retain(|key, _| !round.obstacles.contains_key(key));
         let parcels = Box::pin(round.pack(steward, &pairs, turn)).await;
+        Box::pin(round.pass_deleted(steward, &pairs)).await;
         let note = |state: &mut State| {
             note(steward, state, &parcels, committed, pairs.len()).map(|()| Vec::new())
         };
@@ -166,6 +167,29 @@ impl Round {
             }
         }
         parcels
+    }
+
+    /// A partition that could not be read goes on at its log start, if that has passed its position. Kafka Streams deletes the
+    /// records of a repartition topic as soon as it has processed them.
+    async fn pass_deleted(&mut self, steward: &Steward, pairs: &BTreeMap<Key, Pair>) {
+        let unread = pairs.iter().filter(|it| self.obstacles.contains_key(it.0));
+        let places: Vec<_> = unread.map(|it| it.1.here.clone()).collect();
+        let starts = ends::marks(&steward.here, &places, Mark::Start).await;
+        let mut positions = steward.written.borrow_mut();
+        for (place, start) in places.iter().zip(starts) {
+            if let (Some(at), Ok(Offset(start))) = (positions.get_mut(&place.key()), start)
+                && at.here < start
+            {
+                steward.handle.warn(format!(
+                    "mirror {}: offsets {} to {} of {place} were deleted here before they were written back",
+                    steward.name,
+                    at.here,
+                    start - 1
+                ));
+                at.here = start;
+                self.obstacles.remove(&place.key());
+            }
+        }
     }
 
     async fn send(
