@@ -1,11 +1,14 @@
 """The pages for users, command by command."""
 
+import shlex
+from pathlib import Path
+
 import pytest
 
 from clients import kafka_tools
-from clients.harness import KAFKA_LIB, REPOSITORY
+from clients.harness import KAFKA_LIB, REPOSITORY, KafkaBroker
 from clients.tools import require_tool
-from manual.page import Step
+from manual.page import Step, steps
 from manual.terminal import Terminal
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
@@ -13,10 +16,16 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 DOCS = REPOSITORY / "docs"
 
 
-def start_broker(terminal: Terminal, options: str = "", metrics_port: int = 9990) -> None:
+def start_broker(terminal: Terminal, options: str = "") -> None:
     """The running broker that a page takes for granted."""
-    terminal.run(f"chronik standalone --metrics-port {metrics_port} {options} 2>> broker.log &")
-    terminal.check(Step("the start of a broker", f"curl -f localhost:{metrics_port}/readyz", retry=True))
+    terminal.run(f"chronik standalone --metrics-port 9990 {options} 2>> broker.log &")
+    terminal.check(Step("the start of a broker", "curl -f localhost:9990/readyz", retry=True))
+
+
+def require_kafka() -> None:
+    require_tool("java")
+    if not kafka_tools.installed():
+        pytest.skip("Kafka's jars are not fetched")
 
 
 def test_the_tutorial_does_what_it_shows(terminal: Terminal) -> None:
@@ -42,20 +51,26 @@ def test_the_searches_find_what_the_page_shows(terminal: Terminal) -> None:
 
 @pytest.mark.kafka_tools
 def test_the_programs_for_clients_print_their_record(terminal: Terminal) -> None:
-    require_tool("java")
-    if not kafka_tools.installed():
-        pytest.skip("Kafka's jars are not fetched")
+    require_kafka()
     (terminal.home / "libs").symlink_to(KAFKA_LIB)
     start_broker(terminal)
     terminal.follow(DOCS / "use/clients.md")
 
 
+@pytest.mark.kafka_tools
 @pytest.mark.parametrize("page", ["start/from-kafka.md", "operate/mirror.md"])
-def test_a_group_goes_on_after_the_migration(terminal: Terminal, page: str) -> None:
-    """The old cluster is a Chronik too: the tests in `mirror/` have Apache Kafka as the source."""
+def test_a_group_moves_from_apache_kafka_and_back(terminal: Terminal, tmp_path: Path, page: str) -> None:
+    require_kafka()
+    kafka = KafkaBroker(tmp_path / "kafka", {"offsets.topic.num.partitions": "1"})
+    terminal.run(f"OLD={kafka.bootstrap} NEW=localhost:9092; {shlex.join(kafka.command())} &> kafka.log &")
     start_broker(terminal)
-    start_broker(terminal, "--kafka-port 9192 --data-dir new", metrics_port=9991)
-    use = "seq 3 | chronik produce orders && chronik consume orders --group billing --from-beginning -n 2"
-    terminal.check(Step("the old cluster", f"OLD=localhost:9092 NEW=localhost:9192; {use}"))
-    terminal.follow(DOCS / page)
-    terminal.check(Step("the new cluster", "chronik consume orders -X $NEW --group billing -e -f value", shown="3"))
+    terminal.check(Step("the start of Kafka", "chronik topic create orders --if-not-exists -X $OLD", retry=True))
+    read = "chronik consume orders --group billing -f value"
+    terminal.check(Step("Kafka", f"seq 3 | chronik produce orders -X $OLD && {read} -X $OLD --from-beginning -n 2"))
+
+    for step in steps(DOCS / page):
+        terminal.check(step)
+        if "promote old --all" in step.command:
+            terminal.check(Step("Chronik", f"seq 4 5 | chronik produce orders && {read} -n 2", shown="3\n4"))
+
+    terminal.check(Step("Kafka again", f"seq 6 6 | chronik produce orders -X $OLD && {read} -X $OLD -e", shown="5\n6"))
