@@ -144,7 +144,8 @@ fn checked(append: Append) -> Result<PartitionOp, Refusal> {
     let end = append.at.max(append.start);
     let first = BatchHeader::parse(&append.records).ok();
     let from = first.map_or(end, |it| it.base_offset().min(end));
-    check_batches(&append.records, end..from, LeaderEpoch(i32::MAX)).map_err(told)?;
+    // Compaction at the source leaves gaps of any length.
+    check_batches(&append.records, end..from, LeaderEpoch(i32::MAX), i64::MAX).map_err(told)?;
     Ok(PartitionOp::Mirror(Box::new(append)))
 }
 

@@ -27,6 +27,8 @@ use super::{Context, HandlerError, Outcome, Request};
 
 /// Followers take offsets in this range.
 const OFFSETS: Range<i64> = 0..i64::MAX / 4;
+/// Kafka's index keeps offsets relative to the segment in 32 bits. A restore covers longer gaps with empty batches.
+const REACH: i64 = i32::MAX as i64;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -47,7 +49,7 @@ pub(super) fn handle(
             at,
             records,
         }) => restore_of(context, partition).and_then(|restore| {
-            check_batches(&records, begin..at, restore.newest_epoch)?;
+            check_batches(&records, begin..at, restore.newest_epoch, REACH)?;
             let op = PartitionOp::Restore(Box::new(RestoredBatches { begin, at, records }));
             Ok(ask_leader(reply, partition, op))
         }),
@@ -169,10 +171,12 @@ fn restore_of(context: &Context<'_>, partition: TopicPartition) -> Result<Restor
 }
 
 /// Checks what the leader's log and its followers rely on. The log begins at `log.start` and ends at `log.end`.
+/// A batch has to end within `reach` offsets of the one before.
 pub(super) fn check_batches(
     records: &[u8],
     log: Range<Offset>,
     newest_epoch: LeaderEpoch,
+    reach: i64,
 ) -> Result<(), RequestError> {
     if !OFFSETS.contains(&log.start.0) || !OFFSETS.contains(&log.end.0) {
         return Err(invalid("an offset is impossible"));
@@ -184,9 +188,11 @@ pub(super) fn check_batches(
         let batch = batch.and_then(|batch| batch.check_crc().map(|()| batch));
         let header = *batch.map_err(|error| corrupt(error.to_string()))?.header();
         let base = header.base_offset();
-        // A segment keeps offsets relative to its first one in 32 bits.
-        let reach = end..=end + i64::from(i32::MAX - header.last_offset_delta());
-        if !reach.contains(&base) || !OFFSETS.contains(&header.next_offset().0) {
+        let follows = base >= end && OFFSETS.contains(&base.0);
+        if !follows
+            || header.last_offset().since(end) > reach
+            || !OFFSETS.contains(&header.next_offset().0)
+        {
             return Err(corrupt(format!("offset {base} can not follow on {end}")));
         }
         if !(epoch..=newest_epoch).contains(&header.leader_epoch()) {
