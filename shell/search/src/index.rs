@@ -42,7 +42,7 @@ pub(crate) struct Indexes {
 /// The index of one log.
 #[derive(Debug, Clone)]
 struct LogIndex {
-    /// The directory of the log, which tells it from another one of its partition.
+    /// See [`logs::HeldLog::name`].
     of: Arc<str>,
     folder: Arc<Path>,
     shelf: Shelf,

@@ -122,9 +122,7 @@ impl Indexer {
     fn follow(&mut self, partitions: &[TopicPartition]) {
         let mut before = std::mem::take(&mut self.logs);
         for partition in partitions.iter().copied() {
-            let Some(of) = with_log(&*self.indexes.node, partition, |it| {
-                Arc::clone(&it.log.directory)
-            }) else {
+            let Some(of) = with_log(&*self.indexes.node, partition, |it| it.name()) else {
                 continue;
             };
             let known = before.remove(&partition);

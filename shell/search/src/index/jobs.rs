@@ -181,8 +181,7 @@ impl Job<'_> {
         look: impl FnOnce(&HeldLog<'_>) -> T,
     ) -> Result<T, Setback> {
         let seen = with_log(self.node, self.partition, |held| {
-            let is_same =
-                held.log.directory == self.index.of && held.log.generation == reading.generation;
+            let is_same = held.name() == self.index.of && held.log.generation == reading.generation;
             is_same.then(|| look(held))
         });
         seen.flatten().ok_or(Setback::NotNow)

@@ -1,6 +1,7 @@
 //! The logs of the shards, as the index sees them.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use chronik_http::Node;
 use chronik_model::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -55,9 +56,18 @@ pub(super) fn with_log<T>(
 }
 
 impl HeldLog<'_> {
+    /// Tells the log from others of its partition, and from itself before the cut of a mirror. Behind such a cut, the same
+    /// offsets and epochs may hold other records.
+    pub(super) fn name(&self) -> Arc<str> {
+        match self.log.cut_in.filter(|it| *it != LeaderEpoch::NONE) {
+            Some(LeaderEpoch(epoch)) => format!("{}.{epoch}", self.log.directory).into(),
+            None => Arc::clone(&self.log.directory),
+        }
+    }
+
     /// The slices that hold for this log now. The indexer may not have seen a truncation yet.
     pub(super) fn valid_part(&self, index: &LogIndex) -> Option<Shelf> {
-        let mut shelf = (index.of == self.log.directory).then(|| index.shelf.clone())?;
+        let mut shelf = (index.of == self.name()).then(|| index.shelf.clone())?;
         shelf.prune(self);
         Some(shelf)
     }
