@@ -1,5 +1,6 @@
 """What the brokers enforce for a mirrored topic, whatever its copier does: cuts, seams, producers and bad requests."""
 
+import json
 import random
 import struct
 import time
@@ -8,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from clusters import Cluster
-from confluent_kafka import KafkaError, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions
 from hand_copier import (
     APPEND,
@@ -25,6 +26,7 @@ from hand_copier import (
     change,
     commit_marker,
 )
+from indexing import INDEXED, find, slices, wait_indexed
 from mirrors import Mirror
 from moves import run
 from nodes import PATIENCE_S, make_nodes
@@ -32,7 +34,7 @@ from nodes import PATIENCE_S, make_nodes
 from clients import raw, wire
 from clients.deadline import wait_until
 from clients.harness import Broker
-from clients.reading import admin, delete_topic, messages
+from clients.reading import admin, create_topic, delete_topic, messages
 from clients.serving import BrokerFactory, scratch
 
 pytestmark = pytest.mark.chronik_only
@@ -207,6 +209,55 @@ def test_a_compacted_log_is_copied_anew_with_the_values_that_it_had_dropped(clus
     cluster.start()
     cluster.stop_and_compare("t")
     assert away.stored_batches("t", 0) == again
+
+
+def test_a_compacted_source_may_have_gaps_of_billions_of_offsets(cluster: Cluster) -> None:
+    cleaning = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "max.compaction.lag.ms": "1"}
+    copy, far = Copy(cluster.running, "t", cleaning), 5_000_000_000
+    copy.append(batch(far, 5, [b"kept"], key=b"rare"), batch(2 * far, 5, [b"replaced"]))
+    copy.append(batch(3 * far, 6, [b"new"]), batch(3 * far + 1, 6, [b"last"], key=b"other"))
+    expected = [(far, b"kept"), (3 * far, b"new"), (3 * far + 1, b"last")]
+    wait_until("compaction", PATIENCE_S, lambda: read(copy) == expected)
+    for loses_checkpoints in (False, True):
+        cluster.stop() if loses_checkpoints else cluster.kill9()
+        for node in cluster.nodes if loses_checkpoints else []:
+            for path in node.data_dir.glob("checkpoint.*"):
+                path.unlink()
+        cluster.start()
+        cluster.wait_in_sync("t")
+        wait_until("the same records", PATIENCE_S, lambda: read(copy) == expected)
+
+
+def test_no_search_index_outlives_a_cut(single: Broker) -> None:
+    copy = Copy(lambda: [single], "t", KEPT | INDEXED)
+    copy.append(*singles(range(10), b"old"))
+    wait_indexed(single)
+    old_slices = {path: path.read_bytes() for path in slices(single, "t")}
+    copy.cut(0)
+    copy.append(*singles(range(10), b"new"))
+    # As if the indexer had not looked while the log was short. Offsets and epochs are the same again.
+    single.stop()
+    for path in slices(single, "t"):
+        path.unlink()
+    for path, content in old_slices.items():
+        path.parent.mkdir(exist_ok=True)
+        path.write_bytes(content)
+    single.start()
+    wait_indexed(single)
+    assert find([single], "t", "new")[0] == ["new"] * 10
+
+
+def test_the_groups_of_the_source_are_held_when_create_returns(single: Broker, new_broker: BrokerFactory) -> None:
+    for group, topic in (("reader", "t"), ("stranger", "other")):
+        create_topic(single.bootstrap, topic, 1)
+        consumer = Consumer({"bootstrap.servers": single.bootstrap, "group.id": group})
+        consumer.commit(offsets=[TopicPartition(topic, 0, 0)], asynchronous=False)
+        consumer.close()
+    standby = new_broker(properties=SMALL)
+    standby.start()
+    mirror = Mirror("t", single, standby)
+    created = json.loads(mirror.create("-o", "json"))
+    assert [(it["group"], it["state"]) for it in created["groups"]] == [("reader", "held")]
 
 
 def test_a_mirrored_topic_refuses_all_that_would_make_it_differ(single: Broker) -> None:

@@ -1,8 +1,10 @@
 //! The groups in `mirror status`, as their coordinators know them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use chronik_client::{ClientError, ClientResult, Target, now_ms};
+use chronik_mirror::document::Names;
 use chronik_model::NodeId;
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
@@ -13,6 +15,11 @@ use chronik_protocol::own::mirror::Field;
 use serde_json::{Value, json};
 
 use super::admin::Admin;
+use crate::cluster::Cluster;
+
+/// A new mirror holds the source's groups within this time, unless something is in the way.
+const FIRST_HOLD: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// The groups that a mirror holds or has opened.
 #[derive(Debug)]
@@ -81,6 +88,34 @@ impl Groups {
     fn age_seconds(&self, entry: &HandoverEntry) -> Option<i64> {
         (entry.as_of_ms >= 0).then(|| (self.read_ms - entry.as_of_ms).max(0) / 1000)
     }
+}
+
+/// Waits until a new mirror holds those of the `chosen` groups that have offsets of these topics at the source. Until
+/// then a consumer could join here, and would begin at its `auto.offset.reset`. Returns a group that is not held in time.
+pub(super) fn wait_until_held(
+    (admin, there): (&mut Admin, &mut Cluster),
+    mirror: &str,
+    chosen: &Names,
+    topics: &BTreeSet<&str>,
+) -> Option<String> {
+    let deadline = Instant::now() + FIRST_HOLD;
+    let mut held = BTreeSet::new();
+    for group in there.some_groups().into_keys().filter(|it| chosen.has(it)) {
+        if held.contains(&group) || Instant::now() >= deadline {
+            continue;
+        }
+        let offsets = there.committed(&group).unwrap_or_default();
+        let is_reader = offsets.iter().any(|it| topics.contains(it.topic.as_str()));
+        while is_reader && !held.contains(&group) {
+            if Instant::now() >= deadline {
+                return Some(group);
+            }
+            std::thread::sleep(PAUSE);
+            let entries = Groups::read(admin, mirror).entries.into_iter();
+            held.extend(entries.map(|it| it.name));
+        }
+    }
+    None
 }
 
 fn is_opened(entry: &HandoverEntry) -> bool {

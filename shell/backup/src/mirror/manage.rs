@@ -1,11 +1,13 @@
 //! `mirror create`, `pause`, `resume` and `delete`.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chronik_cli::{GlobalArgs, OutputFormat};
-use chronik_client::{BrokerAddress, Target, now_ms, parse_rate};
+use chronik_client::{BrokerAddress, Login, Target, now_ms, parse_rate};
+use chronik_mirror::aside;
 use chronik_mirror::document::{Document, Names, Source};
 use chronik_mirror::steward::Rules;
 use chronik_model::TopicName;
@@ -16,8 +18,10 @@ use clap::Args;
 use serde_json::json;
 
 use super::admin::{Admin, document_of};
+use super::groups::wait_until_held;
 use super::status::Status;
 use crate::args::{Selection, parse_age};
+use crate::cluster::Cluster;
 use crate::error::BackupError::{self, Faulty, Usage};
 
 /// Arguments of `mirror create`.
@@ -29,7 +33,7 @@ pub struct CreateArgs {
     /// Brokers of the source, as the nodes of this cluster reach them.
     #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT")]
     from: Vec<BrokerAddress>,
-    /// Kafka's client properties for the source. Every node needs a file of this name in chronik.mirror.config.dir.
+    /// Kafka's client properties for the source, with the addresses of --from in bootstrap.servers. Every node needs a file of this name in chronik.mirror.config.dir.
     #[arg(long, value_name = "FILE")]
     from_config: Option<PathBuf>,
     #[command(flatten)]
@@ -73,7 +77,9 @@ pub struct NameArgs {
 
 pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
     let (mut admin, name) = (Admin::new(globals)?, &args.name);
-    let config = args.from_config.as_deref().map(config_name).transpose()?;
+    let bootstrap: Vec<_> = args.from.iter().map(ToString::to_string).collect();
+    let config = args.from_config.as_deref();
+    let config = config.map(|it| config_name(it, &bootstrap)).transpose()?;
     let (mut there, _, cluster_id, _) =
         super::both(&args.from, args.from_config.as_deref(), globals)?;
     if cluster_id.is_empty() {
@@ -90,21 +96,17 @@ pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> Result<(), Back
         .iter()
         .filter(|it| !it.internal)
         .map(|it| it.name.as_str());
-    let unmatched = args
-        .topics
-        .unmatched(names.clone())
-        .map(|it| format!("--topic {it} matches no topic yet"));
-    for note in unmatched
-        .into_iter()
-        .chain(args.topics.idle_exclusions(names.clone()))
-    {
+    let unmatched = args.topics.unmatched(names.clone());
+    let unmatched = unmatched.map(|it| format!("--topic {it} matches no topic yet"));
+    let idle = args.topics.idle_exclusions(names.clone());
+    for note in unmatched.into_iter().chain(idle) {
         crate::tell(&note);
     }
     let is_whole = args.topics.names().included.is_empty();
     let usual = if is_whole { Rules::All } else { Rules::Topics };
     let document = Document {
         source: Source {
-            bootstrap: args.from.iter().map(ToString::to_string).collect(),
+            bootstrap,
             config,
             cluster_id,
         },
@@ -116,6 +118,7 @@ pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> Result<(), Back
         rules: args.rules.unwrap_or(usual),
         since_ms: args.since_ms,
         rate_bytes: args.rate,
+        continues_logs: has_copies(&mut admin)?,
         created_ms: now_ms(),
         ..Document::default()
     };
@@ -129,10 +132,31 @@ pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> Result<(), Back
             )));
         }
     }
-    let chosen = names.filter(|it| args.topics.has(it)).count();
-    let status = Status::until(&mut admin, name, FIRST_LOOK, |it| it.has_begun(chosen))?;
+    let chosen = names.filter(|it| args.topics.has(it) && !it.ends_with(aside::SUFFIX));
+    let chosen = chosen.collect();
+    first_look((&mut admin, &mut there), args, &document, &chosen, globals)
+}
+
+/// Prints the status of a new mirror, once it copies the `chosen` topics and holds their groups.
+fn first_look(
+    (admin, there): (&mut Admin, &mut Cluster),
+    CreateArgs { name, .. }: &CreateArgs,
+    document: &Document,
+    chosen: &BTreeSet<&str>,
+    globals: &GlobalArgs,
+) -> Result<(), BackupError> {
+    let mut status = Status::until(admin, name, FIRST_LOOK, |it| it.has_begun(chosen.len()))?;
+    let trouble = status.trouble(chosen.len());
+    if trouble.is_none() {
+        if let Some(group) = wait_until_held((admin, there), name, &document.groups, chosen) {
+            crate::tell(&format!(
+                "the mirror does not hold group {group:?} yet, or this cluster has a group of that name. Move a group only when this lists it: mirror status {name} -o json"
+            ));
+        }
+        status = Status::until(admin, name, Duration::ZERO, |_| true)?;
+    }
     status.print(false, globals.output)?;
-    match status.trouble(chosen) {
+    match trouble {
         Some(why) => Err(Faulty(format!(
             "mirror {name} is created and keeps trying, but {why}"
         ))),
@@ -216,7 +240,17 @@ fn say(globals: &GlobalArgs, name: &str, result: &str, more: &str) -> Result<(),
     }?)
 }
 
-fn config_name(path: &Path) -> Result<String, BackupError> {
+/// Whether a topic holds a copy that a new mirror could go on with.
+fn has_copies(admin: &mut Admin) -> Result<bool, BackupError> {
+    let topics = admin.describe()?.topics;
+    let mut mirrored = topics.iter().filter_map(|it| it.mirrored.as_ref());
+    Ok(mirrored.any(|it| it.phase != Phase::Open))
+}
+
+/// The name of a file that the nodes would take for these addresses.
+fn config_name(path: &Path, bootstrap: &[String]) -> Result<String, BackupError> {
+    Login::for_servers(path, bootstrap)
+        .map_err(|why| Usage(format!("--from-config {}: {why}", path.display())))?;
     let name = path
         .file_name()
         .and_then(|it| it.to_str())
