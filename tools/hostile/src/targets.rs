@@ -13,6 +13,7 @@ mod handlers;
 mod headers;
 mod logins;
 mod metadata;
+mod mirrors;
 mod properties;
 mod reads;
 mod recovery;
@@ -42,6 +43,7 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
     let without_snapshot = samples::directory(0);
     let mut targets: Vec<(Share, Box<dyn Target>)> = vec![
         (200, Box::new(handlers::Handlers::new())),
+        (30, Box::new(handlers::Handlers::with_mirror())),
         (100, Box::new(decoders::Decoders::new())),
         (10, Box::new(frames::Frames::new())),
         (40, Box::new(headers::Headers::new())),

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_model::{ErrorCode, Mono, Now};
+use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition};
 use chronik_node::{
     Client, ClusterView, ConnectionId, Directory, DirectoryInput, Frontend, FrontendInput,
     FrontendOutput, Message, Order, PartitionAnswer, PeersInput, Pieces, Quorum, QuorumInput,
@@ -138,6 +138,16 @@ impl Node {
     #[must_use]
     pub const fn view(&self) -> Option<&Arc<ClusterView>> {
         self.view.as_ref()
+    }
+
+    /// The end of a partition's log, if there is a usable one.
+    #[must_use]
+    pub fn log_end(&self, partition: TopicPartition) -> Option<Offset> {
+        let found = self
+            .shards
+            .iter()
+            .find_map(|it| it.committed_log(partition));
+        found.map(|(log, _)| log.log_end)
     }
 
     fn deadline(&self) -> Option<Mono> {

@@ -11,7 +11,7 @@ use chronik_node::{ClusterView, ConnectionId, FrameLimits, FrameReader, Pieces};
 use chronik_protocol::produce::ProduceRequest;
 use chronik_protocol::{ApiKey, RequestHeader};
 
-use super::{samples, wire};
+use super::{mirrors, samples, wire};
 use crate::allocator::measure;
 use crate::chance::{index, one_in, pick};
 use crate::mutate::mutate;
@@ -34,12 +34,16 @@ const MOST_WAITING: usize = 8;
 const FRAMES_PER_JUMP: u64 = 64;
 /// How far it jumps: beyond any session, deadline or rebalance.
 const JUMP_MS: i64 = 400_000;
+/// Frames after which a broker with a mirror is killed and recovered. A new one takes its place: the mirror may be gone.
+const FRAMES_PER_MIRROR: u64 = 300;
 
 /// The target that sends requests through a whole broker. An input is a frame.
 #[derive(Debug)]
 pub(super) struct Handlers {
     requests: Requests,
     batches: Vec<Vec<u8>>,
+    /// Whether the broker has a mirror, and most requests are those of mirrors.
+    has_mirror: bool,
     alive: Option<Alive>,
 }
 
@@ -61,13 +65,24 @@ impl Handlers {
         Self {
             requests: Requests::new(samples::batches()),
             batches: samples::batches(),
+            has_mirror: false,
             alive: None,
+        }
+    }
+
+    pub(super) fn with_mirror() -> Self {
+        Self {
+            has_mirror: true,
+            ..Self::new()
         }
     }
 
     fn alive(&mut self) -> Result<&mut Alive, Failure> {
         if self.alive.is_none() {
-            let alive = Alive::start()?;
+            let mut alive = Alive::start()?;
+            if self.has_mirror {
+                mirrors::begin(&mut alive.node, &mut alive.good)?;
+            }
             self.requests.topic_ids = alive.good.topic_ids(&alive.node);
             self.requests.members.clear();
             self.alive = Some(alive);
@@ -76,6 +91,13 @@ impl Handlers {
     }
 
     fn request(&mut self, rng: &mut Rng) -> Vec<u8> {
+        if self.has_mirror
+            && !one_in(rng, 4)
+            && let Some(alive) = &self.alive
+            && let Some(frame) = mirrors::request(rng, &alive.node, &self.batches)
+        {
+            return frame;
+        }
         let at = index(rng, self.requests.apis.len());
         let api = self.requests.apis[at].clone();
         if api.key == ApiKey::Produce && one_in(rng, 2) {
@@ -91,7 +113,11 @@ impl Handlers {
 
 impl Target for Handlers {
     fn name(&self) -> &'static str {
-        "handlers"
+        if self.has_mirror {
+            "mirrors"
+        } else {
+            "handlers"
+        }
     }
 
     fn generate(&mut self, rng: &mut Rng) -> Vec<u8> {
@@ -101,7 +127,8 @@ impl Target for Handlers {
             .map(|alive| std::mem::take(&mut alive.hostile.members));
         self.requests.members.extend(learned.unwrap_or_default());
         let mut frame = self.request(rng);
-        if !one_in(rng, 4) {
+        // A mirror gets far only by requests that are whole.
+        if one_in(rng, 4) == self.has_mirror {
             let other = self.request(rng);
             mutate(rng, &mut frame, &other);
         }
@@ -113,6 +140,10 @@ impl Target for Handlers {
         let result = alive.handle(input);
         if result.is_err() || alive.partitions > MOST_PARTITIONS {
             self.alive = None;
+        }
+        let is_due = |it: &mut Alive| self.has_mirror && it.frames == FRAMES_PER_MIRROR;
+        if let Some(killed) = self.alive.take_if(is_due) {
+            Node::start(killed.node.into_disk())?;
         }
         result
     }
@@ -297,7 +328,7 @@ fn create_topic_frame(name: &str) -> Bytes {
     body.into()
 }
 
-fn header(key: ApiKey, version: i16) -> Vec<u8> {
+pub(super) fn header(key: ApiKey, version: i16) -> Vec<u8> {
     let mut out = Vec::new();
     out.extend(key.code().to_be_bytes());
     out.extend(version.to_be_bytes());
@@ -306,7 +337,7 @@ fn header(key: ApiKey, version: i16) -> Vec<u8> {
     out
 }
 
-fn short_string(text: &str) -> Vec<u8> {
+pub(super) fn short_string(text: &str) -> Vec<u8> {
     let mut out = i16::try_from(text.len())
         .unwrap_or(0)
         .to_be_bytes()
@@ -383,6 +414,9 @@ impl Client {
             .find(|row| row.api_key.code() == header.api_key);
         let form = row.filter(|row| row.contains(header.api_version));
         let form = form.map(|row| (row.api_key, header.api_version));
+        let mut own = [ApiKey::Mirror, ApiKey::Handover].into_iter();
+        let own = own.find(|it| it.code() == header.api_key && header.api_version == 0);
+        let form = form.or(own.zip(Some(0)));
         if let Some((ApiKey::Produce, version)) = form {
             let unanswered = ProduceRequest::decode(&body, version).is_ok_and(|it| it.acks == 0);
             if unanswered {

@@ -1,5 +1,6 @@
 //! A frontend with an authorizer: nothing is served without a right.
 
+mod mirrors;
 mod samples;
 
 use std::sync::Arc;

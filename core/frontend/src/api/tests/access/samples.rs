@@ -139,7 +139,7 @@ fn topic_t(cluster: &Cluster) -> chronik_model::TopicId {
     cluster.view.image.topic_by_name("t").unwrap().id
 }
 
-fn raw(row: &Row, body: &[u8]) -> Bytes {
+pub(super) fn raw(row: &Row, body: &[u8]) -> Bytes {
     let header = RequestHeader {
         api_key: row.key.code(),
         api_version: row.min_version,
