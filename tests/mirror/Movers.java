@@ -19,7 +19,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
  */
 public class Movers {
     static String bootstrap;
-    static volatile boolean isWriting = true;
+    static volatile boolean isWriting = true, isReading = true;
     static final AtomicInteger sent = new AtomicInteger(), acknowledged = new AtomicInteger();
     static final Map<String, Set<String>> seen = new ConcurrentHashMap<>();
     static final Map<String, KafkaProducer<String, String>> producers = new HashMap<>();
@@ -49,6 +49,7 @@ public class Movers {
                 return sent + " " + acknowledged + " " + seen.get("classic").size() + " " + seen.get("consumer").size();
             }
             case "stop" -> isWriting = false;
+            case "leave" -> isReading = false;
             case "init" -> {
                 producers.put(words[1], producer(Map.of("transactional.id", words[2], "transaction.timeout.ms", 5_000)));
                 producers.get(words[1]).initTransactions();
@@ -89,9 +90,10 @@ public class Movers {
         config.put("auto.commit.interval.ms", 500);
         var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(List.of(topic));
-        while (true) {
+        while (isReading) {
             consumer.poll(Duration.ofSeconds(1)).forEach(record -> seen.get(protocol).add(record.value()));
         }
+        consumer.close();
     }
 
     static KafkaProducer<String, String> producer(Map<String, Object> own) {

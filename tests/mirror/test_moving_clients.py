@@ -1,6 +1,7 @@
-"""Groups, producers and Kafka Streams move from Apache Kafka to three nodes. Kafka starts once."""
+"""Groups, producers and Kafka Streams move from Apache Kafka to three nodes, and back. Kafka starts once."""
 
 import random
+import shutil
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
@@ -26,13 +27,18 @@ from clients.serving import scratch, serve
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 
 PARTITIONS = 3
-VOCABULARY = 10
+WORDS, VOCABULARY = 5, 40
 # So many more records show that a client works.
 PROGRESS = 50
 # Three rounds of the mirror, in which something must not happen.
 QUIET_S = 3.0
 LOOK_EVERY_S = 0.5
+PROTOCOLS = ("classic", "consumer")
 JAVA = ("producer", "classic group", "consumer group")
+# Streams deletes the records of this topic once it has counted them.
+REPARTITION = "words-KSTREAM-AGGREGATE-STATE-STORE-0000000003-repartition"
+CHANGELOG = REPARTITION.replace("repartition", "changelog")
+KEPT = ("words-input", "words-output", "words-numbers", "words-atomic")
 FEW_PARTITIONS = {
     "offsets.topic.num.partitions": "3",
     "transaction.state.log.num.partitions": "3",
@@ -127,13 +133,24 @@ def wait_committed(bootstrap: str, group: str, topic: str, test: Callable[[list[
         return wait_until(f"the offsets of {group}", PATIENCE_S, passed)
 
 
-def values(bootstrap: str, topic: str) -> list[bytes]:
-    """What is committed."""
+def records(bootstrap: str, topic: str) -> list[tuple[int, int, bytes]]:
+    """Partition, offset and value of what is committed."""
     starts = [TopicPartition(topic, one, OFFSET_BEGINNING) for one in range(PARTITIONS)]
-    return [one.value() for one in messages(bootstrap, starts, isolation_level="read_committed")]
+    found = messages(bootstrap, starts, isolation_level="read_committed")
+    return sorted((one.partition(), one.offset(), one.value()) for one in found)
 
 
-@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def values(bootstrap: str, topic: str) -> list[bytes]:
+    return [value for _, _, value in records(bootstrap, topic)]
+
+
+def marks(bootstrap: str, topic: str) -> list[tuple[int, int]]:
+    """The start and the end of each partition."""
+    with closing(consumer(bootstrap)) as client:
+        return [client.get_watermark_offsets(TopicPartition(topic, one), PATIENCE_S) for one in range(PARTITIONS)]
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_a_group_moves_by_a_rolling_restart_and_reads_each_record_once(
     old: Old, new: Cluster, topic: str, protocol: str
 ) -> None:
@@ -196,92 +213,151 @@ def test_offsets_wait_for_an_open_transaction_and_kafkas_tools_read_them(old: Ol
     assert '"offset":8' in run_tool(DUMP_LOG, "--offsets-decoder", "--files", files)
 
 
-def test_a_whole_cluster_moves_and_no_client_is_restarted(
+class Clients:
+    """Kafka Streams and groups of librdkafka read lines of words. Java's clients write and read numbers."""
+
+    def __init__(self, stack: ExitStack, bootstrap: str, folder: Path):
+        (folder / "movers").mkdir()
+        self.streams = stack.enter_context(count_words(bootstrap, folder))
+        arguments = (Path(__file__).with_name("Movers.java"), bootstrap, "words-numbers", "words-atomic")
+        self.java = stack.enter_context(closing(Jvm("kafka_streams", folder / "movers", *arguments)))
+        self.members = word_readers(stack, bootstrap)
+
+    def wait_for(self, bootstrap: str, lines: int, numbers: int) -> dict[str, int]:
+        """The seconds that each client took to come so far."""
+        taken, began = dict[str, int](), time.monotonic()
+
+        def have_come() -> bool:
+            for one in (self.streams, *self.members):
+                one.check()
+            offsets = wait_committed(bootstrap, "words", "words-input", bool)
+            ahead = {"Streams": sum(one.offset for one in offsets) - lines}
+            ahead |= {f"Java's {who}": it - numbers for who, it in zip(JAVA, counts(self.java)[1:])}
+            ahead |= {f"librdkafka's {who}": len(set(it.seen)) - lines for who, it in zip(JAVA[1:], self.members)}
+            for who in (who for who, it in ahead.items() if it >= 0):
+                taken.setdefault(who, round(time.monotonic() - began))
+            time.sleep(LOOK_EVERY_S)
+            return len(taken) == len(ahead)
+
+        try:
+            wait_until("all clients", PATIENCE_S, have_come)
+        except TimeoutError as error:
+            error.add_note(f"only these have come: {taken}\n{self.streams.tail()}\n{self.java.tail()}")
+            raise
+        return taken
+
+
+def count_words(bootstrap: str, folder: Path) -> closing[Jvm]:
+    arguments = (bootstrap, "words-input", "words-output", folder / "state")
+    return closing(Jvm("kafka_streams", folder, REPOSITORY / "tests/transactions/CountWords.java", *arguments))
+
+
+def word_readers(stack: ExitStack, bootstrap: str) -> list[Member]:
+    return [stack.enter_context(closing(Member(bootstrap, f"c-{it}", "words-input", it))) for it in PROTOCOLS]
+
+
+def test_a_whole_cluster_moves_without_a_restart_of_clients_and_then_moves_back(
     old: Old, new: Cluster, tmp_path: Path, record_property: Callable
 ) -> None:
-    source, name = old.broker.bootstrap, Door()
-    for topic in ("words-input", "words-output", "words-numbers", "words-atomic"):
+    source, chance = old.broker.bootstrap, random.Random(1)
+    line = lambda number: b" ".join(
+        [b"%d" % number, *(b"w%d" % chance.randrange(VOCABULARY) for _ in range(WORDS - 1))]
+    )
+    for topic in KEPT:
         create_topic(source, topic, PARTITIONS)
-    for protocol in ("classic", "consumer"):
+    for protocol in PROTOCOLS:
         commit(source, f"java-{protocol}", "words-numbers", 0)
         commit(source, f"c-{protocol}", "words-input", 0)
     mirror(new, "create", "old", "--from", source, "--topic", "words-*")
-    chance = random.Random(1)
-    line = lambda number: b"%d word-%d" % (number, chance.randrange(VOCABULARY))
-    with ExitStack() as stack:
-        own = lambda it: stack.enter_context(closing(it))
-        own(name).open(old.port)
-        (tmp_path / "movers").mkdir()
-        arguments = (name.address, "words-input", "words-output", tmp_path / "state")
-        streams = own(Jvm("kafka_streams", tmp_path, REPOSITORY / "tests/transactions/CountWords.java", *arguments))
-        arguments = (name.address, "words-numbers", "words-atomic")
-        java = own(Jvm("kafka_streams", tmp_path / "movers", Path(__file__).with_name("Movers.java"), *arguments))
-        members = [own(Member(name.address, f"c-{it}", "words-input", it)) for it in ("classic", "consumer")]
 
-        def wait_for_all(bootstrap: str, lines: int, numbers: int) -> dict[str, int]:
-            """The seconds that each client took to come so far."""
-            taken, began = dict[str, int](), time.monotonic()
+    with closing(Door()) as name, ExitStack() as running:
+        name.open(old.port)
+        clients = Clients(running, name.address, tmp_path)
+        with closing(Input(name.address, "words-input", PARTITIONS, line)) as first:
+            record_property("The move in", move_in(old, new, name, clients, first))
+        obey(clients.java, "stop")
+        wait_until("Java's last records", PATIENCE_S, lambda: len(set(counts(clients.java))) == 1)
+        clients.wait_for(new.bootstrap, len(first.written), numbers := counts(clients.java)[0])
+        assert_each_once(new.bootstrap, first.written, numbers)
+        for topic in (*KEPT, CHANGELOG):
+            assert not set(records(source, topic)) - set(records(new.bootstrap, topic)), f"offsets of {topic} differ"
+        mirror(new, "verify", "old")
 
-            def have_come() -> bool:
-                for one in (streams, *members):
-                    one.check()
-                offsets = wait_committed(bootstrap, "words", "words-input", bool)
-                ahead = {"Streams": sum(one.offset for one in offsets) - lines}
-                ahead |= {f"Java's {who}": it - numbers for who, it in zip(JAVA, counts(java)[1:])}
-                ahead |= {f"librdkafka's {who}": len(set(it.seen)) - lines for who, it in zip(JAVA[1:], members)}
-                for who in (who for who, it in ahead.items() if it >= 0):
-                    taken.setdefault(who, round(time.monotonic() - began))
-                time.sleep(LOOK_EVERY_S)
-                return len(taken) == len(ahead)
+        has_purged = lambda: all(
+            a[0] > b[1] for a, b in zip(marks(new.bootstrap, REPARTITION), marks(source, REPARTITION))
+        )
+        wait_until("Streams to delete records that Kafka never had", PATIENCE_S, has_purged)
+        mirror(new, "reverse", "old")
+        obey(clients.java, "leave")
+        with closing(Input(new.bootstrap, "words-input", PARTITIONS, lambda it: line(-1 - it))) as second:
+            clients.wait_for(new.bootstrap, len(first.written) + PROGRESS, numbers)
+            # Streams is killed at its work, and the lines that come from now on are counted in Kafka.
+            running.close()
+            goal = len(second.written) + PROGRESS
+            wait_until("further lines", PATIENCE_S, lambda: len(second.written) >= goal)
 
-            try:
-                wait_until("all clients", 2 * PATIENCE_S, have_come)
-            except TimeoutError as error:
-                error.add_note(f"only these have come: {taken}\n{streams.tail()}\n{java.tail()}")
-                raise
-            return taken
+    move_back(old, new, tmp_path, clients.members, first.written + second.written)
+    assert_each_once(source, first.written + second.written, numbers)
+    for protocol in PROTOCOLS:
+        found = wait_committed(source, f"java-{protocol}", "words-numbers", bool)
+        assert [one.offset for one in found] == [end for _, end in marks(source, "words-numbers")]
+    record_property(
+        "The move back", f"{WORDS * len(first.written + second.written)} words and {numbers} numbers, each once"
+    )
 
-        with closing(Input(name.address, "words-input", PARTITIONS, line)) as writer:
-            wait_until("counts in Kafka", 2 * PATIENCE_S, lambda: len(values(source, "words-output")) >= PROGRESS)
-            wait_for_all(source, len(writer.written), PROGRESS)
-            obey(
-                java,
-                "init zombie one",
-                "write zombie 1",
-                "commit zombie",
-                "init heir one",
-                "write heir 2",
-                "commit heir",
-            )
-            obey(java, "init slow two", "write slow lost")
-            name.close()
-            old.door.close()
-            began = time.monotonic()
-            mirror(new, "promote", "old", "--all", "--fenced")
-            name.open(new.nodes[0].port)
-            promoted_s = time.monotonic() - began
-            taken = wait_for_all(new.bootstrap, len(writer.written) + PROGRESS, counts(java)[0] + PROGRESS)
-            moved = f"promoted in {promoted_s:.1f} s, at work again after {taken} s"
 
-            obey(java, "write heir 3", "commit heir", "more slow half")
-            assert java.ask("commit slow") != "ok"
-            obey(java, "abort slow", "write slow 4", "commit slow")
-            assert {java.ask("write zombie never"), java.ask("commit zombie")} != {"ok"}
-        obey(java, "stop")
-        wait_until("Java's last records", PATIENCE_S, lambda: len(set(counts(java))) == 1)
-        expected = Counter(word for one in writer.written for word in one.split())
-        wait_until("all counts", PATIENCE_S, lambda: len(values(new.bootstrap, "words-output")) >= expected.total())
-        wait_for_all(new.bootstrap, len(writer.written), sent := counts(java)[0])
+def move_in(old: Old, new: Cluster, name: Door, clients: Clients, writer: Input) -> str:
+    """Returns how long it took."""
+    source, java = old.broker.bootstrap, clients.java
+    wait_until("counts in Kafka", PATIENCE_S, lambda: len(values(source, "words-output")) >= PROGRESS)
+    clients.wait_for(source, len(writer.written), PROGRESS)
+    obey(java, "init zombie one", "write zombie 1", "commit zombie", "init heir one", "write heir 2", "commit heir")
+    obey(java, "init slow two", "write slow lost")
+    name.close()
+    old.door.close()
+    began = time.monotonic()
+    mirror(new, "promote", "old", "--all", "--fenced")
+    name.open(new.nodes[0].port)
+    promoted_s = time.monotonic() - began
+    taken = clients.wait_for(new.bootstrap, len(writer.written) + PROGRESS, counts(java)[0] + PROGRESS)
+
+    obey(java, "write heir 3", "commit heir", "more slow half")
+    assert java.ask("commit slow") != "ok"
+    obey(java, "abort slow", "write slow 4", "commit slow")
+    assert {java.ask("write zombie never"), java.ask("commit zombie")} != {"ok"}
+    return f"promoted in {promoted_s:.1f} s, at work again after {taken} s"
+
+
+def move_back(old: Old, new: Cluster, folder: Path, stopped: list[Member], lines: list[bytes]) -> None:
+    """As the manual says. Each group must go on exactly where it has stopped."""
+    source = old.broker.bootstrap
+    has_left = lambda: "Empty" in run(new.running()[0], "group", "describe", "words")[0]
+    wait_until("the session of Streams to end", PATIENCE_S, has_left)
+    assert "Note" not in mirror(new, "reverse", "old", "--finish")
+    for topic in (*KEPT, CHANGELOG):
+        assert_same(values(source, topic), values(new.bootstrap, topic), f"the records of {topic}")
+    new.stop()
     old.door.open(old.port)
+    shutil.rmtree(folder / "state")
+    with ExitStack() as stack:
+        streams = stack.enter_context(count_words(old.door.address, folder))
+        for here, there in zip(stopped, word_readers(stack, old.door.address)):
+            there.wait_for(len(rest := set(lines) - set(here.seen)))
+            assert sorted(there.seen) == sorted(rest)
+        wait_committed(source, "words", "words-input", lambda offsets: streams.check() or sum(offsets) == len(lines))
+        wait_until("all counts", PATIENCE_S, lambda: len(values(source, "words-output")) >= WORDS * len(lines))
 
-    assert sorted(values(new.bootstrap, "words-input")) == sorted(writer.written)
-    assert_same(sorted(map(int, values(new.bootstrap, "words-numbers"))), range(sent), "the numbers")
-    assert values(new.bootstrap, "words-atomic") == [b"1", b"2", b"3", b"4"]
+
+def assert_each_once(bootstrap: str, lines: list[bytes], numbers: int) -> None:
+    expected = Counter(word for one in lines for word in one.split())
+    wait_until("all counts", PATIENCE_S, lambda: len(values(bootstrap, "words-output")) >= expected.total())
+    assert_same(sorted(values(bootstrap, "words-input")), sorted(lines), "the lines")
+    assert_same(sorted(map(int, values(bootstrap, "words-numbers"))), range(numbers), "the numbers")
+    assert values(bootstrap, "words-atomic") == [b"1", b"2", b"3", b"4"]
     found = defaultdict(list)
-    for word, count in map(bytes.split, values(new.bootstrap, "words-output")):
+    for word, count in map(bytes.split, values(bootstrap, "words-output")):
         found[word].append(int(count))
     assert found == {word: list(range(1, total + 1)) for word, total in expected.items()}
-    record_property("The whole move", f"{moved}; {expected.total()} words and {sent} numbers, each once")
 
 
 def counts(java: Jvm) -> list[int]:
