@@ -291,6 +291,9 @@ def test_a_whole_cluster_moves_without_a_restart_of_clients_and_then_moves_back(
         obey(clients.java, "leave")
         with closing(Input(new.bootstrap, "words-input", PARTITIONS, lambda it: line(-1 - it))) as second:
             clients.wait_for(new.bootstrap, len(first.written) + PROGRESS, numbers)
+            new.controller().kill9()
+            new.start()
+            clients.wait_for(new.bootstrap, len(first.written + second.written) + PROGRESS, numbers)
             # Streams is killed at its work, and the lines that come from now on are counted in Kafka.
             running.close()
             goal = len(second.written) + PROGRESS

@@ -1,4 +1,4 @@
-"""What operators do wrong in a move from Apache Kafka, which starts once. Each mistake gets its remedy, and loses nothing."""
+"""What operators do wrong in a move from Apache Kafka, which starts once."""
 
 import signal
 import subprocess
