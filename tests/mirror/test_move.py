@@ -4,6 +4,7 @@ Tests have topics of their own there, and look at those only.
 """
 
 import json
+import re
 import struct
 import time
 import zlib
@@ -164,20 +165,23 @@ def test_a_check_changes_nothing_and_a_move_without_problems_works(
     state = lambda: [run(it, "topic", "list", "--internal")[0] for it in (source.broker, target)]
     before = state()
 
-    found = findings(target, source.broker.bootstrap, "--topic", topic)
+    found = findings(target, source.broker.bootstrap, "--topic", topic, "--backup")
+    live, _ = run(target, "mirror", "check", "--from", source.broker.bootstrap, "--topic", topic)
 
     assert state() == before
+    run(source.broker, "produce", topic, "The fence was only tried, so a record of this size still passes.")
+    assert re.search("^ok +mirror .*\nok +fence ", live, re.MULTILINE) and "estore" not in live, live
     assert subjects(found, "warning", "settings", "preallocate has no effect") == [topic]
     assert subjects(found, "warning", "settings", "flush.messages") == [topic]
     assert subjects(found, "warning", "brokers", "do not move") == ["num.partitions=2 (here 1)"]
     assert subjects(found, "warning", "logins", "does not offer") == ["PLAINTEXT"]
-    text, _ = run(target, "mirror", "check", "--from", source.broker.bootstrap, "--topic", topic)
+    text, _ = run(target, "mirror", "check", "--from", source.broker.bootstrap, "--topic", topic, "--backup")
     assert "topics: 1, partitions: 2" in text and "-> Restore with --unset flush.messages" in text
     assert "needs about 0 bytes" not in text
 
     run(source.broker, "backup", "create", tmp_path / "move", "--topic", topic)
     run(target, "backup", "restore", tmp_path / "move")
-    found = findings(target, source.broker.bootstrap, "--topic", topic, status=3)
+    found = findings(target, source.broker.bootstrap, "--topic", topic, "--backup", status=3)
     assert subjects(found, "problem", "topics", "same name") == [topic]
     assert subjects(found, "warning", "groups", "same name") == [topic]
 
@@ -230,6 +234,11 @@ def test_each_missing_right_is_named_until_a_backup_works(
     assert second == on_topics | {"Describe on topics": [hidden]}
     rest = [Acl("mover", it, "Topic", name) for it in ("Read", "DescribeConfigs") for name in (seen, hidden)]
     assert lacking(*rest, Acl("mover", "Describe", "Group", "*"), status=0) == {}
+    for_fence = lambda: findings(target, source.secure, "--from-config", config, "--topic", seen)
+    assert subjects(for_fence(), "warning", "fence", "lacks a right") == [seen]
+    is_kafka = isinstance(source.broker, KafkaBroker)
+    lacking(Acl("mover", "AlterConfigs", "Topic", seen) if is_kafka else Acl("mover", "Alter", "Cluster"), status=0)
+    assert not [it for it in for_fence() if it["check"] == "fence"]
     backup = ("backup", "create", tmp_path / "move", "--topic", f"{topic}*")
     assert "2 topics" in run(source.broker, *backup, login=login, address=source.secure)[0]
 

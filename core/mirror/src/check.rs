@@ -6,6 +6,7 @@
 
 mod access;
 mod finding;
+mod live;
 mod records;
 mod settings;
 mod survey;
@@ -30,7 +31,8 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
         let all_is_well = check(survey, &mut findings);
         findings.or_ok(all_is_well)
     };
-    CHECKS.iter().flat_map(of_check).collect()
+    let of_mirror = MIRROR_CHECKS.iter().filter(|_| !survey.is_by_backup);
+    CHECKS.iter().chain(of_mirror).flat_map(of_check).collect()
 }
 
 /// Adds its findings, and returns what to say if there are none.
@@ -50,3 +52,5 @@ const CHECKS: [(&str, Check); 11] = [
     ("users", access::users),
     ("acls", access::rules),
 ];
+/// Those that a move by backup does without.
+const MIRROR_CHECKS: [(&str, Check); 2] = [("mirror", live::copy), ("fence", live::fence)];

@@ -82,12 +82,12 @@ pub(super) fn rights(survey: &Survey, found: &mut Findings) -> String {
         (is_denied(&target.broker), "DescribeConfigs on the cluster"),
     ];
     for (_, right) in here.into_iter().filter(|it| it.0) {
-        let advice = "Give --command-config the login of a super user. Restored ACLs could lock any other out.";
+        let advice = "Give --command-config the login of a super user. The source's ACLs could lock any other out.";
         found
             .problem("this cluster's user lacks rights", advice)
             .about(right);
     }
-    "the source's user may read what moves, and this cluster's may restore topics".to_owned()
+    "the source's user may read what moves, and this cluster's may create the topics".to_owned()
 }
 
 pub(super) fn logins(survey: &Survey, found: &mut Findings) -> String {
@@ -184,15 +184,23 @@ pub(super) fn rules(survey: &Survey, found: &mut Findings) -> String {
             &format!("Start the nodes with authorizer.class.name={}.", AUTHORIZER_CLASSES[0]),
         );
     }
-    if rules.acls + rules.quotas > 0 && !is_alone(survey) {
+    let has_any = rules.acls + rules.quotas > 0;
+    if has_any && !survey.is_by_backup && !survey.is_whole {
+        found.warning(
+            "a mirror with --topic copies only the ACLs of its topics, and no quotas",
+            "Create it with --rules all, or create those that you need.",
+        );
+    } else if has_any && survey.is_by_backup && !is_alone(survey) {
         found.warning(
             "a restore leaves ACLs and quotas out, because they may concern other topics than those that move",
             "Restore with --rules all, or create those that you need.",
         );
     }
     format!(
-        "a restore brings them; ACLs: {}, quotas: {}",
-        rules.acls, rules.quotas
+        "{} brings them; ACLs: {}, quotas: {}",
+        survey.words("a mirror", "a restore"),
+        rules.acls,
+        rules.quotas
     )
 }
 

@@ -21,9 +21,11 @@ pub(super) fn records(survey: &Survey, found: &mut Findings) -> String {
             .chain(samples.map(|it| it.largest_bytes))
             .any(|bytes| bytes > limit)
         {
-            let advice = format!(
-                "{raise} If no batch is so large, restore with --set max.message.bytes=BYTES."
+            let other = survey.words(
+                "lower max.message.bytes at the source",
+                "restore with --set max.message.bytes=BYTES",
             );
+            let advice = format!("{raise} If no batch is so large, {other}.");
             found.problem(&too_large, &advice).about(&topic.name);
         }
     }
@@ -41,7 +43,7 @@ pub(super) fn records(survey: &Survey, found: &mut Findings) -> String {
             Ok(_) => {}
             Err(Unseen::Failed(why)) => found.problem(
                 "partitions can not be read",
-                "Bring their leaders back, or back up with --allow-missing and do without their records.",
+                survey.words("Bring their leaders back. A mirror waits for them.", "Bring their leaders back, or back up with --allow-missing and do without their records."),
             ).about(format!("{name} ({why})")),
             Err(why @ Unseen::Denied) => found.unseen(why, "the records of some topics"),
         }
@@ -71,7 +73,7 @@ pub(super) fn transactions(survey: &Survey, found: &mut Findings) -> String {
             match (transaction.is_coordinated, transaction.last_ms < oldest_ms) {
                 (true, _) => open += 1,
                 (false, true) => found.problem(
-                    "transactions hang, and a backup ends before them",
+                    survey.words("transactions hang, and hold back the offsets of all groups and a promotion", "transactions hang, and a backup ends before them"),
                     "Confirm that with kafka-transactions.sh find-hanging. End each with: kafka-transactions.sh abort --topic TOPIC --partition INDEX --start-offset OFFSET",
                 ).about(place),
                 (false, false) => found.warning(

@@ -59,7 +59,19 @@ pub(super) fn of_topics(survey: &Survey, found: &mut Findings) -> String {
             let is_idle = known.is_some_and(|it| {
                 it.effect == Effect::AcceptedNoEffect && it.default != Some(value.as_str())
             });
-            let finding = if let Err(error) = check_topic_update(key, value) {
+            let refusal = check_topic_update(key, value).err();
+            let finding = if !survey.is_by_backup {
+                match refusal {
+                    Some(error) => found.warning(
+                        &format!("a mirror leaves out a setting that Chronik refuses ({error})"),
+                        "Check that no application depends on it.",
+                    ),
+                    None if is_idle => {
+                        found.warning(&format!("{key} has no effect in Chronik"), "Nothing fails.")
+                    }
+                    None => continue,
+                }
+            } else if let Some(error) = refusal {
                 let advice = format!("Restore with --unset {key}, or with --set {key}=VALUE.");
                 found.problem(&format!("Chronik refuses a setting ({error})"), &advice)
             } else if is_idle {
@@ -76,7 +88,10 @@ pub(super) fn of_topics(survey: &Survey, found: &mut Findings) -> String {
             finding.about(&topic.name);
         }
         if let Some(Trial::BadSetting(why)) = survey.target.trials.get(&topic.name) {
-            let advice = "Restore with --unset KEY, or with --set KEY=VALUE.";
+            let advice = survey.words(
+                "Change it at the source, or leave the topics out with --exclude.",
+                "Restore with --unset KEY, or with --set KEY=VALUE.",
+            );
             found
                 .problem(&format!("this cluster refuses a setting ({why})"), advice)
                 .about(&topic.name);
@@ -87,7 +102,11 @@ pub(super) fn of_topics(survey: &Survey, found: &mut Findings) -> String {
 
 pub(super) fn of_brokers(survey: &Survey, found: &mut Findings) -> String {
     let defaults = found.needed(&survey.source.defaults, "the defaults of the source");
-    for (key, value) in defaults.into_iter().flatten() {
+    for (key, value) in defaults
+        .into_iter()
+        .flatten()
+        .filter(|_| survey.is_by_backup)
+    {
         if check_dynamic_update(key, value, UpdateScope::ClusterDefault).is_err() {
             found.warning(
                 "defaults for all brokers are left out, because Chronik does not take them while it runs",
@@ -133,5 +152,5 @@ pub(super) fn of_brokers(survey: &Survey, found: &mut Findings) -> String {
 /// Whether a restore brings what concerns all topics: defaults, ACLs and quotas.
 pub(super) fn is_alone(survey: &Survey) -> bool {
     let moves = |name| survey.target.trials.contains_key(name);
-    survey.is_whole && survey.target.topics.iter().all(moves)
+    survey.is_by_backup && survey.is_whole && survey.target.topics.iter().all(moves)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_model::batch::{BatchError, batches};
+use chronik_model::batch::{BatchError, BatchHeader, batches};
 
 /// Values by key.
 pub type Settings = BTreeMap<String, String>;
@@ -27,6 +27,8 @@ pub struct Survey {
     pub now_ms: i64,
     /// Whether all topics move.
     pub is_whole: bool,
+    /// Whether they move by backup and restore, and not by a mirror.
+    pub is_by_backup: bool,
     /// The cluster that is left.
     pub source: Source,
     /// The cluster that is moved to.
@@ -113,6 +115,10 @@ pub struct Rules {
 pub struct Topic {
     /// Its name.
     pub name: String,
+    /// Whether the source tells an id for it.
+    pub has_id: bool,
+    /// Whether the source would take a promotion's fence.
+    pub fence: Seen<()>,
     /// Its replication factor.
     pub replicas: usize,
     /// The settings that move with it: its own, and the defaults that decide which records it takes and keeps.
@@ -141,6 +147,10 @@ pub struct Sample {
     pub is_old: bool,
     /// What else is wrong with one.
     pub damage: Option<String>,
+    /// The header of the first.
+    pub first: Option<BatchHeader>,
+    /// Whether a second read has brought another batch in its place.
+    pub is_unsteady: bool,
 }
 
 /// A transaction that is open in a partition.
@@ -163,6 +173,13 @@ pub struct Group {
     pub kind: String,
     /// Whether it has offsets in a topic that moves.
     pub has_offsets: Seen<bool>,
+}
+
+impl Survey {
+    /// The words for a move by a mirror, or those for one by backup.
+    pub(super) const fn words<'a>(&self, mirror: &'a str, backup: &'a str) -> &'a str {
+        if self.is_by_backup { backup } else { mirror }
+    }
 }
 
 impl Source {
@@ -197,7 +214,10 @@ impl Sample {
     /// Of the bytes that a Fetch has brought. The last batch may be cut off.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
-        let mut sample = Self::default();
+        let mut sample = Self {
+            first: BatchHeader::parse(bytes).ok(),
+            ..Self::default()
+        };
         for batch in batches(bytes) {
             match batch.and_then(|it| it.check_crc().map(|()| it.bytes().len())) {
                 Ok(bytes) => sample.largest_bytes = sample.largest_bytes.max(bytes),
@@ -206,5 +226,14 @@ impl Sample {
             }
         }
         sample
+    }
+
+    /// Takes a second read, from the last offset of the first batch on. That is how a mirror knows a log again.
+    pub fn compare(&mut self, again: &Self) {
+        // Retention may have deleted it in between.
+        let both = self.first.zip(again.first);
+        self.is_unsteady = both.is_some_and(|(first, again)| {
+            again.base_offset() < first.next_offset() && again != first
+        });
     }
 }

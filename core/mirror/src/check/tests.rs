@@ -35,6 +35,8 @@ fn topic(name: &str) -> Topic {
     };
     Topic {
         name: name.to_owned(),
+        has_id: true,
+        fence: Ok(()),
         replicas: 3,
         settings: Ok(settings(&[("retention.ms", "5"), ("preallocate", "false")])),
         partitions: vec![partition(0), partition(1)],
@@ -56,6 +58,7 @@ fn sound() -> Survey {
     Survey {
         now_ms: NOW_MS,
         is_whole: true,
+        is_by_backup: true,
         source: Source {
             topics: vec![topic("a"), topic("b")],
             hidden_topics: BTreeSet::new(),
@@ -501,4 +504,74 @@ fn a_message_names_ten_subjects_and_counts_the_others() {
             .ends_with(": a, b, c, d, e, f, g, h, i, j and 2 more")
     );
     assert_eq!(found.subjects.len(), 12);
+}
+
+#[test]
+fn a_mirror_needs_ids_steady_batches_and_a_fence() {
+    let read = |base, value: &[u8]| {
+        let base_offset = chronik_model::Offset(base);
+        let mut builder = BatchBuilder::new(BatchSpec {
+            base_offset,
+            ..BatchSpec::default()
+        });
+        builder.append(0, None, Some(value), &[]).unwrap();
+        Sample::of(&builder.finish().unwrap())
+    };
+    let twice = |again| {
+        let mut sample = read(0, b"a");
+        sample.compare(&again);
+        Ok(sample)
+    };
+    let change = |it: &mut Survey| {
+        let [a, b] = &mut it.source.topics[..] else {
+            panic!("there are two")
+        };
+        (a.has_id, b.fence) = (false, Err(Unseen::Denied));
+        a.partitions[0].sample = twice(read(0, b"a"));
+        a.partitions[1].sample = twice(read(0, b"b"));
+        b.partitions[0].sample = twice(read(1, b"b"));
+    };
+    check(change, &[]);
+    let live = |it: &mut Survey| {
+        change(it);
+        it.is_by_backup = false;
+    };
+    check(
+        live,
+        &[
+            ("Problem mirror", "two reads", &["a [1]"]),
+            ("Warning mirror", "no ids", &["a"]),
+            ("Warning fence", "lacks a right", &["b"]),
+        ],
+    );
+}
+
+#[test]
+fn findings_for_a_mirror_tell_what_a_mirror_does() {
+    let change = |it: &mut Survey| {
+        (it.is_by_backup, it.is_whole) = (false, false);
+        it.target.trials.insert("a".to_owned(), Trial::Exists);
+        it.target.broker = broker(&[("default.replication.factor", "2")]);
+        it.target.groups = Ok([("billing".to_owned(), false)].into());
+        it.source.topics[1].settings =
+            Ok(settings(&[("confluent.x", "1"), ("flush.messages", "9")]));
+        it.source.rules = Ok(Rules { acls: 0, quotas: 1 });
+    };
+    check(
+        change,
+        &[
+            ("Problem topics", "same name", &["a"]),
+            ("Warning topics", "fewer replicas", &["a", "b"]),
+            ("Warning settings", "leaves out", &["b"]),
+            ("Problem groups", "no offsets", &["billing"]),
+            ("Warning acls", "no quotas", &[]),
+        ],
+    );
+    let mut survey = sound();
+    change(&mut survey);
+    let text = format!("{:?}", examine(&survey)).to_lowercase();
+    assert!(
+        !text.contains("restore") && !text.contains("backup"),
+        "{text}"
+    );
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Findings, Level, Survey, Trial, Unseen, size};
+use super::{Findings, Level, Survey, Topic, Trial, Unseen, size};
 
 /// The types of groups that Chronik has.
 const GROUP_KINDS: [&str; 2] = ["classic", "consumer"];
@@ -15,20 +15,38 @@ pub(super) fn topics(survey: &Survey, found: &mut Findings) -> String {
         let advice = "Check --from, --exclude, and that the user may describe the topics.";
         found.warning("the source shows no topic to move", advice);
     }
+    let other = survey.words(
+        "leave them out with --exclude",
+        "restore with --exclude TOPIC, or with --topic TOPIC --as NAME",
+    );
     for topic in topics {
         match survey.target.trials.get(&topic.name) {
-            Some(Trial::Exists) => found.problem(
-                "this cluster has topics of the same name",
-                "Delete them here, or restore with --exclude TOPIC, or with --topic TOPIC --as NAME.",
-            ).about(&topic.name),
-            Some(Trial::Refused(why)) => found.problem(
-                &format!("this cluster refuses topics, because {why}"),
-                "Remove that cause, or restore with --exclude TOPIC, or with --topic TOPIC --as NAME.",
-            ).about(&topic.name),
-            Some(Trial::Denied) => found.unseen(&Unseen::Denied, "whether this cluster takes the topics"),
+            Some(Trial::Exists) => found
+                .problem(
+                    "this cluster has topics of the same name",
+                    &format!("Delete them here, or {other}."),
+                )
+                .about(&topic.name),
+            Some(Trial::Refused(why)) => found
+                .problem(
+                    &format!("this cluster refuses topics, because {why}"),
+                    &format!("Remove that cause, or {other}."),
+                )
+                .about(&topic.name),
+            Some(Trial::Denied) => {
+                found.unseen(&Unseen::Denied, "whether this cluster takes the topics")
+            }
             Some(Trial::Accepted | Trial::BadSetting(_)) | None => {}
         }
-        if topic.replicas > brokers {
+        let replicas = replicas_here(survey, topic);
+        if !survey.is_by_backup && replicas < topic.replicas {
+            let message = format!(
+                "topics get fewer replicas here than they have at the source, namely {replicas}"
+            );
+            let advice =
+                "Add nodes, or raise default.replication.factor, which a mirror's topics get.";
+            found.warning(&message, advice).about(&topic.name);
+        } else if topic.replicas > brokers {
             let message =
                 format!("topics have more replicas than this cluster has brokers ({brokers})");
             let advice = format!("Add nodes, or restore with --replicas {brokers}.");
@@ -51,23 +69,27 @@ pub(super) fn disk(survey: &Survey, found: &mut Findings) -> String {
     };
     let brokers = survey.target.brokers.max(1) as u64;
     let topics = survey.source.topics.iter();
-    let replicas: BTreeMap<_, _> = topics.map(|it| (&it.name, it.replicas as u64)).collect();
+    let replicas: BTreeMap<_, _> = topics
+        .map(|it| (&it.name, replicas_here(survey, it) as u64))
+        .collect();
     let (mut once, mut all, mut largest) = (0u64, 0u64, 0);
     for ((topic, _), bytes) in sizes {
         if let Some(replicas) = replicas.get(topic) {
             once = once.saturating_add(*bytes);
-            all = all.saturating_add(bytes.saturating_mul(brokers.min(*replicas)));
+            all = all.saturating_add(bytes.saturating_mul(*replicas));
             largest = largest.max(*bytes);
         }
     }
     let needed = all.div_ceil(brokers).max(largest);
     let least = free.iter().copied().min().unwrap_or(0);
-    let message = format!(
-        "a broker needs about {}, and the fullest has {} free; the backup needs {}",
+    let mut message = format!(
+        "a broker needs about {}, and the fullest has {} free",
         size(needed),
-        size(least),
-        size(once)
+        size(least)
     );
+    if survey.is_by_backup {
+        message += &format!("; the backup needs {}", size(once));
+    }
     let advice =
         "Add disks or nodes, lower retention at the source, or leave topics out with --exclude.";
     if needed > least {
@@ -111,6 +133,10 @@ pub(super) fn groups(survey: &Survey, found: &mut Findings) -> String {
                 .about(&group.name);
         }
         match here.and_then(|it| it.get(&group.name)).filter(|_| has_offsets) {
+            Some(_) if !survey.is_by_backup => found.problem(
+                "this cluster has groups of the same name, which get no offsets from a mirror",
+                "Stop their consumers and delete them here, or choose with --groups.",
+            ).about(&group.name),
             Some(true) => found.problem(
                 "groups of the same name have members in this cluster",
                 "Stop their consumers before the restore, or choose with --groups.",
@@ -123,4 +149,15 @@ pub(super) fn groups(survey: &Survey, found: &mut Findings) -> String {
         }
     }
     format!("all are of a type that Chronik has; with offsets to move: {moved}")
+}
+
+/// A restore keeps a topic's replication factor. A mirror takes this cluster's default.
+fn replicas_here(survey: &Survey, topic: &Topic) -> usize {
+    const KEY: &str = "default.replication.factor";
+    let here = survey.target.broker.as_ref().ok();
+    let here = here.filter(|it| !survey.is_by_backup && it.changed.contains(KEY));
+    let replicas = here.and_then(|it| it.get(KEY).parse().ok());
+    replicas
+        .unwrap_or(topic.replicas)
+        .min(survey.target.brokers.max(1))
 }

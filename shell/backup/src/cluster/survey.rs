@@ -9,13 +9,26 @@ use chronik_client::{
     ClientError, ClientResult, EARLIEST, Fetched, Isolation, Reader, Target, check,
 };
 use chronik_mirror::check::{Broker, Sample, User};
-use chronik_model::{ErrorCode, Offset, PartitionIndex};
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
+use chronik_protocol::ApiKey;
 use chronik_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use chronik_protocol::messages::{DescribeDelegationTokenRequest, DescribeLogDirsRequest};
+use chronik_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use chronik_protocol::messages::{
+    DescribeDelegationTokenRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest,
+    StrBytes,
+};
+use chronik_protocol::own::OwnRequest;
+use chronik_protocol::own::mirror::{
+    Field, MirrorChange, MirrorRequest, MirrorResponse, TopicChange,
+};
 
 use super::Cluster;
 use super::logs::Named;
 
+/// Kafka's type of resource.
+const TOPIC: i8 = 2;
 const SAMPLER: Reader = Reader {
     isolation: Isolation::ReadUncommitted,
     max_bytes: 64 << 10,
@@ -38,6 +51,46 @@ impl Cluster {
                 None => Err(ClientError::cannot("read it", "its leader leaves it out")),
             }
         })
+    }
+
+    /// Whether a promotion could fence this topic: by a limit that only markers fit, or as Chronik does. It changes nothing.
+    pub(crate) fn try_fence(&mut self, topic: &TopicName) -> ClientResult<()> {
+        let limit = AlterableConfig::default()
+            .with_name(StrBytes::from_static_str("max.message.bytes"))
+            .with_value(Some(StrBytes::from_static_str("78")));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(topic.to_string().into())
+            .with_configs(vec![limit]);
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(vec![resource])
+            .with_validate_only(true);
+        let tried = self.patiently(None, |it| {
+            let answers = it.client.call(Target::Any, &request)?.responses;
+            answers
+                .iter()
+                .try_for_each(|it| check(it.error_code, None, "limit the size of batches"))
+        });
+        tried.or_else(|error| {
+            if self.has_own_fence() {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        })
+    }
+
+    /// Chronik checks the right before it finds that no topic has this id.
+    fn has_own_fence(&mut self) -> bool {
+        let change = MirrorRequest::Change(MirrorChange {
+            mirror: "check".to_owned(),
+            topics: vec![TopicChange::Unfence(TopicId::ZERO)],
+            ..MirrorChange::default()
+        });
+        let request = OwnRequest::<{ ApiKey::Mirror.code() }>(change.encode());
+        let answer = self.client.call(Target::Any, &request).ok();
+        let refusal = answer.and_then(|it| MirrorResponse::decode(&it.0).ok()?.error);
+        refusal.is_some_and(|it| it.code == ErrorCode::UnknownTopicId)
     }
 
     /// The bytes of the largest replica of each partition. Brokers also name those that the client may not describe.

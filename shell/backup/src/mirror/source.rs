@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use chronik_client::{EARLIEST, LATEST, LogMark};
 use chronik_mirror::check::{Group, Partition, Rules, Sample, Seen, Source, Topic, Unseen};
 use chronik_mirror::steward::INHERITED_KEYS;
-use chronik_model::TopicName;
+use chronik_model::{TopicId, TopicName};
 
 use super::{seen, source_failure};
 use crate::args::Selection;
@@ -17,7 +17,11 @@ type Mark = Result<i64, String>;
 /// The start of a partition, and whether a transaction is open in it; or why that is not known.
 type Extent = Result<(i64, bool), String>;
 
-pub(super) fn read(cluster: &mut Cluster, selection: &Selection) -> Result<Source, BackupError> {
+pub(super) fn read(
+    cluster: &mut Cluster,
+    selection: &Selection,
+    is_by_backup: bool,
+) -> Result<Source, BackupError> {
     // Asked first, so that a topic that is created meanwhile is not taken for a hidden one.
     let sizes = seen(cluster.sizes());
     let mut listed = cluster.topics().map_err(source_failure)?;
@@ -37,9 +41,12 @@ pub(super) fn read(cluster: &mut Cluster, selection: &Selection) -> Result<Sourc
     listed.retain(|it| selection.has(it.name.as_str()));
     let extents = extents(cluster, &listed);
     let topics = listed.iter().zip(extents);
-    let topics: Vec<_> = topics
+    let mut topics: Vec<_> = topics
         .map(|(it, extents)| topic(cluster, it, extents))
         .collect();
+    for (topic, listed) in topics.iter_mut().zip(&listed).filter(|_| !is_by_backup) {
+        try_mirror(cluster, &listed.name, topic);
+    }
     Ok(Source {
         groups: groups(cluster, &topics),
         topics,
@@ -107,9 +114,26 @@ fn topic(cluster: &mut Cluster, topic: &chronik_client::Topic, extents: Vec<Exte
     let replicas = topic.partitions.iter().map(|it| it.replicas.len()).min();
     Topic {
         name: topic.name.to_string(),
+        has_id: topic.id != TopicId::ZERO,
+        fence: Ok(()),
         replicas: replicas.unwrap_or(1),
         settings,
         partitions: partitions.collect(),
+    }
+}
+
+/// Asks what only a mirror needs.
+fn try_mirror(cluster: &mut Cluster, name: &TopicName, topic: &mut Topic) {
+    topic.fence = seen(cluster.try_fence(name));
+    for partition in &mut topic.partitions {
+        let Ok(sample) = &mut partition.sample else {
+            continue;
+        };
+        let Some(first) = sample.first else { continue };
+        match seen(cluster.sample((name, partition.index), first.last_offset().0)) {
+            Ok(again) => sample.compare(&again),
+            Err(why) => partition.sample = Err(why),
+        }
     }
 }
 
