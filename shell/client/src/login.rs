@@ -92,11 +92,19 @@ impl Login {
         }
     }
 
-    /// Reads a file of client properties, and the stores that it names.
+    /// Reads a file of client properties that somebody else has chosen, for these bootstrap addresses. The file says where its
+    /// secrets may go. Nothing comes from the environment.
     ///
     /// # Errors
-    /// What to change in the file.
-    pub fn of_file(
+    /// What to change in the file, such as an address that its `bootstrap.servers` lacks.
+    pub fn for_servers(path: &Path, addresses: &[String]) -> Result<Self, String> {
+        let properties = Properties::parse(&read_file(path)?, &mut drop)?;
+        properties.check_servers(addresses)?;
+        Self::of(&properties, &JavaOptions::default())
+    }
+
+    /// Reads a file of client properties, and the stores that it names.
+    fn of_file(
         path: &Path,
         java: &JavaOptions,
         warn: &mut dyn FnMut(String),

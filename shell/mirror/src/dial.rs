@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use chronik_client::{BrokerAddress, ClientError, Connection, JavaOptions, Login};
+use chronik_client::{BrokerAddress, ClientError, Connection, Login};
 use chronik_http::Node;
 use chronik_mirror::document::Source;
 use chronik_mirror::runtime::Peer;
@@ -21,8 +21,8 @@ pub(crate) struct Dialler {
     /// The listener for brokers: its index and its name.
     listener: (usize, String),
     config_dir: Option<PathBuf>,
-    /// By the name of their file, with the time when it was read.
-    logins: Mutex<BTreeMap<String, (Login, Instant)>>,
+    /// With the time when their file was read.
+    logins: Mutex<BTreeMap<Arc<Source>, (Login, Instant)>>,
 }
 
 impl Dialler {
@@ -43,21 +43,14 @@ impl Dialler {
         let (address, login) = match peer {
             Peer::Here(id) if *id == self.node.id() => self.inside(),
             Peer::Here(id) => (self.address(*id)?, self.node.login()),
-            Peer::Source { address, config } => {
+            Peer::Source { address, source } => {
                 let parsed = address.parse().map_err(|why| format!("{peer}: {why}"))?;
-                let login = config.as_deref().map(|name| self.login(name));
-                (parsed, login.transpose()?.unwrap_or_default())
+                (parsed, self.login(source)?)
             }
         };
         Connection::open(&address, &login.named(CLIENT_ID), TIMEOUT).map_err(|error| {
-            if let (
-                Peer::Source {
-                    config: Some(name), ..
-                },
-                ClientError::Login { .. },
-            ) = (peer, &error)
-            {
-                lock(&self.logins).remove(name);
+            if let (Peer::Source { source, .. }, ClientError::Login { .. }) = (peer, &error) {
+                lock(&self.logins).remove(source);
             }
             reason(peer, &error)
         })
@@ -85,11 +78,15 @@ impl Dialler {
         })
     }
 
-    /// The file is read again now and then, so a new password or certificate needs no restart.
-    fn login(&self, name: &str) -> Result<Login, String> {
-        let kept = lock(&self.logins).get(name).cloned();
-        if let Some((login, _)) = kept.filter(|(_, read)| read.elapsed() < LOGIN_KEPT) {
-            return Ok(login);
+    /// The file is read again now and then, so a new password or certificate needs no restart. Whoever creates a mirror chooses
+    /// the file and the addresses, so the file must agree to them.
+    fn login(&self, source: &Arc<Source>) -> Result<Login, String> {
+        let Some(name) = &source.config else {
+            return Ok(Login::default());
+        };
+        lock(&self.logins).retain(|_, (_, read)| read.elapsed() < LOGIN_KEPT);
+        if let Some((login, _)) = lock(&self.logins).get(source) {
+            return Ok(login.clone());
         }
         let node = self.node.id().0;
         let directory = self.config_dir.as_ref().ok_or_else(|| {
@@ -101,9 +98,9 @@ impl Dialler {
             ));
         }
         let path = directory.join(name);
-        let login = Login::of_file(&path, &JavaOptions::of(&|_| None), &mut drop)
+        let login = Login::for_servers(&path, &source.bootstrap)
             .map_err(|why| format!("node {node} can not use {}: {why}", path.display()))?;
-        lock(&self.logins).insert(name.to_owned(), (login.clone(), Instant::now()));
+        lock(&self.logins).insert(Arc::clone(source), (login.clone(), Instant::now()));
         Ok(login)
     }
 }

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, PartitionIndex, TopicId, TopicName};
@@ -19,7 +20,7 @@ use crate::document::Source;
 pub struct Cluster {
     handle: Handle,
     /// `None` for this cluster, whose leaders are in the view.
-    source: Option<Rc<Source>>,
+    source: Option<Arc<Source>>,
     known: Rc<RefCell<Known>>,
 }
 
@@ -81,7 +82,7 @@ impl Cluster {
     pub(super) fn new(handle: &Handle, source: Option<Source>) -> Self {
         Self {
             handle: handle.clone(),
-            source: source.map(Rc::new),
+            source: source.map(Arc::new),
             known: Rc::default(),
         }
     }
@@ -171,6 +172,7 @@ impl Cluster {
         let brokers = answer.brokers.iter();
         let brokers = brokers.map(|it| (NodeId(it.node_id.0), address(&it.host, it.port)));
         known.addresses = brokers.collect();
+        known.make_room();
         if answer.controller_id.0 >= 0 {
             let controller = NodeId(answer.controller_id.0);
             known.routes.insert(Target::Controller, controller);
@@ -259,9 +261,7 @@ impl Cluster {
         let (node, known) = (NodeId(answer.node_id.0), &mut *self.known.borrow_mut());
         let address = address(&answer.host, answer.port);
         known.addresses.insert(node, address);
-        if known.routes.len() >= MAX_ROUTES {
-            known.routes.clear();
-        }
+        known.make_room();
         known.routes.insert(target.clone(), node);
         Ok(node)
     }
@@ -277,7 +277,7 @@ impl Cluster {
         let gone = || Failure::Unreachable(format!("the source has no live broker {}", node.0));
         Ok(Peer::Source {
             address: address().ok_or_else(gone)?,
-            config: source.config.clone(),
+            source: Arc::clone(source),
         })
     }
 
@@ -296,7 +296,7 @@ impl Cluster {
         for turn in first..first + addresses.len() {
             let peer = Peer::Source {
                 address: addresses[turn % addresses.len()].clone(),
-                config: source.config.clone(),
+                source: Arc::clone(source),
             };
             match self.take(peer).await {
                 Ok((mut line, _place)) => {
@@ -357,6 +357,15 @@ impl Cluster {
     async fn open(&self, peer: Peer) -> Result<Line, Failure> {
         let cluster_id = self.source.as_ref().map(|it| it.cluster_id.as_str());
         Box::pin(Line::open(&self.handle, peer, cluster_id)).await
+    }
+}
+
+impl Known {
+    /// Topics and groups come and go.
+    fn make_room(&mut self) {
+        if self.routes.len() >= MAX_ROUTES {
+            self.routes.clear();
+        }
     }
 }
 

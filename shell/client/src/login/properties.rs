@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::read_file;
+use crate::args::BrokerAddress;
 use crate::java::read_properties;
 
 /// Keys and values. It has passwords, so it has no `Debug`. Keys that say nothing about the way in are passed over.
@@ -85,6 +86,24 @@ impl Properties {
             Some(id) if i16::try_from(id.len()).is_err() => Err("client.id is too long".to_owned()),
             id => Ok(id),
         }
+    }
+
+    /// Fails unless `bootstrap.servers` has all these addresses.
+    pub(super) fn check_servers(&self, addresses: &[String]) -> Result<(), String> {
+        // Kafka's clients pass over a protocol in front of an address.
+        let parse = |text: &str| {
+            text.rsplit("://")
+                .next()?
+                .trim()
+                .parse::<BrokerAddress>()
+                .ok()
+        };
+        let named = self.get("bootstrap.servers").unwrap_or_default().split(',');
+        let named: Vec<_> = named.filter_map(parse).collect();
+        let is_named = |address: &&String| address.parse().is_ok_and(|it| named.contains(&it));
+        addresses.iter().find(|it| !is_named(it)).map_or(Ok(()), |address| {
+            Err(format!("its login is only for the addresses in its bootstrap.servers: add {address} there"))
+        })
     }
 
     pub(super) fn check_classes(&self) -> Result<(), String> {

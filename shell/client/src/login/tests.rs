@@ -26,6 +26,20 @@ fn the_names_of_java_and_of_librdkafka_mean_the_same() {
 }
 
 #[test]
+fn a_file_says_which_servers_may_have_its_login() {
+    let allows = |text: &str, addresses: &[&str]| {
+        let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+        let properties = Properties::parse(text.as_bytes(), &mut drop).unwrap();
+        properties.check_servers(&addresses).is_ok()
+    };
+    let named = "bootstrap.servers=a, SASL_SSL://b:1";
+    assert!(allows(named, &["b:1", "a:9092"]));
+    assert!(!allows(named, &["a:9092", "b:2"]));
+    assert!(!allows(named, &["c://b:1"]));
+    assert!(!allows("client.id=a", &["a:9092"]));
+}
+
+#[test]
 fn mistakes_say_what_to_change_and_show_no_password() {
     let check = |text: &str, expected: &str| {
         let text = text.replace("SASL |", "security.protocol=SASL_PLAINTEXT |");
