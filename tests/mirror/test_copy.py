@@ -245,10 +245,8 @@ def test_a_mirror_that_retention_outruns_names_the_hole_and_leaves_no_transactio
     assert "misses offsets 1 to 2" in mirror.target.stderr()
 
 
-@pytest.mark.parametrize("is_restarted", [False, True])
-def test_a_tombstone_and_an_abort_that_the_source_has_forgotten_are_not_missed(
-    mirror: Mirror, is_restarted: bool
-) -> None:
+@pytest.mark.parametrize("gap", ["pause", "restart", "delete"])
+def test_a_tombstone_and_an_abort_that_the_source_has_forgotten_are_not_missed(mirror: Mirror, gap: str) -> None:
     topic, source = mirror.name, Logs(mirror.source)
     source.create(topic, *COMPACTED, "delete.retention.ms=2000")
     write(mirror.source, topic, "deleted", key="gone")
@@ -266,12 +264,17 @@ def test_a_tombstone_and_an_abort_that_the_source_has_forgotten_are_not_missed(
         return b"gone" not in {it.key() for it in read(mirror.source, topic)}
 
     wait_until("Kafka to remove the tombstone", PATIENCE_S, is_forgotten)
-    if is_restarted:
+    if gap == "restart":
         mirror.target.restart()
-    mirror.run("resume")
+    if gap == "delete":
+        mirror.run("delete")
+        mirror.create()
+    else:
+        mirror.run("resume")
 
-    mirror.wait_for(state="copying", end=source.offset(topic, LATEST), new_starts=1)
+    row = mirror.wait_for(state="copying", end=source.offset(topic, LATEST))
     assert set(values(mirror.target, topic)) == {"kept", "filler"}
+    assert row["new_starts"] == 1
 
 
 def test_a_topic_that_is_created_again_is_not_appended_to_the_old_copy(mirror: Mirror) -> None:
@@ -345,9 +348,9 @@ def test_a_backlog_of_many_partitions_takes_bounded_memory(mirror: Mirror) -> No
     assert found() == ends
 
 
-def test_a_quota_of_the_source_slows_the_copy_and_breaks_nothing(mirror: Mirror) -> None:
-    source = Logs(mirror.source)
-    source.create(mirror.name, partitions=2)
+@contextmanager
+def quota(source: Logs) -> Iterator[None]:
+    """Mirrors get 300 kB a second."""
     entity = [{"entityType": "client-id", "entityName": "chronik-mirror"}]
     limit = lambda remove: source.must(
         "AlterClientQuotas",
@@ -355,14 +358,84 @@ def test_a_quota_of_the_source_slows_the_copy_and_breaks_nothing(mirror: Mirror)
     )
     limit(False)
     try:
+        yield
+    finally:
+        limit(True)
+
+
+def test_a_quota_of_the_source_slows_the_copy_and_breaks_nothing(mirror: Mirror) -> None:
+    source = Logs(mirror.source)
+    source.create(mirror.name, partitions=2)
+    with quota(source):
         for partition in (0, 1):
             write(mirror.source, mirror.name, *[random.randbytes(100_000) for _ in range(25)], partition=partition)
         began = time.monotonic()
         mirror.create()
         mirror.assert_equal_logs()
         assert time.monotonic() - began > 3
-    finally:
-        limit(True)
+
+
+def test_a_quota_does_not_keep_many_partitions_from_beginning(mirror: Mirror) -> None:
+    """Each log begins behind offset 0, so the comparison reads the first batch of each."""
+    source, client = Logs(mirror.source), producer(mirror.source, batch_num_messages=1)
+    source.create(mirror.name, partitions=16)
+    for partition in range(16):
+        for _ in range(50):
+            client.produce(mirror.name, random.randbytes(20_000), partition=partition)
+        assert client.flush(PATIENCE_S) == 0
+        source.delete_before(mirror.name, 1, partition)
+    with quota(source):
+        mirror.create()
+        ends = lambda: [it["end"] for it in mirror.status()["topics"][0]["partitions"]]
+        wait_until("each log to begin", PATIENCE_S, lambda: all(ends()))
+
+
+def test_a_login_goes_only_to_the_servers_that_its_file_names(new_broker, topic: str) -> None:
+    source, here = new_broker(properties=SMALL), new_broker(properties=SMALL)
+    source.start()
+    Logs(source).create(topic)
+    folder, given = here.root / "mirrors", here.root / "old.properties"
+    folder.mkdir()
+    here.properties["chronik.mirror.config.dir"] = str(folder)
+    here.start()
+    mirror, refusal = Mirror(topic, source, here), f"bootstrap.servers: add {source.bootstrap} there"
+    for file in (given, folder / given.name):
+        file.write_text(f"bootstrap.servers={here.bootstrap}\n")
+    assert refusal in mirror.create("--from-config", given, status=2)
+
+    # The file of the command is the caller's, and proves nothing.
+    given.write_text(f"bootstrap.servers={source.bootstrap}\n")
+    assert refusal in mirror.create("--from-config", given, status=3)
+
+    shutil.copy(given, folder)
+    mirror.wait_for(state="copying")
+
+
+def test_the_status_of_the_cluster_and_the_metrics_tell_of_old_offsets_and_orphans(
+    new_broker,
+    target: ChronikBroker,  # noqa: F811
+    topic: str,
+) -> None:
+    source = new_broker(properties=SMALL)
+    source.start()
+    for name in (topic, f"{topic}-gone"):
+        Logs(source).create(name, partitions=2)
+    run(source, "group", "reset-offsets", "readers", "--topic", topic, "--to-latest", "--execute")
+    status = lambda: json.loads(run(target, "-o", "json", "cluster", "status")[0])
+    assert "mirrors" not in status() and "MIRROR" not in run(target, "cluster", "status")[0]
+    mirror, gauge = Mirror(topic, source, target), f'chronik_mirror_%s{{mirror="{topic}"}}'
+    mirror.create()
+    wait_until("new offsets", PATIENCE_S, lambda: 0 < scrape(target)[gauge % "offsets_age_seconds"] < 2)
+
+    run(source, "topic", "delete", f"{topic}-gone")
+
+    expected = {"copying": 2, "orphaned": 2}
+    wait_until("the orphan", PATIENCE_S, lambda: status()["mirrors"][0]["partitions"] == expected)
+    assert scrape(target)[gauge % "orphaned_topics"] == 1
+    assert re.search(rf"{topic} +2 copying, 2 orphaned +0 +\ds +\ds", run(target, "cluster", "status")[0])
+    source.kill9()
+    wait_until("old offsets", PATIENCE_S, lambda: scrape(target)[gauge % "offsets_age_seconds"] > 4)
+    assert status()["mirrors"][0]["offsets_age_ms"] > 4_000 and status()["healed"]["ok"]
 
 
 def test_a_source_with_tls_and_logins_and_a_target_with_rights(kafka: Broker, new_broker, topic: str) -> None:  # noqa: F811
@@ -377,7 +450,7 @@ def test_a_source_with_tls_and_logins_and_a_target_with_rights(kafka: Broker, ne
     bootstrap(here)
     here.start()
     mirror, folder = Mirror(topic, kafka, here), here.root / "mirrors"
-    settings = READER.java() | json.loads((kafka.root / "trust.json").read_text())
+    settings = READER.java() | json.loads((kafka.root / "trust.json").read_text()) | {"bootstrap.servers": secure}
     file = here.root / "old.properties"
     file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
 

@@ -1,6 +1,9 @@
 """`mirror verify`, with Apache Kafka as the source."""
 
 import json
+import re
+import subprocess
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -10,7 +13,7 @@ from mirrors import LATEST, Logs, Mirror, kafka, target  # noqa: F401
 from moves import run
 
 from clients.deadline import wait_until
-from clients.harness import Broker
+from clients.harness import Broker, server_binary
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 
@@ -86,7 +89,9 @@ def test_a_source_that_has_compacted_more_than_its_copy_is_no_difference(mirror:
     mirror.run("pause")
     mirror.wait_for(state="paused")
     settings = [{"name": "segment.ms", "value": "1"}, {"name": "min.cleanable.dirty.ratio", "value": "0.001"}]
-    source.must("IncrementalAlterConfigs", resources=[{"resourceType": 2, "resourceName": mirror.name, "configs": settings}])
+    source.must(
+        "IncrementalAlterConfigs", resources=[{"resourceType": 2, "resourceName": mirror.name, "configs": settings}]
+    )
 
     def is_compacted() -> bool:
         write(client, mirror.name, "c=5")
@@ -95,3 +100,31 @@ def test_a_source_that_has_compacted_more_than_its_copy_is_no_difference(mirror:
     wait_until("compaction", PATIENCE_S, is_compacted)
     assert len(Logs(mirror.target).batches(mirror.name)) == 5
     assert verify(mirror)["records"] == 2
+
+
+def test_every_goes_on_with_new_records_and_topics_until_there_is_a_difference(mirror: Mirror, tmp_path: Path) -> None:
+    source, client = Logs(mirror.source), Producer({"bootstrap.servers": mirror.source.bootstrap})
+    source.create(mirror.name)
+    write(client, mirror.name, "a=1", "b=2")
+    mirror.create()
+    catch_up(mirror)
+    words = ["--brokers", mirror.target.bootstrap, "mirror", "verify", mirror.name, "--every", "200ms"]
+    report = tmp_path / "report"
+    with report.open("w") as file, subprocess.Popen([server_binary(), *words], stdout=file) as command:
+
+        def has_compared(records: int) -> bool:
+            assert command.poll() is None, report.read_text()
+            return sum(map(int, re.findall(r"(\d+) equal records", report.read_text()))) == records
+
+        try:
+            wait_until("the first pass", PATIENCE_S, lambda: has_compared(2))
+            source.create(f"{mirror.name}-new")
+            write(client, f"{mirror.name}-new", "c=3")
+            write(client, mirror.name, "d=4")
+            wait_until("only the new records", PATIENCE_S, lambda: has_compared(4))
+            mirror.run("pause")
+            source.create(f"{mirror.name}-late")
+            assert command.wait(PATIENCE_S) == 3
+        finally:
+            command.kill()
+    assert f"topic {mirror.name}-late is not copied" in report.read_text()

@@ -54,6 +54,8 @@ struct Copier {
     rate_bytes: Cell<Option<u64>>,
     /// The rate allows the next Fetch from then on.
     free_at: Cell<Mono>,
+    /// See [`crate::progress::NodeSummary::offsets_age_ms`].
+    offsets_age_ms: Cell<Option<i64>>,
 }
 
 /// Runs until it is dropped.
@@ -71,11 +73,13 @@ pub(crate) async fn run(handle: Handle, name: String, document: Document) {
         pumps: Cell::default(),
         rate_bytes: Cell::default(),
         free_at: Cell::default(),
+        offsets_age_ms: Cell::default(),
     });
     let _tasks = [
         handle.spawn(Rc::clone(&copier).follow_metadata()),
         handle.spawn(Rc::clone(&copier).place()),
         handle.spawn(report::run(Rc::clone(&copier))),
+        handle.spawn(report::watch_groups(Rc::clone(&copier))),
     ];
     let mut pumps: BTreeMap<NodeId, Task<()>> = BTreeMap::new();
     let mut cuts: BTreeMap<Turn, Task<()>> = BTreeMap::new();

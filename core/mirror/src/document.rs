@@ -26,6 +26,8 @@ pub struct Document {
     pub is_paused: bool,
     /// Whether idle groups and transactional ids of this cluster give way to the source's, as on the way back.
     pub replaces_groups: bool,
+    /// Whether it may go on with topics that an earlier mirror has left.
+    pub continues_logs: bool,
     /// When it was created, in ms since 1970.
     pub created_ms: i64,
     /// What the steward has done, and the step that it is at.
@@ -41,7 +43,8 @@ pub struct Document {
 pub struct Source {
     /// Its bootstrap addresses, as `host:port`.
     pub bootstrap: Vec<String>,
-    /// The name of a file with client properties, in `chronik.mirror.config.dir` of every node.
+    /// The name of a file with client properties, in `chronik.mirror.config.dir` of every node. Its `bootstrap.servers`
+    /// must have all of [`Self::bootstrap`].
     pub config: Option<String>,
     /// Its cluster id. A connection that finds another one is not used.
     pub cluster_id: String,
@@ -64,6 +67,15 @@ impl Document {
     /// The bytes are no document.
     pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(bytes)
+    }
+
+    /// None of its logs took a batch before this time, in ms since 1970.
+    #[must_use]
+    pub const fn logs_begun_ms(&self) -> i64 {
+        match self.continues_logs || self.replaces_groups {
+            true => 0,
+            false => self.created_ms,
+        }
     }
 
     /// JSON without spaces.

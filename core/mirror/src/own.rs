@@ -1,12 +1,14 @@
 //! Calls of the API Mirror, and a mirror as this node's metadata has it.
 
+use bytes::{Bytes, BytesMut};
 use chronik_messages::ClusterView;
-use chronik_protocol::ApiKey;
+use chronik_protocol::api::Api;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::mirror::{Field, MirrorRequest, MirrorResponse, Refusal};
+use chronik_protocol::{ApiKey, Writer};
 
 use crate::document::Document;
-use crate::runtime::{Cluster, Failure, Target};
+use crate::runtime::{Cluster, Failure, Line, Target};
 
 impl Cluster {
     /// Sends a request of the API Mirror once.
@@ -19,9 +21,13 @@ impl Cluster {
         target: &Target,
         request: &MirrorRequest,
     ) -> Result<MirrorResponse, Failure> {
-        let body = OwnRequest::<{ ApiKey::Mirror.code() }>(request.encode());
-        let answer = self.call(target, &body).await?;
-        let mut answer = MirrorResponse::decode(&answer.0).map_err(|error| {
+        type Mirror = OwnRequest<{ ApiKey::Mirror.code() }>;
+        let call = async |line: &mut Line| {
+            let version = line.version_of::<Mirror>(Mirror::VERSIONS)?;
+            line.send::<Mirror>(version, encode(request)).await
+        };
+        let answer = self.on_line(target, call).await?;
+        let mut answer = MirrorResponse::decode(&answer).map_err(|error| {
             Failure::Lost(format!("the answer to Mirror is malformed: {error}"))
         })?;
         answer.error.take().map_or(Ok(answer), |it| Err(it.into()))
@@ -43,3 +49,19 @@ pub fn document(view: &ClusterView, name: &str) -> Option<(i64, Document)> {
     let mirror = view.image.mirror(name)?;
     Some((mirror.version, Document::decode(&mirror.document).ok()?))
 }
+
+/// Copies each batch once: the buffer does not grow.
+fn encode(request: &MirrorRequest) -> Bytes {
+    let MirrorRequest::Append(appends) = request else {
+        return request.encode();
+    };
+    let sizes = appends
+        .iter()
+        .map(|it| it.records.len() + it.progress.len() + APPEND_BYTES);
+    let mut body = BytesMut::with_capacity(sizes.sum());
+    request.write(&mut Writer::new(&mut body, false));
+    body.freeze()
+}
+
+/// More than the other fields of an append take.
+const APPEND_BYTES: usize = 64;

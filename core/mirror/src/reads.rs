@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_model::batch::{BatchHeader, batches};
+use chronik_model::batch::{BatchError, BatchHeader, batches};
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::api::Versions;
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
@@ -61,14 +61,14 @@ pub(crate) struct Session {
 
 impl Session {
     /// Fetches with `read_uncommitted`. `wants` is sorted. A partition without news may be missing in the answers.
-    /// There are none if the broker has not looked at its logs. The time is that for which a quota holds the next request.
+    /// There are none if the broker has not looked at its logs. A quota holds the next request for the number of ms beside them.
     pub(crate) async fn fetch(
         &mut self,
         line: &mut Line,
         wants: Vec<Want>,
         max_bytes: i32,
         wait: Duration,
-    ) -> Result<(Option<Answers<Fetched>>, Duration), Failure> {
+    ) -> Result<(Option<Answers<Fetched>>, i32), Failure> {
         let version = fetch_version(line, &wants)?;
         let mut request = fetch_request(self.changes(&wants), max_bytes)
             .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX));
@@ -79,7 +79,7 @@ impl Session {
                 .with_forgotten_topics_data(self.forget_all_but(&wants));
         }
         let answer = line.call_in(version, &request).await?;
-        let throttle = Duration::from_millis(u64::try_from(answer.throttle_time_ms).unwrap_or(0));
+        let throttle = answer.throttle_time_ms;
         if self.id != 0
             && SESSION_ERRORS
                 .iter()
@@ -96,7 +96,7 @@ impl Session {
         self.last_served = last.cloned().or_else(|| self.last_served.clone());
         drop(sent);
         self.note(id, wants);
-        let is_throttled = answers.is_empty() && !throttle.is_zero();
+        let is_throttled = answers.is_empty() && throttle > 0;
         Ok(((!is_throttled).then_some(answers), throttle))
     }
 
@@ -142,20 +142,23 @@ impl Session {
     }
 }
 
-/// One Fetch with `read_uncommitted`, without a session and without waiting. `wants` is sorted.
+/// One Fetch with `read_uncommitted`, without a session. It waits for a quota, but not for records. `wants` is sorted.
 pub(crate) async fn fetch(line: &mut Line, wants: &[Want]) -> Result<Answers<Fetched>, Failure> {
     let version = fetch_version(line, wants)?;
     let request = fetch_request(wants.iter().collect(), SINGLE_FETCH_BYTES);
-    let answer = line.call_in(version, &request).await?;
-    Failure::check(answer.error_code, "fetch")?;
-    let answers = fetched(answer, wants);
-    match answers.is_empty() && !wants.is_empty() {
-        true => Err(Failure::Refused(
-            ErrorCode::ThrottlingQuotaExceeded,
-            "a quota holds back a Fetch".into(),
-        )),
-        false => Ok(answers),
+    for _ in 0..THROTTLED_TRIES {
+        let answer = line.call_in(version, &request).await?;
+        Failure::check(answer.error_code, "fetch")?;
+        line.rest(answer.throttle_time_ms).await;
+        let answers = fetched(answer, wants);
+        if !answers.is_empty() || wants.is_empty() {
+            return Ok(answers);
+        }
     }
+    Err(Failure::Refused(
+        ErrorCode::ThrottlingQuotaExceeded,
+        "a quota holds back a Fetch".into(),
+    ))
 }
 
 /// The header of the batch that holds each offset, or else of the next one. `wants` is sorted.
@@ -172,7 +175,11 @@ pub(crate) async fn headers(
             match answer.map(|it| (it.records.is_empty(), BatchHeader::parse(&it.records))) {
                 Ok((_, Ok(header))) => found.insert(key, Ok(Some(header))),
                 Ok((true, _)) if has_room => found.insert(key, Ok(None)),
-                Ok(_) => None,
+                Ok((_, Err(BatchError::TooShort { .. }))) => None,
+                Ok((_, Err(BatchError::UnsupportedMagic { .. }))) => {
+                    found.insert(key, Err(ErrorCode::UnsupportedForMessageFormat.code()))
+                }
+                Ok((_, Err(_))) => found.insert(key, Err(ErrorCode::CorruptMessage.code())),
                 Err(code) => found.insert(key, Err(code)),
             };
         }
@@ -336,6 +343,8 @@ pub(crate) const LATEST: i64 = -1;
 const CONSUMER: BrokerId = BrokerId(-1);
 const FIRST_WITH_SESSIONS: i16 = 7;
 const SINGLE_FETCH_BYTES: i32 = 2 << 20;
+/// A broker answers without partitions while a quota is used up.
+const THROTTLED_TRIES: usize = 10;
 const SESSION_ERRORS: [ErrorCode; 3] = [
     ErrorCode::FetchSessionIdNotFound,
     ErrorCode::InvalidFetchSessionEpoch,

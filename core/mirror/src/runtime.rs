@@ -6,6 +6,8 @@
 mod cluster;
 mod handle;
 mod line;
+#[cfg(test)]
+mod tests;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -23,6 +25,7 @@ pub use self::cluster::{Cluster, Leadership, SeenTopic, Target, wire_name};
 use self::handle::Polled;
 pub use self::handle::{Handle, Task, join_all};
 pub use self::line::Line;
+use crate::document::Source;
 use crate::progress::Summaries;
 
 /// The mirrors of one node. It is not `Send`: one thread makes it and steps it.
@@ -70,8 +73,8 @@ pub enum Peer {
     Source {
         /// As `host:port`.
         address: String,
-        /// See [`crate::document::Source::config`].
-        config: Option<String>,
+        /// Its cluster, which has named this address unless it is one for the bootstrap.
+        source: Arc<Source>,
     },
 }
 

@@ -87,7 +87,23 @@ pub fn decode_request<T: Decodable>(body: &Bytes, version: i16) -> Result<T, Dec
     if body.len() > MAX_BODY_BYTES {
         return Err(DecodeError::BodyTooLarge(body.len()));
     }
-    let mut bounded = BoundedBuf::new(body.clone());
+    decode_bounded(body, version, 1)
+}
+
+/// Reads the body of an answer that a broker got from another cluster. It may hold records, and describe 300,000 partitions.
+///
+/// # Errors
+/// A malformed or unfinished message, or one with too many parts.
+pub fn decode_answer<T: Decodable>(body: &Bytes, version: i16) -> Result<T, DecodeError> {
+    decode_bounded(body, version, 5)
+}
+
+fn decode_bounded<T: Decodable>(
+    body: &Bytes,
+    version: i16,
+    times: usize,
+) -> Result<T, DecodeError> {
+    let mut bounded = BoundedBuf::new(body.clone(), times);
     let decoded = T::decode(&mut bounded, version);
     if bounded.is_exhausted() {
         return Err(DecodeError::TooManyFields);

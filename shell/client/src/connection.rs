@@ -368,7 +368,7 @@ fn is_unsupported_version(answer: &[u8]) -> bool {
     body.starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes())
 }
 
-/// Reads a length and that many bytes. Memory grows with what arrives, not with what is announced.
+/// Reads a length and that many bytes. Beyond [`TRUSTED_BYTES`], memory grows with what arrives, not with what is announced.
 fn read_frame(source: &mut impl Read) -> io::Result<Bytes> {
     let mut prefix = [0; LENGTH_BYTES];
     source.read_exact(&mut prefix)?;
@@ -382,9 +382,13 @@ fn read_frame(source: &mut impl Read) -> io::Result<Bytes> {
             "it announces {length} bytes, allowed are {MAX_RESPONSE_BYTES}"
         )));
     }
-    let mut body = Vec::new();
-    let read = source.take(announced).read_to_end(&mut body)?;
-    if u64::try_from(read).is_ok_and(|read| read == announced) {
+    let trusted = usize::try_from(length).map_or(0, |it| it.min(TRUSTED_BYTES));
+    let mut body = vec![0; trusted];
+    source.read_exact(&mut body)?;
+    source
+        .take(announced - trusted as u64)
+        .read_to_end(&mut body)?;
+    if body.len() as u64 == announced {
         Ok(Bytes::from(body))
     } else {
         Err(io::Error::new(io::ErrorKind::UnexpectedEof, CLOSED))
@@ -421,6 +425,8 @@ fn invalid(reason: &str) -> io::Error {
 
 /// Largest answer that is read; far above what the requests here ask for.
 const MAX_RESPONSE_BYTES: u64 = 128 << 20;
+/// An answer up to this size is read into one buffer, with few calls and no copy.
+const TRUSTED_BYTES: usize = 5 << 20;
 /// How an alert begins. As a length it is far above the largest answer.
 const TLS_ALERT: [u8; 2] = [21, 3];
 /// Longest wait that a quota causes before a request. If the broker still does not read, the request times out.

@@ -165,7 +165,10 @@ impl Round<'_> {
     }
 
     async fn ask_batches(&mut self, line: &mut Line) -> Result<(), Failure> {
-        let wants = self.own_wants(has_batches);
+        let mut wants = self.own_wants(has_batches);
+        for want in &mut wants {
+            want.offset = self.cases[&want.key].1.compared_at();
+        }
         let work = async |line: &mut _| reads::headers(line, wants.clone()).await;
         let answers = self.copier.here.on_line(&Target::Any, work).await?;
         self.take(&wants, answers, of_this_node, |facts, last| {
@@ -210,11 +213,10 @@ impl Round<'_> {
                 }
                 match verdict {
                     Verdict::Flow => {
-                        let created_ms = copier.document.borrow().created_ms;
-                        let last_ms = facts.last.map_or(created_ms, |it| {
-                            it.max_timestamp().min(asked_ms).max(created_ms)
-                        });
-                        part.whole_ms.get_or_insert(last_ms);
+                        // What the source has behind our last batch is newer than that, and was there when the log began.
+                        let last_ms = facts.last.map_or(0, |it| it.max_timestamp().min(asked_ms));
+                        let begun_ms = copier.document.borrow().logs_begun_ms();
+                        part.whole_ms.get_or_insert(last_ms.max(begun_ms));
                         part.see_end(facts.source.1, asked_ms);
                         copier.restage(part, Stage::Flowing(broker));
                     }
@@ -343,4 +345,5 @@ fn of_this_node(code: i16) -> Hold {
 
 /// By so much a raise puts our leader epoch above the source's.
 const EPOCH_LEAD: i32 = 100;
-const BATCH_BYTES: i32 = 1 << 20;
+/// Of each partition, where only a header is wanted. A larger batch comes when it is the first of an answer.
+const BATCH_BYTES: i32 = 64 << 10;

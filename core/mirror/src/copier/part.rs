@@ -181,6 +181,11 @@ impl Hold {
                 "the source refuses the mirror's login: allow it Read on the topic",
             );
         }
+        if error == ErrorCode::UnsupportedForMessageFormat {
+            return Self::stopped(
+                "records have a format from before Kafka 0.11: delete them at the source, or create the mirror with --since",
+            );
+        }
         Self::waiting(format!("the source answers {}", error.name()))
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::batch::{BatchError, batches};
-use chronik_model::{LeaderEpoch, NodeId, Offset, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, mutant};
 use chronik_protocol::own::mirror::{Append, Ends, MirrorRequest};
 
 use super::part::{Hold, Part, Stage, Turn};
@@ -109,13 +109,16 @@ impl Pump {
             (false, Some(_)) => SHORT_WAIT,
             (false, None) => WAIT,
         };
-        let asked_ms = handle.now().wall_ms;
-        let (answers, throttle) = session.fetch(line, wants, max_bytes, wait).await?;
+        let began = handle.now();
+        let (answers, throttle_ms) = session.fetch(line, wants, max_bytes, wait).await?;
         self.finish_append().await;
         if let Some(answers) = answers {
-            self.take(asked, answers, asked_ms);
+            self.take(asked, answers, began.wall_ms);
         }
-        handle.sleep(throttle.min(LONGEST_THROTTLE)).await;
+        line.rest(throttle_ms).await;
+        if self.appending.is_none() && !is_new {
+            handle.sleep_until(began.mono + LEAST_WAIT).await;
+        }
         Ok(())
     }
 
@@ -320,27 +323,25 @@ impl Run {
 }
 
 fn unreadable(error: &BatchError, at: Offset) -> Hold {
-    Hold::stopped(match matches!(error, BatchError::UnsupportedMagic { .. }) {
-        true => format!(
-            "offset {} has a format from before Kafka 0.11: delete those records at the source, or create the mirror with --since",
-            at.0
-        ),
-        false => format!(
-            "the source's batch at offset {} can not be read: {error}",
-            at.0
-        ),
-    })
+    if matches!(error, BatchError::UnsupportedMagic { .. }) {
+        return Hold::of_source(ErrorCode::UnsupportedForMessageFormat.code());
+    }
+    Hold::stopped(format!(
+        "the source's batch at offset {} can not be read: {error}",
+        at.0
+    ))
 }
 
 /// Of the Fetches of all brokers together.
 const FETCH_BYTES: usize = 4 << 20;
-const LEAST_FETCH_BYTES: usize = 1 << 20;
+const LEAST_FETCH_BYTES: usize = 256 << 10;
 const PARTITION_BYTES: i32 = 2 << 20;
 /// Room in a request beside its largest batch.
 const FRAME_BYTES: usize = 64 << 10;
 /// How long the source holds a Fetch without news; and while a part may join soon.
 const WAIT: Duration = Duration::from_millis(500);
 const SHORT_WAIT: Duration = Duration::from_millis(100);
+/// A source that answers at once, and brings nothing, is not asked more often.
+const LEAST_WAIT: Duration = Duration::from_millis(10);
 /// The rate may be caught up on for this long.
 const BURST: Duration = Duration::from_millis(100);
-const LONGEST_THROTTLE: Duration = Duration::from_secs(120);

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use chronik_protocol::own::handover::{HandoverStep, Standing};
 use chronik_protocol::own::mirror::MirrorRequest;
 
 use super::Copier;
 use super::part::{Hold, Part, Stage};
-use crate::progress::{State, Summary};
+use crate::groups;
+use crate::progress::{NodeSummary, State, Summary};
 use crate::runtime::Target;
 
 /// Runs until it is dropped.
@@ -19,9 +21,33 @@ pub(super) async fn run(copier: Rc<Copier>) {
         handle.within(EVERY, news).await;
         copier.has_news.set(false);
         tell_leader(&copier).await;
-        handle.publish(&copier.name, summaries(&copier));
+        handle.publish(&copier.name, summary(&copier));
         logged = log(&copier, &logged);
         handle.sleep(BETWEEN).await;
+    }
+}
+
+/// Asks this node's coordinators how old the offsets are, so a steward that stands still shows too. Runs until it is dropped.
+pub(super) async fn watch_groups(copier: Rc<Copier>) {
+    let (handle, mut unknown_since) = (&copier.handle, None);
+    loop {
+        handle.sleep(GROUPS_EVERY).await;
+        let listed = groups::ask(
+            &copier.here,
+            handle.node(),
+            &copier.name,
+            HandoverStep::List,
+        );
+        let Ok(mut held) = listed.await else { continue };
+        held.retain(|it| it.standing != Ok(Standing::Opened));
+        // A coordinator that has loaded a group knows no time until the next copy.
+        let (now_ms, is_unknown) = (handle.now().wall_ms, held.iter().any(|it| it.as_of_ms < 0));
+        unknown_since = unknown_since.or(Some(now_ms)).filter(|_| is_unknown);
+        let known = held.iter().map(|it| it.as_of_ms).filter(|it| *it >= 0);
+        let oldest_ms = known.chain(unknown_since).min();
+        copier
+            .offsets_age_ms
+            .set(oldest_ms.map(|it| (now_ms - it).max(0)));
     }
 }
 
@@ -56,17 +82,18 @@ async fn tell_leader(copier: &Copier) {
     }
 }
 
-fn summaries(copier: &Copier) -> BTreeMap<String, Summary> {
+fn summary(copier: &Copier) -> NodeSummary {
     let mut topics = BTreeMap::<&str, Summary>::new();
     let parts = copier.parts.borrow();
     for ((name, _), part) in &*parts {
         let summary = topics.entry(name.as_str()).or_default();
         summary.add(&part.progress, part.range.map(|(_, end)| end));
     }
-    topics
-        .into_iter()
-        .map(|(name, it)| (name.to_owned(), it))
-        .collect()
+    let topics = topics.into_iter().map(|(name, it)| (name.to_owned(), it));
+    NodeSummary {
+        topics: topics.collect(),
+        offsets_age_ms: copier.offsets_age_ms.get(),
+    }
 }
 
 /// One line for each reason that is new, whatever the number of partitions. Returns the reasons that hold now.
@@ -115,6 +142,7 @@ fn log(copier: &Copier, logged: &BTreeSet<String>) -> BTreeSet<String> {
 const AT_RISK: &str = "it lags by more than half of retention.ms, so the source may delete records before they are copied";
 const EVERY: Duration = Duration::from_millis(450);
 const BETWEEN: Duration = Duration::from_millis(50);
+const GROUPS_EVERY: Duration = Duration::from_secs(3);
 /// A wait that ends sooner is not logged.
 const QUIET: Duration = Duration::from_secs(5);
 const PER_REQUEST: usize = 500;

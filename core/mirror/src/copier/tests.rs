@@ -115,6 +115,23 @@ fn only_the_epochs_of_a_later_leader_cut_a_log() {
 }
 
 #[test]
+fn a_cut_takes_the_whole_batch_that_it_falls_into() {
+    let change = |it: &mut Facts| {
+        parted(it, 5, 85);
+        assert_eq!(it.compared_at(), Offset(85));
+        (it.source.0, it.last) = (Offset(85), header(80, 90, &[80, 89], "a"));
+    };
+    check(change, "keep 80..100, cut at 80");
+}
+
+#[test]
+fn impossible_offsets_of_the_source_empty_no_log() {
+    for (start, end) in [(200, 150), (-1, 150), (10, -1)] {
+        check(|it| it.source = (Offset(start), Offset(end)), "waiting");
+    }
+}
+
+#[test]
 fn an_epoch_that_the_source_never_had_is_cut_whole() {
     for (own_end, expected) in [
         (60, "keep 60..100, cut at 60"),

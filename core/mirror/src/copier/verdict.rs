@@ -19,7 +19,7 @@ pub(super) struct Facts {
     pub(super) epoch_end: Option<(LeaderEpoch, Offset)>,
     /// Where that epoch ends in our log, if it is a lower one than that of our last batch.
     pub(super) own_epoch_end: Option<Offset>,
-    /// Our batch with the offset before the log end.
+    /// Our batch with the offset [`Self::compared_at`].
     pub(super) last: Option<BatchHeader>,
     /// The source's batch with that offset, or its next one.
     pub(super) source_last: Option<BatchHeader>,
@@ -52,6 +52,11 @@ pub(super) struct Cut {
 impl Facts {
     pub(super) fn verdict(&self) -> Result<Verdict, Hold> {
         let (end, (source_start, source_end)) = (self.ends.log_end, self.source);
+        if !(Offset::ZERO..=source_end).contains(&source_start) {
+            return Err(Hold::waiting(
+                "the source's leader names an impossible log start or end",
+            ));
+        }
         if self.ends.log_start >= end {
             return Ok(self.of_empty_log());
         }
@@ -68,6 +73,10 @@ impl Facts {
             ));
         }
         if let Some(parting) = self.parting() {
+            // The source knows no epochs before its log start, so that offset may lie inside one of our batches.
+            let parting = self
+                .last
+                .map_or(parting, |it| it.base_offset().min(parting));
             return match self.source_epoch > self.ends.last_epoch {
                 true => Ok(self.cut_at(parting)),
                 false => Err(diverged("the source has lost records without an election")),
@@ -88,6 +97,13 @@ impl Facts {
             true => Ok(Verdict::Flow),
             false => Err(diverged("the last batch here is not the source's")),
         }
+    }
+
+    /// The offset of our log that matters: the first that the epochs take from it, or else the last.
+    pub(super) fn compared_at(&self) -> Offset {
+        self.parting()
+            .unwrap_or(self.ends.log_end - 1)
+            .max(self.ends.log_start)
     }
 
     fn of_empty_log(&self) -> Verdict {

@@ -1,7 +1,6 @@
 //! What a task can do beside calls: know the time and the metadata, wait, begin other tasks, and log.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -15,7 +14,7 @@ use chronik_model::{Mono, NodeId, Now};
 
 use super::{Board, Cluster, Output, Severity};
 use crate::document::Source;
-use crate::progress::Summary;
+use crate::progress::NodeSummary;
 
 /// A task's way to its machine. Cheap to clone.
 #[derive(Clone)]
@@ -92,9 +91,9 @@ impl Handle {
         self.board().out.push(Output::Log(Severity::Warning, text));
     }
 
-    /// Hands the host the summaries of a mirror's topics.
-    pub(crate) fn publish(&self, mirror: &str, topics: BTreeMap<String, Summary>) {
-        self.board().summaries.insert(mirror.to_owned(), topics);
+    /// Hands the host the summary of a mirror.
+    pub(crate) fn publish(&self, mirror: &str, summary: NodeSummary) {
+        self.board().summaries.insert(mirror.to_owned(), summary);
     }
 
     /// Begins a task in this step.

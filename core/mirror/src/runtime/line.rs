@@ -6,8 +6,11 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use chronik_model::{ErrorCode, mutant};
+use chronik_protocol::ApiKey;
 use chronik_protocol::api::{Api, Versions};
-use chronik_protocol::messages::{ApiVersionsRequest, Decodable, MetadataRequest, StrBytes};
+use chronik_protocol::messages::{
+    ApiVersionsRequest, Decodable, MetadataRequest, StrBytes, decode_answer,
+};
 use chronik_protocol::own::OWN_CLIENT;
 
 use super::{Failure, Handle, LineId, Output, Peer, Request};
@@ -92,20 +95,36 @@ impl Line {
         self.decode::<A>(body, version)
     }
 
+    /// Waits for the time that an answer's `throttle_time_ms` asks for. The broker reads no request until then.
+    pub(crate) async fn rest(&self, throttle_ms: i32) {
+        let time = Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0));
+        self.handle.sleep(time.min(LONGEST_THROTTLE)).await;
+    }
+
     async fn exchange<A: Api>(&mut self, version: i16, request: &A) -> Result<Bytes, Failure> {
         let (peer, api) = (&self.peer, A::NAME);
-        if !self.is_usable() {
-            return Err(Failure::Lost(format!("the connection to {peer} is lost")));
-        }
         let mut body = BytesMut::with_capacity(request.compute_size(version).unwrap_or(0));
         request.encode(&mut body, version).map_err(|error| {
             Failure::Unsupported(format!("{peer} is too old for this {api}: {error}"))
         })?;
+        self.send::<A>(version, body.freeze()).await
+    }
+
+    /// Sends the encoded body of a request, and returns that of its answer.
+    pub(crate) async fn send<A: Api>(
+        &mut self,
+        version: i16,
+        body: Bytes,
+    ) -> Result<Bytes, Failure> {
+        let (peer, api) = (&self.peer, A::NAME);
+        if !self.is_usable() {
+            return Err(Failure::Lost(format!("the connection to {peer} is lost")));
+        }
         self.is_busy = true;
         let request = Request {
             key: A::KEY,
             version,
-            body: body.freeze(),
+            body,
             timeout: TIMEOUT,
         };
         self.handle.board().out.push(Output::Send(self.id, request));
@@ -119,7 +138,12 @@ impl Line {
     }
 
     fn decode<A: Api>(&mut self, mut body: Bytes, version: i16) -> Result<A::Response, Failure> {
-        A::Response::decode(&mut body, version).map_err(|error| {
+        // Chronik's own answers stay bytes, for a reader with limits of its own.
+        let decoded = match ApiKey::from_i16(A::KEY).is_some_and(ApiKey::is_own) {
+            true => A::Response::decode(&mut body, version).map_err(Into::into),
+            false => decode_answer(&body, version),
+        };
+        decoded.map_err(|error| {
             self.is_busy = true;
             let (peer, api) = (&self.peer, A::NAME);
             Failure::Lost(format!("{peer} sent a malformed answer to {api}: {error}"))
@@ -179,3 +203,4 @@ impl fmt::Display for Peer {
 
 /// How long an answer may take. Give brokers less in a request's own timeout.
 const TIMEOUT: Duration = Duration::from_secs(15);
+const LONGEST_THROTTLE: Duration = Duration::from_secs(120);

@@ -34,15 +34,18 @@ pub(super) struct BoundedBuf {
     bytes: Bytes,
     fields_left: usize,
     reads_left: usize,
+    max_elements: usize,
     exhausted: bool,
 }
 
 impl BoundedBuf {
-    pub(super) fn new(bytes: Bytes) -> Self {
+    /// Allows `times` as many parts as a request may have.
+    pub(super) fn new(bytes: Bytes, times: usize) -> Self {
         Self {
             bytes,
-            fields_left: MAX_FIELDS,
-            reads_left: MAX_READS,
+            fields_left: MAX_FIELDS * times,
+            reads_left: MAX_READS * times,
+            max_elements: MAX_ELEMENTS * times,
             exhausted: false,
         }
     }
@@ -62,7 +65,7 @@ impl Buf for BoundedBuf {
         if left <= SMALL_BYTES {
             return left;
         }
-        (left / BULK_ELEMENT_BYTES).clamp(SMALL_BYTES, MAX_ELEMENTS)
+        (left / BULK_ELEMENT_BYTES).clamp(SMALL_BYTES, self.max_elements)
     }
 
     fn chunk(&self) -> &[u8] {

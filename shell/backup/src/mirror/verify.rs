@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use chronik_cli::GlobalArgs;
 use chronik_client::{
-    Aborted, BrokerAddress, EARLIEST, LATEST, LogMark, Topic, parse_duration, parse_rate,
+    Aborted, BrokerAddress, EARLIEST, LATEST, LogMark, Retry, Topic, parse_duration, parse_rate,
 };
 use chronik_mirror::aside;
 use chronik_mirror::document::Document;
@@ -97,7 +97,13 @@ fn pass(
     let mut admin = Admin::new(globals)?;
     let (_, document) = admin.read(&args.name)?;
     let mut clusters = connect(args, &document, globals)?;
-    let mut plan = plan(args, &document, admin.describe()?.topics, &mut clusters)?;
+    let mut retry = Retry::within(NEW_TOPICS_FOLLOW);
+    let mut plan = loop {
+        let plan = plan(args, &document, admin.describe()?.topics, &mut clusters)?;
+        if plan.missing.is_empty() || document.is_paused || !retry.again() {
+            break plan;
+        }
+    };
     for job in &mut plan.jobs {
         job.wish.from = verified.get(&job.partition).copied().unwrap_or(0);
     }
@@ -343,3 +349,5 @@ fn failure(side: Side, error: chronik_client::ClientError) -> BackupError {
 }
 
 const POLICY: &str = "cleanup.policy";
+/// A topic or a partition that the source has just created is no difference.
+const NEW_TOPICS_FOLLOW: Duration = Duration::from_secs(5);
