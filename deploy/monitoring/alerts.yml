@@ -180,6 +180,22 @@ groups:
           summary: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source"
           description: A failover would lose that much. A first copy and a paused mirror count too. Run "chronik mirror status".
 
+      - alert: ChronikMirrorOffsetsOld
+        expr: (max by (job, mirror) (chronik_mirror_offsets_age_seconds) or on () vector(0)) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} has offsets of groups that are {{ $value | humanizeDuration }} old"
+          description: After a failover, consumers would read that much again. "chronik mirror status" says what holds the offsets back.
+
+      - alert: ChronikMirrorOrphans
+        expr: (max by (job, mirror) (chronik_mirror_orphaned_topics) or on () vector(0)) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The source of mirror {{ $labels.mirror }} has deleted {{ $value }} topics, or created them again"
+          description: A new topic of the same name is not copied until you delete the old one here. "chronik mirror status" names them.
+
       - alert: ChronikMirrorNearRetention
         expr: (sum by (job, mirror, topic) (chronik_mirror_partitions_at_risk) or on () vector(0)) > 0
         for: 1m

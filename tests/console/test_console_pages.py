@@ -6,6 +6,7 @@ import json
 import os
 import re
 import statistics
+import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -28,7 +29,7 @@ from shop import Shop
 from writer import Writer
 
 from clients.deadline import wait_until
-from clients.harness import REPOSITORY, ChronikBroker
+from clients.harness import REPOSITORY, ChronikBroker, server_binary
 from clients.reading import create_topic, delete_topic
 from clients.serving import RUNNING, scratch
 
@@ -56,6 +57,30 @@ def find(person: Person, mode: str, **fields: str) -> None:
     person.click(mode)
     person.fill(**fields)
     person.click("Find")
+
+
+def test_a_mirrored_topic_tells_its_lag(server: ChronikBroker, new_broker, visit):
+    here = new_broker(properties=SMALL_JOURNAL)
+    here.start()
+    create_topic(server.bootstrap, "far")
+    for _ in range(5):
+        write(server.bootstrap, "far", [{"value": "x" * 1_000, "partition": 0}])
+    words = [server_binary(), "--brokers", here.bootstrap, "mirror"]
+    mirror = lambda *more: subprocess.run([*words, *more], check=True, capture_output=True, timeout=PATIENCE_S)
+    # At this rate only the first batch comes.
+    mirror("create", "old", "--from", server.bootstrap, "--topic", "far", "--rate", "1")
+    person = visit(here, "topics/far")
+    person.sees("copying Mirror old fills this topic, so it takes no records. It is 4 offsets and ")
+    person.check_page()
+    mirror("pause", "old")
+    person.sees("paused Mirror old")
+    mirror("resume", "old", "--unlimited")
+    person.sees("copying Mirror old")
+    expect(person.page.locator("main")).not_to_contain_text("behind the source")
+    mirror("promote", "old", "--all")
+    expect(person.page.locator("main")).not_to_contain_text("Mirror old")
+    assert Api(here).get("cluster/status")["mirrors"][0]["name"] == "old"
+    delete_topic(server.bootstrap, "far")
 
 
 def test_a_topic_from_its_creation_to_its_end(server: ChronikBroker, visit):

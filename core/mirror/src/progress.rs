@@ -71,8 +71,17 @@ pub struct Summary {
     pub counts: Counts,
 }
 
-/// By mirror and topic.
-pub type Summaries = BTreeMap<String, BTreeMap<String, Summary>>;
+/// What one node knows of one mirror.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeSummary {
+    /// By topic, the partitions that it leads.
+    pub topics: BTreeMap<String, Summary>,
+    /// Of the groups that it coordinates and that live at the source: the age of the oldest offsets, in ms.
+    pub offsets_age_ms: Option<i64>,
+}
+
+/// By mirror.
+pub type Summaries = BTreeMap<String, NodeSummary>;
 
 impl Progress {
     /// How old the newest state of the source is that the log has wholly. During a first copy, how long that has taken.

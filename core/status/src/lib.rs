@@ -11,6 +11,7 @@ mod evidence;
 mod freeze;
 mod hanging;
 mod layout;
+mod mirrors;
 mod report;
 mod status;
 mod survey;
@@ -27,6 +28,7 @@ pub use doctor::{Finding, Level, examine};
 pub use freeze::{LOOK_INTERVAL, Stillness};
 pub use hanging::{Hanging, HangingTransaction, MOST_HANGING};
 pub use layout::{Layout, NodeLayout, PartitionLayout};
+pub use mirrors::{MOST_MIRRORS, MirrorStatus};
 pub use report::{Backlog, Frozen, Pace, RaftReport, Report, ShardsReport, Vitals};
 pub use status::{
     Blocker, ClusterStatus, Election, Node, NodeState, NodeStatus, Partitions, Question,

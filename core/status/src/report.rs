@@ -7,6 +7,7 @@ use chronik_model::Mono;
 use serde::{Deserialize, Serialize};
 
 use crate::hanging::HangingTransaction;
+use crate::mirrors::MirrorStatus;
 use crate::status::Node;
 
 /// What one node says of itself at one time.
@@ -49,6 +50,9 @@ pub struct Report {
     pub frozen: Vec<Frozen>,
     /// Its disk and its files.
     pub vitals: Vitals,
+    /// Its share of each mirror; at most [`crate::MOST_MIRRORS`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mirrors: Vec<MirrorStatus>,
 }
 
 /// Raft, as one node sees it.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::aside::SetAside;
 use crate::hanging::Hanging;
+use crate::mirrors::MirrorStatus;
 use crate::report::Report;
 use crate::turn::Turn;
 
@@ -46,6 +47,9 @@ pub struct ClusterStatus {
     /// Transactions that seem to hang, oldest first. They change no verdict.
     #[serde(default)]
     pub hanging_transactions: Vec<Hanging>,
+    /// As the nodes that have answered see them. They change no verdict.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mirrors: Vec<MirrorStatus>,
     /// The last 100, newest first.
     pub elections: Vec<Election>,
 }

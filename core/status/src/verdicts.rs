@@ -8,7 +8,7 @@ use crate::status::{
     Blocker, ClusterStatus, Node, NodeState, NodeStatus, Partitions, Reason, Verdict, list,
 };
 use crate::turn::Turn;
-use crate::{hanging, work};
+use crate::{hanging, mirrors, work};
 
 /// The status, without what takes earlier questions or their times to know.
 pub(crate) fn judge(evidence: &Evidence<'_>, at_ms: i64) -> ClusterStatus {
@@ -38,6 +38,7 @@ pub(crate) fn judge(evidence: &Evidence<'_>, at_ms: i64) -> ClusterStatus {
             .flat_map(|node| work::of(evidence, node, at_ms)))
         .collect(),
         hanging_transactions: hanging::of(&nodes),
+        mirrors: mirrors::of(&nodes),
         nodes,
         elections: layout.elections.clone(),
     }

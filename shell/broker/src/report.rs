@@ -69,6 +69,7 @@ impl Reporter {
             shards,
             frozen: freeze::frozen(),
             vitals,
+            mirrors: hub.services.all().flat_map(|it| it.mirrors()).collect(),
             // The survey adds the rest.
             ..Report::default()
         }

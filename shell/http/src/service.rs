@@ -13,7 +13,7 @@ use chronik_node::{Client, ClusterView, Identity, PartitionAnswer, Shard, Ticket
 use chronik_runtime::clock::Clock;
 use chronik_status::{Report, Wish};
 
-use crate::{Problem, Request, Response, Route, Work};
+use crate::{MirrorStatus, Problem, Request, Response, Route, Work};
 
 /// A feature beside the broker. It implements the calls that it needs. None may block: the broker's own threads make them.
 pub trait Service: Debug + Send + Sync {
@@ -59,6 +59,11 @@ pub trait Service: Debug + Send + Sync {
 
     /// Adds its figures to a scrape. This call may wait for the locks of shards.
     fn add_metrics(&self, _sample: &mut StoreSample) {}
+
+    /// Its part of [`Report::mirrors`].
+    fn mirrors(&self) -> Vec<MirrorStatus> {
+        Vec::new()
+    }
 
     /// Metadata was published.
     fn on_view(&self) {}

@@ -72,8 +72,8 @@ pub struct StoreSample {
     pub search: IndexSample,
     /// The mirrored topics of which this node leads a partition.
     pub mirrored: Vec<MirroredSample>,
-    /// By mirror, the records that reached its source after a promotion.
-    pub late_records: Vec<(String, u64)>,
+    /// The mirrors of the cluster.
+    pub mirrors: Vec<MirrorSample>,
     /// The accounts of quotas that were throttled lately.
     pub throttled: Vec<(Account, Throttled)>,
     /// The ports with TLS.
@@ -135,6 +135,19 @@ pub struct TlsSample {
     pub is_stale: bool,
     /// Handshakes that failed since the start.
     pub failed_handshakes: u64,
+}
+
+/// One mirror.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MirrorSample {
+    /// Its name.
+    pub mirror: String,
+    /// Records that reached its source after a promotion.
+    pub late_records: u64,
+    /// Its topics that the source has deleted or created again.
+    pub orphaned_topics: u64,
+    /// Of the oldest offsets of a group that this node coordinates and that lives at the source; zero without one.
+    pub offsets_age: std::time::Duration,
 }
 
 /// Those partitions of a mirrored topic that a node leads.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use chronik_http::{Node, Service};
+use chronik_http::{MirrorStatus, Node, Service};
 use chronik_metrics::StoreSample;
 use chronik_mirror::progress::Summaries;
 use chronik_mirror::runtime::{Input, LineId, Machine, Output, Severity};
@@ -84,6 +84,11 @@ impl Service for Mirrors {
         }
     }
 
+    fn mirrors(&self) -> Vec<MirrorStatus> {
+        let view = self.node.view();
+        view.map_or_else(Vec::new, |it| sample::statuses(&it, &lock(&self.summaries)))
+    }
+
     fn on_view(&self) {
         let mut inputs = lock(&self.inputs);
         let Some(view) = self.is_started.get().and_then(|()| self.node.view()) else {
@@ -109,8 +114,8 @@ impl Host {
             };
             machine.step(clock.now(), arrived.unwrap_or(Input::Time), &mut out);
             out.drain(..).for_each(|output| self.carry_out(output));
-            for (mirror, topics) in machine.take_summaries() {
-                lock(&self.summaries).insert(mirror, topics);
+            for (mirror, summary) in machine.take_summaries() {
+                lock(&self.summaries).insert(mirror, summary);
             }
         }
     }

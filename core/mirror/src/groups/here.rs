@@ -187,7 +187,7 @@ async fn hand_over<T: Clone>(
     answers
 }
 
-async fn ask(
+pub(crate) async fn ask(
     here: &Cluster,
     node: NodeId,
     mirror: &str,

@@ -86,7 +86,7 @@ pub(super) fn store_sampler(
         let raft = lock(&hub.cluster.raft).sample();
         let mut sample = StoreSample {
             mirrored: Vec::new(),
-            late_records: Vec::new(),
+            mirrors: Vec::new(),
             memory_used_bytes: memory.used(),
             memory_limit_bytes: memory.limit(),
             memory_by_kind,

@@ -71,8 +71,28 @@ pub(super) const MIRRORS: &[Family] = &[
         "Records that reached the source after a promotion, and were set aside",
         &["mirror"],
         |s, out| {
-            for (mirror, records) in &s.store.late_records {
-                out.put(&[mirror.as_str().into()], *records);
+            for it in &s.store.mirrors {
+                out.put(&[it.mirror.as_str().into()], it.late_records);
+            }
+        },
+    ),
+    gauges(
+        "chronik_mirror_orphaned_topics",
+        "Topics that are not copied any more, as the source has deleted them or created them again",
+        &["mirror"],
+        |s, out| {
+            for it in &s.store.mirrors {
+                out.put(&[it.mirror.as_str().into()], it.orphaned_topics);
+            }
+        },
+    ),
+    gauges(
+        "chronik_mirror_offsets_age_seconds",
+        "Age of the oldest offsets of a group that this node coordinates and that lives at the source",
+        &["mirror"],
+        |s, out| {
+            for it in &s.store.mirrors {
+                out.put(&[it.mirror.as_str().into()], it.offsets_age.as_secs_f64());
             }
         },
     ),

@@ -51,6 +51,7 @@ pub(super) fn write(
         blockers(status),
         work(status),
         hanging(status),
+        mirrors(status),
         elections(status, shown_elections),
     ] {
         if !table.is_empty() {
@@ -166,6 +167,25 @@ fn hanging(status: &ClusterStatus) -> Table {
             json!(it.producer_id),
             json!(age(status, Some(it.since_ms))),
             json!(hanging.abort),
+        ]);
+    }
+    table
+}
+
+fn mirrors(status: &ClusterStatus) -> Table {
+    let mut table = Table::new(["mirror", "partitions", "lag", "behind", "offsets_age"]);
+    for it in &status.mirrors {
+        let states = it
+            .partitions
+            .iter()
+            .map(|(state, count)| format!("{count} {state}"));
+        let states = Vec::from_iter(states).join(", ");
+        table.push(vec![
+            json!(it.name),
+            json!(Some(states).filter(|it| !it.is_empty())),
+            json!(it.lag_ms.map(|_| it.lag_offsets)),
+            json!(it.lag_ms.map(span)),
+            json!(it.offsets_age_ms.map(span)),
         ]);
     }
     table
