@@ -16,12 +16,9 @@ from clients.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 
-FEW = {
-    "transaction.state.log.num.partitions": "1",
-    "offsets.topic.num.partitions": "1",
-    # Only at level 0 do all clusters count producer ids from 0.
-    "chronik.version.initial": "0",
-}
+FEW = {"transaction.state.log.num.partitions": "1", "offsets.topic.num.partitions": "1"}
+# Only at level 0 do all clusters count producer ids from 0, so that restored ids meet new ones.
+FROM_ZERO = FEW | {"chronik.version.initial": "0"}
 
 
 class Writer:
@@ -67,7 +64,7 @@ def wait_for_committed(broker: Broker, expected: list[str]) -> None:
     wait_until(f"{expected}", PATIENCE_S, lambda: words(broker, "--isolation-level", "read_committed") == expected)
 
 
-def check_commands_and_backups(source: Broker, started, place) -> None:
+def check_commands_and_backups(source: Broker, started, place, settings: dict[str, str]) -> None:
     create_topic(source.bootstrap, "orders", 1)
     one, other = Writer(source, "one"), Writer(source, "other")
     one.begin("first", offset=1).commit()
@@ -95,11 +92,11 @@ def check_commands_and_backups(source: Broker, started, place) -> None:
     )
     assert backup("drill", place)["records"] == 2
 
-    target = started(FEW)
+    target = started(settings)
     backup("restore", place, brokers=target.bootstrap)
     assert words(target) == words(target, "--isolation-level", "read_committed") == ["first", "second"]
     assert committed(target.bootstrap, "billing") == {("orders", 0): (1, "")}
-    # A new cluster hands out the same producer ids again. An abort must not reach back into restored records.
+    # A new cluster may hand out the same producer ids again. An abort must not reach back into restored records.
     for name in ("one", "other"):
         Writer(target, name).begin("refused").abort()
     Writer(target, "one").begin("new").commit()
@@ -112,19 +109,19 @@ def check_commands_and_backups(source: Broker, started, place) -> None:
     other.abort()
     wait_for_committed(source, ["first", "second", "behind"])
     backup("create", place, brokers=source.bootstrap)
-    target = started(FEW)
+    target = started(settings)
     backup("restore", place, brokers=target.bootstrap)
     assert words(target) == ["first", "second", "behind"]
     wait_for_committed(target, ["first", "second", "behind"])
 
 
-@pytest.mark.gate
-def test_only_committed_records_are_found_and_come_back(started, tmp_path):
-    check_commands_and_backups(started(FEW), started, tmp_path / "backup")
+@pytest.mark.parametrize("settings", [pytest.param(FROM_ZERO, marks=pytest.mark.gate), FEW], ids=["level-0", "newest"])
+def test_only_committed_records_are_found_and_come_back(started, tmp_path, settings: dict[str, str]):
+    check_commands_and_backups(started(settings), started, tmp_path / "backup", settings)
 
 
 def test_a_compacted_topic_comes_back_and_is_compacted_again(started, tmp_path):
-    cleaning = FEW | {"log.cleaner.backoff.ms": "50"}
+    cleaning = FROM_ZERO | {"log.cleaner.backoff.ms": "50"}
     source, place = started(cleaning), tmp_path / "backup"
     config = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
     create_topic(source.bootstrap, "orders", 1, config | {"delete.retention.ms": "0"})
@@ -157,7 +154,7 @@ def test_only_committed_records_come_from_kafka(started, tmp_path):
     kafka = KafkaBroker(tmp_path / "kafka", FEW)
     try:
         kafka.start()
-        check_commands_and_backups(kafka, started, tmp_path / "backup")
+        check_commands_and_backups(kafka, started, tmp_path / "backup", FROM_ZERO)
     finally:
         if kafka.process is not None:
             kafka.kill9()
