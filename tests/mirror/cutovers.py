@@ -2,12 +2,15 @@
 
 import json
 import logging
+import socket
+import struct
 import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any, NamedTuple, Self
 
 from acls import EVERY_ACL
@@ -16,7 +19,7 @@ from moves import run
 from nodes import PATIENCE_S
 
 from clients.deadline import wait_until
-from clients.harness import Broker
+from clients.harness import Broker, free_port
 from clients.producing import DURABLE
 from clients.reading import assert_same, consumer, messages
 from differential.exchange import Peer, error_codes
@@ -27,6 +30,8 @@ SMALL = {"chronik.journal.bytes": str(32 << 20), "offsets.topic.num.partitions":
 # Refusals and lost connections are what these tests are about.
 UNHEARD = logging.Logger("librdkafka", logging.CRITICAL)
 TOPIC, SET_ON_TOPIC = 2, 1
+# Chronik's own API, and the first two kinds of its requests.
+MIRROR, KINDS = 10008, {0: "describe", 1: "change"}
 
 
 class Record(NamedTuple):
@@ -62,6 +67,10 @@ class Side:
         configs = [word for it in settings for word in ("--config", it)]
         self.run("topic", "create", topic, "--partitions", partitions, *configs)
         wait_until(f"topic {topic}", PATIENCE_S, lambda: self.partitions(topic) == partitions)
+
+    def wait_for_leaders(self, topic: str) -> None:
+        """A new Kafka leader may refuse a first batch and take the next, and librdkafka then acknowledges both."""
+        self.read(topic)
 
     def grow(self, topic: str, count: int) -> None:
         self.must("CreatePartitions", topics=[{"name": topic, "count": count, "assignments": None}], timeoutMs=30_000)
@@ -155,6 +164,44 @@ def becomes(what: str, look: Callable[[], object], expected: object) -> None:
         raise
 
 
+class Forgetful:
+    """While entered, an address of a broker. It hangs up in place of the first answer to each of `KINDS`."""
+
+    def __init__(self, broker: Broker):
+        self.lost: set[str] = set()
+        self._broker, self._server = broker, socket.create_server((broker.host, free_port()))
+        self.address = f"{broker.host}:{self._server.getsockname()[1]}"
+
+    def __enter__(self) -> Self:
+        threading.Thread(target=self._accept, daemon=True).start()
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self._server.shutdown(socket.SHUT_RDWR)
+        self._server.close()
+
+    def _accept(self) -> None:
+        with suppress(OSError):
+            while True:
+                threading.Thread(target=self._pass_on, args=(self._server.accept()[0],), daemon=True).start()
+
+    def _pass_on(self, near: socket.socket) -> None:
+        def frame(peer: socket.socket) -> bytes:
+            size = peer.recv(4, socket.MSG_WAITALL)
+            return size and size + peer.recv(int.from_bytes(size), socket.MSG_WAITALL)
+
+        with near, socket.create_connection((self._broker.host, self._broker.port)) as far, suppress(OSError):
+            while request := frame(near):
+                far.sendall(request)
+                answer = frame(far)
+                key, _version, _correlation, client_bytes = struct.unpack_from(">hhih", request, 4)
+                kind = KINDS.get(request[14 + max(client_bytes, 0)]) if key == MIRROR else None
+                if kind and kind not in self.lost:
+                    self.lost.add(kind)
+                    return
+                near.sendall(answer)
+
+
 class Sender:
     """While entered, sends numbered records and remembers the acknowledged ones. Leaving gives up on the others."""
 
@@ -183,6 +230,11 @@ class Sender:
         has_moved = lambda: len({it.partition for it in self.acked[before:]}) >= partitions
         wait_until(f"acknowledgements of {self._topic}", PATIENCE_S, has_moved)
 
+    def has_all_at(self) -> float:
+        """When the last partition acknowledged its first record."""
+        first = {it.partition: at for it, at in zip(reversed(self.acked), reversed(self.times), strict=True)}
+        return max(first.values())
+
     def _send(self) -> None:
         number = 0
         while not self._done.wait(0.005):
@@ -196,16 +248,22 @@ class Sender:
 
     def _on_delivery(self, error: KafkaError | None, message: Message) -> None:
         if error is None:
-            self.acked.append(Record(message.partition(), message.offset(), message.value()))
+            offset = message.offset()
+            self.acked.append(Record(message.partition(), -1 if offset is None else offset, message.value()))
             self.times.append(time.monotonic())
 
 
+def harm(here: list[Record], there: list[Record], *senders: Sender) -> tuple[list[Record], list[bytes]]:
+    """The records of the source or of the senders that are not here at their offsets; and what is here twice."""
+    found = set(here)
+    # librdkafka has no offset for a batch that it counts as written because a later one was acknowledged.
+    found |= {Record(it.partition, -1, it.value) for it in here}
+    lost = {it.value: it for it in chain(there, *(sender.acked for sender in senders)) if it not in found}
+    return list(lost.values()), [value for value, count in Counter(it.value for it in here).items() if count > 1]
+
+
 def assert_moved(here: list[Record], there: list[Record], *senders: Sender) -> None:
-    """Each record of the source is here at its offset, so is each acknowledged one, and none is here twice."""
+    """Nothing is lost or doubled, and below the seams both sides are equal."""
     ends = {it.partition: it.offset for it in there}
     assert_same([it for it in here if it.offset <= ends.get(it.partition, -1)], there, "the records below the seams")
-    assert not [value for value, count in Counter(it.value for it in here).items() if count > 1], "doubled"
-    found = {it.value: it for it in here}
-    for record in (it for sender in senders for it in sender.acked):
-        # librdkafka has no offset for a batch that it counts as written because a later one was acknowledged.
-        assert record.value in found and record.offset in (None, -1, found[record.value].offset), f"lost: {record}"
+    assert harm(here, there, *senders) == ([], [])

@@ -6,19 +6,24 @@ Apache Kafka and Chronik start once as sources. Each test has a mirror for the t
 
 import os
 import random
+import signal
 import statistics
 import subprocess
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from itertools import product
 
 import pytest
 from acls import AUTHORIZER, DENY, OPERATIONS, PREFIXED, Acl, grant, revoke
 from clusters import Cluster
 from confluent_kafka import Consumer
-from cutovers import SMALL, Sender, Side, assert_moved, becomes
+from cutovers import SMALL, Forgetful, Sender, Side, assert_moved, becomes, harm
 from nodes import PATIENCE_S, Node, make_nodes
 
-from clients.deadline import wait_until
+from clients.deadline import Deadline, wait_until
 from clients.harness import Broker, ChronikBroker, KafkaBroker, server_binary
 from clients.serving import scratch, serve
 
@@ -30,7 +35,14 @@ only_chronik = pytest.mark.parametrize("source", [ChronikBroker], indirect=True)
 PROMOTIONS = int(os.environ.get("CHRONIK_PROMOTIONS", "100"))
 GUARDED = AUTHORIZER | {"super.users": "User:ANONYMOUS"}
 # What the steward logs at the beginning of each step.
-STEPS = ("promote: checking", "promote: fencing", "promote: opening")
+STEPS = {
+    "checking": b"promote: checking",
+    "fencing": b"promote: fencing",
+    "sealed": b"promote: opening",
+    "opened": b"promote: Promoted",
+}
+# From the beginning of a step to a kill.
+KILL_DELAYS_S = (0, 0, 0.002, 0.005, 0.02, 0.2)
 
 
 @pytest.fixture(scope="module")
@@ -159,8 +171,118 @@ def test_rules_follow_and_those_of_this_cluster_stay(here: Side, source: Side, t
     assert here.quotas(bob) == {"producer_byte_rate": 1000}
 
 
+def test_a_topic_is_never_without_acls_while_they_are_replaced(here: Side, source: Side, topic: str) -> None:
+    """Under `allow.everyone.if.no.acl.found` everybody could use it meanwhile."""
+    ann, bob = f"ann-{topic}", f"bob-{topic}"
+    grant(source.peer, Acl(ann, "Read", "Topic", topic))
+    mirrored(here, source, topic)
+    becomes("the ACL", lambda: len(here.acls(topic)), 1)
+    here.run("mirror", "pause", topic)
+    grant(source.peer, Acl(bob, "Read", "Topic", topic))
+    revoke(source.peer, ann)
+    becomes("the source's ACLs", lambda: [it[1] for it in source.acls(topic)], [f"User:{bob}"])
+    here.run("mirror", "resume", topic)
+    deadline, expected = Deadline(PATIENCE_S), source.acls(topic)
+    while (acls := here.acls(topic)) != expected:
+        assert acls
+        deadline.check("the new ACL")
+
+
+@only_kafka
+def test_a_promotion_brings_the_last_acls_and_no_mirror_its_fence(here: Side, source: Side, topic: str) -> None:
+    grant(source.peer, Acl("ann", "Read", "Topic", topic))
+    mirrored(here, source, topic)
+    becomes("the first ACL", lambda: len(here.acls(topic)), 1)
+    grant(source.peer, Acl("bob", "Write", "Topic", topic))
+    becomes("the source's ACLs", lambda: len(source.acls(topic)), 2)
+    expected = source.acls(topic)
+
+    here.run("mirror", "promote", topic, "--all")
+
+    assert here.acls(topic) == expected
+    assert (topic, "User:*", OPERATIONS["Write"], DENY) in source.acls(topic)
+    assert "78 in place of the default, and an ACL" in here.run("mirror", "delete", topic)
+    grant(source.peer, Acl("ann", "Read", "Group", f"{topic}-rest"))
+    here.mirror(f"{topic}-rest", source, "--rules", "all")
+    becomes("the ACLs of the next mirror", lambda: len(here.acls(f"{topic}-rest")), 1)
+    assert here.acls(topic) == expected
+
+
+@only_kafka
+def test_a_fence_is_lifted_to_what_the_operator_has_set(here: Side, source: Side, topic: str) -> None:
+    grant(source.peer, Acl("ann", "Write", "Topic", topic))
+    mirrored(here, source, topic, "max.message.bytes=500000")
+    state = lambda: (source.settings(topic), source.acls(topic))
+    before, producer = state(), source.transaction(topic)
+    producer.produce(topic, "in a transaction", partition=0)
+    producer.flush(PATIENCE_S)
+    here.run("mirror", "promote", topic, "--all", "--within", "3s", status=1)
+    assert state() == before
+
+    # As if the requests of the promotion had been on their way until now.
+    grant(source.peer, Acl("*", "Write", "Topic", topic).denied())
+    source.run("config", "set", "--topic", topic, "max.message.bytes=78")
+    wait_until("the late fence to be lifted", 15, lambda: time.sleep(0.5) or state() == before)
+
+    producer.commit_transaction(PATIENCE_S)
+    assert "max.message.bytes=78 in place of 500000" in here.run("mirror", "promote", topic, "--all")
+    source.run("config", "set", "--topic", topic, "max.message.bytes=900000")
+    becomes("the operator's limit", lambda: source.settings(topic), {"max.message.bytes": "900000"})
+    here.run("mirror", "reverse", topic)
+    assert state() == ({"max.message.bytes": "900000"}, before[1])
+
+
+@only_chronik
+def test_a_controller_without_a_majority_sets_no_fence(cluster: Cluster, source: Side, topic: str) -> None:
+    """The others may have chosen a new one, which has undone the promotion."""
+    steward = cluster.controller()
+    mirrored(Side(steward), source, topic)
+    producer = source.transaction(topic)
+    producer.produce(topic, "in a transaction", partition=0)
+    producer.flush(PATIENCE_S)
+    command = promotion(cluster.bootstrap, topic)
+    Side(steward).wait_for_status(topic, "transaction open")
+    command.kill()
+    command.wait(PATIENCE_S)
+    steward = cluster.controller()
+    for node in cluster.others(steward):
+        os.kill(node.pid, signal.SIGSTOP)
+    wait_until("the controller to step down", PATIENCE_S, lambda: not steward.is_controller())
+
+    source.run("mirror", "unfence", "--topic", topic)
+
+    deadline = Deadline(2)
+    while not deadline.expired():
+        assert source.takes(topic)
+    producer.abort_transaction(PATIENCE_S)
+
+
+@only_chronik
+def test_a_command_survives_lost_answers(here: Side, source: Side, topic: str) -> None:
+    mirrored(here, source, topic)
+    with Forgetful(here.broker) as broker:
+        assert promotion(broker.address, topic).wait(PATIENCE_S) == 0
+        assert broker.lost == {"describe", "change"}
+    assert here.takes(topic)
+
+
+def test_a_promoted_orphan_keeps_the_offsets_of_its_groups(here: Side, source: Side, topic: str) -> None:
+    source.create(f"{topic}-other")
+    mirrored(here, source, topic)
+    for name, offset in ((f"{topic}-other", 0), (topic, 2)):
+        source.commit(topic, name, offset)
+    becomes("the offset", lambda: here.committed(topic, topic), 2)
+    source.run("topic", "delete", topic)
+    here.wait_for_status(topic, "the source has deleted it")
+
+    here.run("mirror", "promote", topic, "--all")
+
+    assert here.committed(topic, topic) == 2 and here.takes(topic)
+
+
 def test_a_promotion_under_load_loses_nothing(here: Side, source: Side, topic: str, record_property) -> None:
     source.create(topic, partitions=100)
+    source.wait_for_leaders(topic)
     source.commit(topic, topic, 0)
     here.mirror(topic, source)
     with Sender(source.bootstrap, topic, "old") as old:
@@ -302,21 +424,28 @@ def test_a_failover_and_the_way_back(start: Callable[[], Side], topic: str) -> N
 
 def test_a_failover_names_a_torn_transaction(here: Side, source: Side, topic: str) -> None:
     mirrored(here, source, topic)
+    # More than a report has lines.
+    others = [source.transaction(f"{topic}-{it}") for it in range(50)]
     producer = source.transaction(topic)
     for partition in (0, 1):
         producer.produce(topic, f"half {partition}", partition=partition)
     producer.flush(PATIENCE_S)
+    for other in others:
+        other.produce(topic, "open", partition=1)
+    assert not any(other.flush(PATIENCE_S) for other in others)
     first = {"name": topic, "partitionIndexes": [0]}
     (state,) = source.must("DescribeTransactions", transactionalIds=[topic])["transactionStates"]
     marker = {"producerId": state["producerId"], "producerEpoch": state["producerEpoch"], "coordinatorEpoch": 0}
     source.must("WriteTxnMarkers", markers=[marker | {"transactionResult": True, "topics": [first]}])
     becomes("the marker", lambda: here.values(topic), ["a", "b", "half 0", "c"])
-    becomes("the other half", lambda: len(here.messages(topic, isolation_level="read_uncommitted")), 5)
+    becomes("the other half", lambda: len(here.messages(topic, isolation_level="read_uncommitted")), 55)
 
     report = here.run("mirror", "failover", topic, "--accept-data-loss")
 
     assert f"torn: it is aborted in {topic} [1] from offset 1, and has a marker in {topic} [0]" in report
-    producer.abort_transaction(PATIENCE_S)
+    assert "The last known lag" in report
+    for one in (producer, *others):
+        one.abort_transaction(PATIENCE_S)
 
 
 @pytest.mark.alone
@@ -421,6 +550,30 @@ def test_records_and_offsets_return_to_kafka_through_kills(here: Side, source: S
     assert source.takes(topic) and not here.takes(topic)
 
 
+@pytest.mark.kafka_tools
+def test_offsets_return_to_kafka_beside_a_group_that_the_mirror_may_not_see(
+    request: pytest.FixtureRequest, here: Side, topic: str
+) -> None:
+    kafka = KafkaBroker(here.broker.root / "kafka", AUTHORIZER | SMALL | {"allow.everyone.if.no.acl.found": "true"})
+    with contextmanager(serve)(request.config, kafka):
+        source = Side(kafka)
+        source.create("secret")
+        source.commit("secret", "secret", 0)
+        grant(source.peer, Acl("ann", "Read", "Group", "secret"))
+        mirrored(here, source, topic)
+        here.run("mirror", "promote", topic, "--all", "--reverse")
+        here.write(topic, "d", "e")
+        source.commit("returned", topic, 2)
+        for group, offset in (("returned", 1), ("rewound", 4)):
+            here.commit(group, topic, offset)
+        becomes("the offset", lambda: source.committed("rewound", topic), 4)
+        here.commit("rewound", topic, 1)
+
+        assert "keep their offsets there: returned." in here.run("mirror", "reverse", topic, "--finish")
+
+        assert [source.committed(it, topic) for it in ("returned", "rewound")] == [2, 1]
+
+
 @only_kafka
 def test_nothing_is_written_back_behind_another_writer(here: Side, source: Side, topic: str) -> None:
     mirrored(here, source, topic)
@@ -439,31 +592,47 @@ def test_nothing_is_written_back_behind_another_writer(here: Side, source: Side,
 def test_promotions_with_kills_lose_and_double_nothing(
     cluster: Cluster, source: Side, topic: str, record_property
 ) -> None:
-    pauses, refusals = [], 0
+    """A kill counts for the step that the logs show after it. Steps that were missed are aimed at again."""
+    kills = Counter(dict.fromkeys(product(STEPS, ("controller", "leader")), 0))
+    pauses: list[tuple[float, str]] = []
+    lost = doubled = refusals = 0
     Side(cluster.nodes[0]).mirror(topic, source)
-    for number in range(PROMOTIONS // 2):
-        name = f"{topic}-{number}"
+    while len(pauses) < PROMOTIONS // 2 or not all(kills.values()):
+        assert len(pauses) < PROMOTIONS // 2 + 3 * len(kills), f"the kills miss a step: {kills}"
+        name, (aim, role) = f"{topic}-{len(pauses)}", min(kills, key=kills.__getitem__)
         source.create(name, partitions=3)
+        source.wait_for_leaders(name)
         with Sender(source.bootstrap, name, "old") as old:
             old.wait_for(3)
-            cluster.wait_in_sync(name)
-            victim = cluster.controller() if number % 2 == 0 else cluster.leader(name, random.randrange(3))
+            leaders, victim = {it.leader for it in cluster.wait_healed(name)}, cluster.controller()
+            if role == "leader":
+                victim = cluster.node(random.choice(sorted(leaders - {victim.node_id})))
             with Sender(cluster.bootstrap, name, "new") as new:
-                command = kill_at(cluster, victim, STEPS[number // 2 % len(STEPS)], topic, name)
+                delay_s = random.choice(KILL_DELAYS_S) if kills[aim, role] else 0
+                begin = partial(promotion, cluster.bootstrap, topic, name)
+                command, step = kill_at(cluster, victim, aim, delay_s, begin)
+                kills[step, role] += 1
                 while command.wait(2 * PATIENCE_S) != 0:
                     refusals += 1
                     assert refusals <= PROMOTIONS // 10, "promotions fail too often"
-                    command = promotion(cluster.bootstrap, topic, name)
+                    command = begin()
                 new.wait_for(3)
         victim.start()
         cluster.wait_in_sync(name)
         here = Side(victim)
-        assert_moved(here.read(name), source.read(name), old, new)
+        missing, repeated = harm(here.read(name), source.read(name), old, new)
+        lost, doubled = lost + len(missing), doubled + len(repeated)
         assert here.partitions(f"{name}.aside") == 0
-        pauses.append(new.times[0] - old.times[-1])
+        pauses.append((new.has_all_at() - old.times[-1], f"the {role} at {step}"))
+        print(name, pauses[-1], "lost:", missing[:5], "doubled:", repeated[:5])
     cluster.stop_and_compare(name)
-    figures = f"median {statistics.median(pauses):.2f} s, longest {max(pauses):.2f} s"
-    record_property("the producers' pause", f"{figures} in {len(pauses)} promotions; refused and repeated: {refusals}")
+    median, (longest, when) = statistics.median(it for it, _ in pauses), max(pauses)
+    figures = (
+        f"lost {lost}, doubled {doubled}; the producers' pause: median {median:.2f} s, maximum {longest:.2f} s"
+        f" (kill of {when}); refused and repeated {refusals}; kills of controller + leader: "
+    ) + ", ".join(f"{it} {kills[it, 'controller']} + {kills[it, 'leader']}" for it in STEPS)
+    record_property(f"{len(pauses)} promotions from {type(source.broker).__name__}", figures)
+    assert (lost, doubled) == (0, 0), figures
 
 
 def promotion(bootstrap: str, mirror: str, topic: str | None = None) -> subprocess.Popen:
@@ -471,15 +640,27 @@ def promotion(bootstrap: str, mirror: str, topic: str | None = None) -> subproce
     return subprocess.Popen([server_binary(), "--brokers", bootstrap, "mirror", "promote", mirror, *topics])
 
 
-def kill_at(cluster: Cluster, victim: Node, step: str, mirror: str, topic: str) -> subprocess.Popen:
-    """Begins a promotion, and kills a node when the steward has come to a step."""
-    logs = [node.log_path.open("rb") for node in cluster.nodes]
-    for log in logs:
-        log.seek(0, os.SEEK_END)
-    command = promotion(cluster.bootstrap, mirror, topic)
-    has_come = lambda: any(step.encode() in log.read() for log in logs) or command.poll() is not None
-    wait_until(step, PATIENCE_S, has_come)
-    victim.kill9()
-    for log in logs:
-        log.close()
-    return command
+def kill_at(
+    cluster: Cluster, victim: Node, aim: str, delay_s: float, begin: Callable[[], subprocess.Popen]
+) -> tuple[subprocess.Popen, str]:
+    """Begins a command, and kills a node once the steward has come to a step. Returns the step at its death."""
+    with ExitStack() as stack:
+        logs, said = [stack.enter_context(node.log_path.open("rb")) for node in cluster.nodes], bytearray()
+        for log in logs:
+            log.seek(0, os.SEEK_END)
+
+        def steps() -> list[str]:
+            said.extend(b"".join(log.read() for log in logs))
+            return [step for step, line in STEPS.items() if line in said]
+
+        command, deadline = begin(), Deadline(PATIENCE_S)
+        # A step may take only a few milliseconds.
+        while aim not in steps():
+            assert command.poll() in (None, 0), "the promotion has failed before the kill"
+            deadline.check(f"the step {aim}")
+            time.sleep(0.0002)
+        time.sleep(delay_s)
+        os.kill(victim.pid, signal.SIGKILL)
+        step = steps()[-1]
+        victim.kill9()
+        return command, step

@@ -1,7 +1,7 @@
 //! The groups and transactional ids of a mirror: what its steward reads at the source, and hands to the coordinators here.
 //!
 //! - [`follow`] holds the source's groups, keeps their offsets up to date, and opens a group that has moved.
-//! - [`readers`], [`committed`] and [`finish`] are steps of a promotion, or of the way back.
+//! - [`readers`], [`committed`], [`prepare`] and [`finish`] are steps of a promotion, or of the way back.
 //! - [`list`] is for the status.
 
 mod follower;
@@ -16,7 +16,9 @@ use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::own::handover::{CopiedOffset, GroupAction, GroupCopy, Standing, Warrant};
 
 pub use self::follower::follow;
+pub(crate) use self::here::ask;
 pub use self::here::list;
+pub use self::producers::prepare;
 use crate::document::Document;
 use crate::runtime::{Cluster, Handle};
 
@@ -55,21 +57,26 @@ pub async fn readers(cluster: &Cluster, topics: &[TopicName]) -> Result<Vec<Stri
     Ok(readers)
 }
 
-/// The offsets of these topics, for each group of that cluster that has any.
+/// The offsets of these topics, for each chosen group of that cluster that has any and may be described.
 ///
 /// # Errors
-/// One line that says what the cluster did not answer, or that a transaction is about to commit an offset.
+/// One line that says what the cluster did not answer, or with `is_last` that a transaction is about to commit an offset.
 pub async fn committed(
     cluster: &Cluster,
     topics: &[TopicName],
+    is_chosen: impl Fn(&str) -> bool,
+    is_last: bool,
 ) -> Result<BTreeMap<String, Vec<CopiedOffset>>, String> {
     let listed = source::all_groups(cluster).await?;
     let topics = topics.iter().map(TopicName::as_str).collect();
-    let asked = listed.keys().cloned().collect();
+    let asked = listed.keys().filter(|it| is_chosen(it)).cloned().collect();
     let mut found = BTreeMap::new();
-    for (group, offsets) in source::offsets(cluster, &listed, asked, &topics, true).await {
-        let offsets = offsets.map_err(|it| it.to_string())?;
-        found.extend((!offsets.is_empty()).then_some((group, offsets)));
+    for (group, offsets) in source::offsets(cluster, &listed, asked, &topics, is_last).await {
+        match offsets {
+            Ok(offsets) => found.extend((!offsets.is_empty()).then_some((group, offsets))),
+            Err(failure) if failure.code() == Some(ErrorCode::GroupAuthorizationFailed) => {}
+            Err(failure) => return Err(failure.to_string()),
+        }
     }
     Ok(found)
 }
@@ -81,22 +88,27 @@ pub async fn committed(
 ///
 /// # Errors
 /// One line that says what is in the way for now, such as an open transaction.
-pub async fn finish(handle: &Handle, name: &str, topics: &[TopicName]) -> Result<(), String> {
+pub async fn finish(
+    source: &Cluster,
+    here: &Cluster,
+    name: &str,
+    topics: &[TopicName],
+) -> Result<(), String> {
+    let handle = here.handle();
     let scope = Scope::of(handle, name, Phase::Sealed);
     let mut scope = scope.ok_or_else(|| format!("mirror {name} has no sealed topic"))?;
     scope.topics.retain(|topic, _| topics.contains(topic));
-    let (source, here) = (handle.source(&scope.document.source), handle.here());
-    producers::import(handle, &source, &here, &scope).await?;
+    producers::import(handle, source, here, &scope).await?;
 
-    let held = list(&here, name).await.map_err(|it| it.to_string())?;
+    let held = list(here, name).await.map_err(|it| it.to_string())?;
     let held = held.into_iter().filter(|it| is_held(it.standing));
     let held: BTreeSet<String> = held.map(|it| it.name).collect();
-    let listed = source::all_groups(&source).await?;
+    let listed = source::all_groups(source).await?;
     let chosen = listed.keys().filter(|it| scope.document.groups.has(it));
     let asked = chosen.chain(&held).cloned().collect();
     let as_of_ms = handle.now().wall_ms;
     let mut copies = Vec::new();
-    for (group, offsets) in source::offsets(&source, &listed, asked, &scope.names(), true).await {
+    for (group, offsets) in source::offsets(source, &listed, asked, &scope.names(), true).await {
         let is_held = held.contains(&group);
         match offsets {
             Ok(offsets) if offsets.is_empty() && !is_held => {}
@@ -107,7 +119,7 @@ pub async fn finish(handle: &Handle, name: &str, topics: &[TopicName]) -> Result
             Err(failure) => return Err(failure.to_string()),
         }
     }
-    let answers = here::store(handle, &here, &scope, copies).await;
+    let answers = here::store(handle, here, &scope, copies).await;
     let mut answers = answers.into_values();
     answers.try_for_each(|it| it.map(drop).map_err(|failure| failure.to_string()))
 }

@@ -49,6 +49,9 @@ struct Steward {
     /// The newest document that was decoded.
     known: Rc<RefCell<Rc<Stored>>>,
     written: write_back::Positions,
+    committed: Rc<RefCell<write_back::Committed>>,
+    /// The pass that copies rules holds a clone of the inner one.
+    rules_turn: Rc<Rc<()>>,
 }
 
 /// A document with its version.
@@ -67,6 +70,8 @@ pub(crate) async fn run(handle: Handle, name: String) {
         source: handle.source(&stored.document.source),
         known: Rc::new(RefCell::new(Rc::new(stored))),
         written: Rc::default(),
+        committed: Rc::default(),
+        rules_turn: Rc::default(),
         handle: handle.clone(),
     };
     let _tasks = [
@@ -74,6 +79,7 @@ pub(crate) async fn run(handle: Handle, name: String) {
         steward.repeat("settings", settings::PERIOD, settings::follow),
         steward.repeat("rules", rules::PERIOD, rules::follow),
         steward.repeat("tails", tails::PERIOD, tails::cut),
+        steward.repeat("fences", fence::PERIOD, fence::sweep),
         steward.repeat("watch", watch::PERIOD, watch::look),
         handle.spawn(write_back::run(steward.fork())),
         handle.spawn(crate::groups::follow(handle.clone(), name)),
@@ -168,6 +174,18 @@ impl Steward {
             }
         }
         Err("the mirror is changed too often".to_owned())
+    }
+
+    /// Succeeds if the controller still has the fences of `known`. The source can not tell a steward that was replaced from its
+    /// heir, so each change of a fence there asks this first.
+    async fn confirm(&self, known: &Stored) -> Done {
+        let stored = self.stored();
+        let (before, now) = (&known.document.steward, &stored.document.steward);
+        if (&before.fences, &before.lifted) != (&now.fences, &now.lifted) {
+            return Err("the fences have changed".to_owned());
+        }
+        let unchanged = self.commit(stored.version, DocumentChange::Keep, Vec::new());
+        Ok(unchanged.await?)
     }
 
     /// Returns once this node's view has the entry.

@@ -14,6 +14,24 @@ use crate::runtime::{Cluster, Failure, Handle, Target, join_all};
 /// So many of the ids that were left alone are named in the log.
 const NAMED: usize = 20;
 
+/// Has this cluster create its coordinators of transactions if there are ids to import. No producer should wait for that.
+///
+/// # Errors
+/// One line that says why they are not there yet.
+pub async fn prepare(source: &Cluster, here: &Cluster) -> Result<(), String> {
+    let view = here.handle().view();
+    if view.image.topic_by_name(TRANSACTIONS_TOPIC).is_some() {
+        return Ok(());
+    }
+    let brokers = source.brokers().await?.into_iter();
+    let states = join_all(brokers.map(|it| states_of(source, it))).await;
+    if let Some(state) = states.into_iter().flatten().flatten().next() {
+        let target = Target::Transaction(state.transactional_id.to_string());
+        here.locate(&target).await?;
+    }
+    Ok(())
+}
+
 /// Imports all ids that the mirror may describe. It fails while a transaction of the source includes a topic of the scope.
 pub(super) async fn import(
     handle: &Handle,

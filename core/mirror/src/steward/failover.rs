@@ -9,7 +9,7 @@ use chronik_protocol::own::mirror::{Ends, Field, Phase, TopicChange};
 
 use super::ends::{self, Place};
 use super::state::{Order, State, Step};
-use super::{Done, Steward, listed, promotion};
+use super::{Done, MAX_LINES, Steward, listed, promotion};
 use crate::progress::Progress;
 use crate::runtime::{Target, wire_name};
 
@@ -39,8 +39,11 @@ pub(super) async fn step(steward: &Steward, order: &Order, skip: i32) -> Done {
         promotion::size(&topics)
     )];
     report.push("The source is not fenced. If it runs or returns, keep its producers away: for 24 hours the mirror sets their records aside.".to_owned());
-    report.extend(transactions(steward, &places, &ends).await?);
-    report.extend(lags(&places, &ends, now_ms));
+    // A report is cut short, so what matters most comes first.
+    let (torn, aborted) = transactions(steward, &places, &ends).await?;
+    let (sums, lags) = lags(&places, &ends, now_ms);
+    report.extend([torn, sums, aborted, lags].concat());
+    (report.iter().skip(MAX_LINES - 1)).for_each(|it| steward.info(&format!("failover: {it}")));
     let open = |state: &mut State, lines: &mut Vec<String>| {
         lines.clone_from(&report);
         state.is_finished = true;
@@ -49,8 +52,8 @@ pub(super) async fn step(steward: &Steward, order: &Order, skip: i32) -> Done {
     steward.conclude(order, None, open).await
 }
 
-/// The sum, and then each partition that is known to lack records.
-fn lags(places: &[Place], ends: &[Ends], now_ms: i64) -> Vec<String> {
+/// The sums, and each partition that is known to lack records.
+fn lags(places: &[Place], ends: &[Ends], now_ms: i64) -> (Vec<String>, Vec<String>) {
     let (mut lines, mut unknown, mut sum, mut oldest_ms) = (Vec::new(), Vec::new(), 0i64, None);
     for (place, ends) in places.iter().zip(ends) {
         let progress = Progress::decode(&ends.progress).unwrap_or_default();
@@ -75,18 +78,20 @@ fn lags(places: &[Place], ends: &[Ends], now_ms: i64) -> Vec<String> {
     let unknown =
         (!unknown.is_empty()).then(|| format!("The lag of {} is not known.", listed(&unknown)));
     let sum = format!("The last known lag is {sum} offsets.");
-    [sum]
-        .into_iter()
-        .chain(since)
-        .chain(unknown)
-        .chain(lines)
-        .collect()
+    (
+        [sum].into_iter().chain(since).chain(unknown).collect(),
+        lines,
+    )
 }
 
-/// One line for each transaction that the leaders will abort.
-async fn transactions(steward: &Steward, places: &[Place], ends: &[Ends]) -> Done<Vec<String>> {
+/// One line for each transaction that the leaders will abort: those that may be torn, and the others.
+async fn transactions(
+    steward: &Steward,
+    places: &[Place],
+    ends: &[Ends],
+) -> Done<(Vec<String>, Vec<String>)> {
     if ends.iter().all(|it| it.open_transactions.is_empty()) {
-        return Ok(Vec::new());
+        return Ok(Default::default());
     }
     let mut by_producer: BTreeMap<i64, Vec<(&Place, ProducerState)>> = BTreeMap::new();
     for (place, states) in places.iter().zip(producers(steward, places).await?) {
@@ -97,22 +102,29 @@ async fn transactions(steward: &Steward, places: &[Place], ends: &[Ends]) -> Don
                 .push((place, state));
         }
     }
-    let lines = by_producer.iter().filter_map(|(producer, states)| {
-        let (open, ended): (Vec<_>, Vec<_>) = states.iter().partition(|it| it.1.current_txn_start_offset >= 0);
-        let begun = open.iter().map(|it| (it.1.producer_epoch, it.1.last_timestamp)).min()?;
-        let from = |it: &&(&Place, ProducerState)| format!("{} from offset {}", it.0, it.1.current_txn_start_offset);
+    let (mut torn, mut whole) = (Vec::new(), Vec::new());
+    for (producer, states) in &by_producer {
+        let (open, ended): (Vec<_>, Vec<_>) =
+            (states.iter()).partition(|it| it.1.current_txn_start_offset >= 0);
+        let age = |it: &ProducerState| (it.producer_epoch, it.last_timestamp);
+        let Some(begun) = open.iter().map(|it| age(&it.1)).min() else {
+            continue;
+        };
+        let from = |it: &&(&Place, ProducerState)| {
+            format!("{} from offset {}", it.0, it.1.current_txn_start_offset)
+        };
         let aborted = listed(&open.iter().map(from).collect::<Vec<_>>());
         // A marker has a later time than the records that it ends, or under protocol 2 a higher epoch.
-        let later = ended.iter().filter(|it| (it.1.producer_epoch, it.1.last_timestamp) > begun);
-        Some(match later.map(|it| it.0.to_string()).collect::<Vec<_>>().as_slice() {
-            [] => format!("The open transaction of producer {producer} is aborted in {aborted}."),
-            later => format!(
+        let later = ended.iter().filter(|it| age(&it.1) > begun);
+        match later.map(|it| it.0.to_string()).collect::<Vec<_>>().as_slice() {
+            [] => whole.push(format!("The open transaction of producer {producer} is aborted in {aborted}.")),
+            later => torn.push(format!(
                 "The transaction of producer {producer} may be torn: it is aborted in {aborted}, and has a marker in {}.",
                 listed(later)
-            ),
-        })
-    });
-    Ok(lines.collect())
+            )),
+        }
+    }
+    Ok((torn, whole))
 }
 
 async fn producers(steward: &Steward, places: &[Place]) -> Done<Vec<Vec<ProducerState>>> {

@@ -5,17 +5,23 @@
 //! `allow.everyone.if.no.acl.found` its first ACL would shut out all readers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use chronik_model::{ErrorCode, TopicId, TopicName};
+use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::own::mirror::{MirrorChange, MirrorRequest, TopicChange};
 use serde::{Deserialize, Serialize};
 
 use super::ends::{self, Place};
 use super::rules::{Acl, create_acls, delete_acls, read_acls};
 use super::settings::{self, Edits};
-use super::state::is_default;
-use super::{Done, Steward, listed};
-use crate::runtime::{Failure, SeenTopic, Target};
+use super::state::{State, is_default};
+use super::{Done, Steward, Stored, listed, topics};
+use crate::runtime::{Failure, SeenTopic, Target, join_all};
+
+/// Of [`sweep`].
+pub(super) const PERIOD: Duration = Duration::from_secs(1);
+/// How long a lifted fence is looked for. A request is given up sooner.
+pub(super) const SWEEP_MS: i64 = 20_000;
 
 pub(super) const SIZE_KEY: &str = "max.message.bytes";
 /// The size of a marker. Under a lower limit Kafka acknowledges a commit, and the transaction hangs.
@@ -46,7 +52,9 @@ pub(super) async fn plan(steward: &Steward, topics: &[SeenTopic]) -> Done<(Fence
     if topics.is_empty() {
         return Ok(Default::default());
     }
-    if let Some(fences) = plan_states(steward, &names).await? {
+    // What still shows of these is ours.
+    let lifted = steward.stored().document.steward.lifted.clone();
+    if let Some(fences) = plan_states(steward, &names, &lifted).await? {
         return Ok((fences, Vec::new()));
     }
     let described = ends::all(settings::describe(&steward.source, &Target::Any, &names).await?)?;
@@ -66,17 +74,21 @@ pub(super) async fn plan(steward: &Steward, topics: &[SeenTopic]) -> Done<(Fence
         .zip(described)
         .zip(trials)
     {
-        let is_denied = acls.contains(&Acl::fence(name));
-        let old_size = described.own.get(SIZE_KEY).cloned().unwrap_or_default();
+        let before = lifted.get(name).cloned().unwrap_or_default();
+        let is_denied = acls.contains(&Acl::fence(name)) && !before.has_acl;
+        let old_size = match described.is_fenced() {
+            true => before.old_size,
+            false => Some(described.own.get(SIZE_KEY).cloned().unwrap_or_default()),
+        };
         let may_limit = match trial {
             Err(failure) if failure.code().is_some_and(|it| !FINAL.contains(&it)) => {
                 return Err(failure.into());
             }
-            trial => trial.is_ok() && !described.is_fenced(),
+            trial => trial.is_ok(),
         };
         let fence = Fence {
             has_state: false,
-            old_size: may_limit.then_some(old_size),
+            old_size: old_size.filter(|_| may_limit),
             has_acl: !is_denied && acls.iter().any(|it| it.applies_to(name)),
         };
         if !is_default(&fence) {
@@ -89,23 +101,24 @@ pub(super) async fn plan(steward: &Steward, topics: &[SeenTopic]) -> Done<(Fence
 }
 
 /// Sets the fences unless they are there, and succeeds if each leader of these topics has its own.
-pub(super) async fn hold(steward: &Steward, fences: &Fences, topics: &[SeenTopic]) -> Done {
-    let fenced: Vec<_> = topics
-        .iter()
-        .filter_map(|it| Some((it, fences.get(it.name.as_str())?)))
-        .collect();
-    if check(steward, &fenced).await.is_ok() {
+pub(super) async fn hold(steward: &Steward, stored: &Stored, topics: &[SeenTopic]) -> Done {
+    let fenced = paired(topics, &stored.document.steward.fences);
+    let check = async || {
+        let sights = sights(steward, &fenced).await?;
+        sights.iter().find(|it| !it.1).map_or(Ok(()), |(topic, _)| {
+            Err(format!(
+                "a leader of {topic} at the source has not seen the fence"
+            ))
+        })
+    };
+    if check().await.is_ok() {
         return Ok(());
     }
+    steward.confirm(stored).await?;
     let having =
         |part: fn(&Fence) -> bool| fenced.iter().filter(move |it| part(it.1)).map(|it| it.0);
-    change_states(
-        steward,
-        having(|it| it.has_state)
-            .map(|it| TopicChange::Fence(it.id))
-            .collect(),
-    )
-    .await?;
+    let states = having(|it| it.has_state).map(|it| TopicChange::Fence(it.id));
+    change_states(steward, states.collect()).await?;
     let acls: Vec<_> = having(|it| it.has_acl)
         .map(|it| Acl::fence(it.name.as_str()))
         .collect();
@@ -114,65 +127,89 @@ pub(super) async fn hold(steward: &Steward, fences: &Fences, topics: &[SeenTopic
         having(|it| it.old_size.is_some()).map(|it| (it.name.clone(), limit(Some(MARKER_BYTES))));
     let results = settings::alter(&steward.source, &limits.collect::<Vec<_>>(), false).await?;
     results.into_iter().try_for_each(|it| it)?;
-    check(steward, &fenced).await
+    steward.patiently(SPREAD, check).await
 }
 
-/// Lifts these fences, whether they were set or not.
-pub(super) async fn lift(steward: &Steward, fences: &Fences) -> Done {
-    let names: Vec<_> = fences
-        .keys()
-        .filter_map(|it| TopicName::new(it).ok())
-        .collect();
-    if names.is_empty() {
+/// Lifts these fences of `stored`, whether they were set or not. A limit that somebody else has chosen meanwhile stays.
+pub(super) async fn lift(steward: &Steward, stored: &Stored, fences: &Fences) -> Done {
+    if fences.is_empty() {
         return Ok(());
     }
-    let (view, mut states, mut limits) = (steward.handle.view(), Vec::new(), Vec::new());
-    for there in steward.source.topics(Some(&names)).await? {
-        let name = there.name.as_str();
-        let is_other = view
-            .image
-            .topic_by_name(name)
-            .is_some_and(|it| !super::topics::is_same(it, &there));
-        let Some(fence) = fences
-            .get(name)
-            .filter(|_| !super::topics::is_gone(&there) && !is_other)
-        else {
-            continue;
-        };
-        Failure::check(
-            there.error_code,
-            format_args!("describe topic {name} at the source"),
-        )?;
-        states.extend(fence.has_state.then_some(TopicChange::Unfence(there.id)));
-        let old = fence.old_size.as_deref();
-        limits.extend(old.map(|old| {
-            (
-                there.name.clone(),
-                limit(Some(old).filter(|it| !it.is_empty())),
-            )
-        }));
+    let seen = living(steward, fences).await?;
+    let fenced = paired(&seen, fences);
+    let limited =
+        (fenced.iter()).filter_map(|it| Some((it.0.name.clone(), it.1.old_size.as_deref()?)));
+    let (names, sizes): (Vec<_>, Vec<_>) = limited.unzip();
+    let described = ends::all(settings::describe(&steward.source, &Target::Any, &names).await?)?;
+    let mut limits = Vec::new();
+    for ((name, old), described) in names.into_iter().zip(sizes).zip(described) {
+        let now = described.own.get(SIZE_KEY).map_or("", String::as_str);
+        if [MARKER_BYTES, old].contains(&now) {
+            limits.push((name, limit(Some(old).filter(|it| !it.is_empty()))));
+        }
     }
-    change_states(steward, states).await?;
+    steward.confirm(stored).await?;
+    let states = fenced.iter().filter(|it| it.1.has_state);
+    change_states(
+        steward,
+        states.map(|it| TopicChange::Unfence(it.0.id)).collect(),
+    )
+    .await?;
     let results = settings::alter(&steward.source, &limits, false).await?;
+    let acls = fences.iter().filter(|it| it.1.has_acl);
+    let acls: Vec<_> = acls.map(|it| Acl::fence(it.0)).collect();
+    delete_acls(&steward.source, &acls).await?;
     results.into_iter().try_for_each(|it| it)?;
-    let acls = fences
-        .iter()
-        .filter(|(_, it)| it.has_acl)
-        .map(|(topic, _)| Acl::fence(topic));
-    Ok(delete_acls(&steward.source, &acls.collect::<Vec<_>>()).await?)
+    // Producers may come back as soon as this returns. A leader that does not answer is left to the sweep.
+    let is_gone = async || match sights(steward, &fenced).await?.iter().any(|it| it.1) {
+        true => Err(String::new()),
+        false => Ok(()),
+    };
+    drop(steward.patiently(SPREAD, is_gone).await);
+    Ok(())
 }
 
-/// One line for each kind of fence.
+/// One pass: lifts the fences that are to be gone and still show. A request that sets one may be overtaken by the one that
+/// lifts it.
+pub(super) async fn sweep(steward: &Steward) -> Done<Vec<String>> {
+    let (stored, now_ms) = (steward.stored(), steward.handle.now().wall_ms);
+    let (mut fences, until_ms) = {
+        let state = &stored.document.steward;
+        (state.lifted.clone(), state.lifted_until_ms)
+    };
+    if fences.is_empty() {
+        return Ok(Vec::new());
+    }
+    let again = async {
+        let seen = living(steward, &fences).await?;
+        let sights = sights(steward, &paired(&seen, &fences)).await?.into_iter();
+        let shown: BTreeSet<_> = sights.filter(|it| it.1).map(|it| it.0).collect();
+        fences.retain(|topic, _| shown.contains(topic.as_str()));
+        lift(steward, &stored, &fences).await
+    };
+    let result = Box::pin(again).await;
+    result.map_err(|why| format!("the source may still have a fence: {why}"))?;
+    let forget = |state: &mut State| {
+        if fences.is_empty() && state.lifted_until_ms == until_ms && until_ms <= now_ms {
+            state.lifted.clear();
+        }
+        Ok(Vec::new())
+    };
+    steward.change(forget).await.map(|()| Vec::new())
+}
+
+/// One line for each kind of fence. It has all that a person needs to lift it.
 pub(super) fn lines(fences: &Fences) -> Vec<String> {
-    let mut kinds: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut kinds: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (topic, fence) in fences {
-        let kind = match (fence.has_state, fence.old_size.is_some(), fence.has_acl) {
-            (true, ..) => "a state of the topic",
-            (false, true, true) => "max.message.bytes=78, and an ACL that denies Write",
-            (false, true, false) => "max.message.bytes=78",
-            (false, false, _) => "an ACL that denies Write",
-        };
-        kinds.entry(kind).or_default().push(topic);
+        let size = fence.old_size.as_deref().map(|old| {
+            let old = if old.is_empty() { "the default" } else { old };
+            format!("{SIZE_KEY}={MARKER_BYTES} in place of {old}")
+        });
+        let state = fence.has_state.then(|| "a state of the topic".to_owned());
+        let acl = fence.has_acl.then(|| "an ACL that denies Write".to_owned());
+        let parts: Vec<_> = [state, size, acl].into_iter().flatten().collect();
+        kinds.entry(parts.join(", and ")).or_default().push(topic);
     }
     let lines = kinds
         .iter()
@@ -180,8 +217,42 @@ pub(super) fn lines(fences: &Fences) -> Vec<String> {
     lines.collect()
 }
 
+/// The topics of these fences that the source has neither deleted nor created anew.
+async fn living(steward: &Steward, fences: &Fences) -> Done<Vec<SeenTopic>> {
+    let names = fences.keys().filter_map(|it| TopicName::new(it).ok());
+    let mut seen = steward
+        .source
+        .topics(Some(&names.collect::<Vec<_>>()))
+        .await?;
+    let view = steward.handle.view();
+    seen.retain(|there| {
+        let here = view.image.topic_by_name(there.name.as_str());
+        !topics::is_gone(there)
+            && (there.error_code != 0 || here.is_none_or(|it| topics::is_same(it, there)))
+    });
+    for SeenTopic {
+        name, error_code, ..
+    } in &seen
+    {
+        Failure::check(
+            *error_code,
+            format_args!("describe topic {name} at the source"),
+        )?;
+    }
+    Ok(seen)
+}
+
+fn paired<'a>(topics: &'a [SeenTopic], fences: &'a Fences) -> Vec<(&'a SeenTopic, &'a Fence)> {
+    let with_fence = |it: &'a SeenTopic| Some((it, fences.get(it.name.as_str())?));
+    topics.iter().filter_map(with_fence).collect()
+}
+
 /// `None` unless the source is Chronik, and lets us fence.
-async fn plan_states(steward: &Steward, names: &[TopicName]) -> Done<Option<Fences>> {
+async fn plan_states(
+    steward: &Steward,
+    names: &[TopicName],
+    lifted: &Fences,
+) -> Done<Option<Fences>> {
     if !can_be_changed(steward).await? {
         return Ok(None);
     }
@@ -193,7 +264,7 @@ async fn plan_states(steward: &Steward, names: &[TopicName]) -> Done<Option<Fenc
         .topics;
     let fenced: BTreeSet<_> = topics
         .iter()
-        .filter(|it| it.is_fenced)
+        .filter(|it| it.is_fenced && !lifted.contains_key(&it.name))
         .map(|it| it.name.as_str())
         .collect();
     let state = Fence {
@@ -246,58 +317,65 @@ async fn change_states(steward: &Steward, topics: Vec<TopicChange>) -> Result<()
     Ok(())
 }
 
-async fn check(steward: &Steward, fenced: &[(&SeenTopic, &Fence)]) -> Done {
-    let missing =
-        |topic: &TopicName| format!("a leader of {topic} at the source has not seen the fence");
+/// For each part of each fence and each leader of its topic, whether that has it.
+async fn sights(
+    steward: &Steward,
+    fenced: &[(&SeenTopic, &Fence)],
+) -> Done<Vec<(TopicName, bool)>> {
     let with_state = fenced.iter().filter(|it| it.1.has_state);
-    let places: Vec<_> = with_state.flat_map(|it| Place::there(it.0)).collect();
-    for (place, ends) in places
-        .iter()
-        .zip(ends::exact(&steward.source, &places).await)
-    {
-        ends?
-            .is_fenced
-            .then_some(())
-            .ok_or_else(|| missing(&place.topic))?;
-    }
+    let places = with_state.flat_map(|it| Place::there(it.0));
+    let places: Vec<_> = places.filter(|it| it.leader.is_some()).collect();
+    let states = ends::all(ends::exact(&steward.source, &places).await)?;
+    let states = places.into_iter().zip(states);
     let mut led: BTreeMap<_, BTreeMap<&TopicName, &Fence>> = BTreeMap::new();
     for (topic, fence) in fenced.iter().filter(|it| !it.1.has_state) {
-        for partition in topic.partitions.values() {
-            let leader = partition.leader.ok_or_else(|| missing(&topic.name))?;
+        for leader in topic.partitions.values().filter_map(|it| it.leader) {
             led.entry(leader).or_default().insert(&topic.name, fence);
         }
     }
-    for (leader, fences) in led {
-        let leader = Target::Broker(leader);
-        let limited = fences.iter().filter(|it| it.1.old_size.is_some());
-        let limited: Vec<_> = limited.map(|it| (*it.0).clone()).collect();
-        for (topic, described) in limited
-            .iter()
-            .zip(settings::describe(&steward.source, &leader, &limited).await?)
-        {
-            let is_set = described?
-                .own
-                .get(SIZE_KEY)
-                .is_some_and(|it| it == MARKER_BYTES);
-            is_set.then_some(()).ok_or_else(|| missing(topic))?;
-        }
-        if fences.values().any(|it| it.has_acl) {
-            let acls = read_acls(&steward.source, &leader)
-                .await?
-                .unwrap_or_default();
-            let lacking = fences
-                .iter()
-                .find(|(topic, it)| it.has_acl && !acls.contains(&Acl::fence(topic.as_str())));
-            lacking.map_or(Ok(()), |it| Err(missing(it.0)))?;
-        }
-    }
-    Ok(())
+    let others = led
+        .iter()
+        .map(|(leader, fences)| sights_at(steward, *leader, fences));
+    let others = ends::all(join_all(others).await)?.into_iter().flatten();
+    Ok(states
+        .map(|(place, ends)| (place.topic, ends.is_fenced))
+        .chain(others)
+        .collect())
+}
+
+async fn sights_at(
+    steward: &Steward,
+    leader: NodeId,
+    fences: &BTreeMap<&TopicName, &Fence>,
+) -> Done<Vec<(TopicName, bool)>> {
+    let having = |part: fn(&Fence) -> bool| -> Vec<TopicName> {
+        let topics = fences.iter().filter(|it| part(it.1));
+        topics.map(|it| (*it.0).clone()).collect()
+    };
+    let (limited, denied) = (having(|it| it.old_size.is_some()), having(|it| it.has_acl));
+    let leader = Target::Broker(leader);
+    let described = ends::all(settings::describe(&steward.source, &leader, &limited).await?)?;
+    let limits = described
+        .iter()
+        .map(|it| it.own.get(SIZE_KEY).is_some_and(|it| it == MARKER_BYTES));
+    let acls = match denied.is_empty() {
+        true => None,
+        false => read_acls(&steward.source, &leader).await?,
+    };
+    let acls = acls.unwrap_or_default();
+    let denials = denied.into_iter().map(|topic| {
+        let is_set = acls.contains(&Acl::fence(topic.as_str()));
+        (topic, is_set)
+    });
+    Ok(limited.into_iter().zip(limits).chain(denials).collect())
 }
 
 fn limit(bytes: Option<&str>) -> Edits {
     vec![(SIZE_KEY.to_owned(), bytes.map(str::to_owned))]
 }
 
+/// A change reaches the source's leaders within this time, as a rule.
+const SPREAD: Duration = Duration::from_secs(1);
 /// The source will not change its mind about these.
 const FINAL: [ErrorCode; 6] = [
     ErrorCode::ClusterAuthorizationFailed,

@@ -94,13 +94,16 @@ impl Steward {
         time: Duration,
         attempt: impl AsyncFn() -> Done<T>,
     ) -> Done<T> {
-        let (end, mut pause) = (self.handle.now().mono + time, FIRST_PAUSE);
+        let began = self.handle.now().mono;
         loop {
-            match attempt().await {
-                Err(_) if self.handle.now().mono < end => self.handle.sleep(pause).await,
-                result => return result,
+            let result = attempt().await;
+            let waited = self.handle.now().mono.since(began);
+            if result.is_ok() || waited >= time {
+                return result;
             }
-            pause = (pause * 3 / 2).min(LONGEST_PAUSE);
+            // Producers may be waiting, so a pause adds a tenth at most.
+            let pause = (waited / 10).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+            self.handle.sleep(pause).await;
         }
     }
 }
@@ -178,11 +181,16 @@ async fn give_up(steward: &Steward, order: &Order, why: &str) -> Done {
 async fn undo(steward: &Steward, order: &Order) -> Done {
     let stored = steward.stored();
     let state = &stored.document.steward;
-    let mut fences = state.fences.clone();
-    fences.retain(|topic, _| !state.opened.contains_key(topic));
-    fence::lift(steward, &fences).await?;
+    let fences = state.idle_fences();
+    Box::pin(fence::lift(steward, &stored, &fences)).await?;
+    let is_turned = |topic| (state.opened.get(topic)).is_some_and(|it| it.until_s == 0);
+    let is_half_turned =
+        matches!(order.kind, Kind::Reverse(_)) && order.topics.iter().any(is_turned);
+    let now_ms = steward.handle.now().wall_ms;
     let forget = |state: &mut State, lines: &mut Vec<String>| {
-        state.fences.retain(|topic, _| !fences.contains_key(topic));
+        state.retire(&fences, now_ms);
+        let again = "The source may follow in part. Run `mirror reverse` again to complete that.";
+        lines.extend(is_half_turned.then(|| again.to_owned()));
         lines.extend((!fences.is_empty()).then(|| "The source takes records again.".to_owned()));
         Vec::new()
     };

@@ -7,6 +7,7 @@
 //! | Sealed | Each ISR has exactly the source's log, and groups and transactional ids are here. Else back to Fencing. |
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,11 +15,11 @@ use chronik_controller::TopicImage;
 use chronik_model::{LeaderEpoch, Offset, mutant};
 use chronik_protocol::own::mirror::{Ends, Field, Phase, Seam, TopicChange};
 
-use super::ends::{self, Mark, Place};
+use super::ends::{self, Key, Mark, Place};
 use super::fence::{self, Fences};
 use super::state::{Kind, Order, Promotion, State, Step};
 use super::watch::Watch;
-use super::{Done, Steward, listed, reverse, settings, topics};
+use super::{Done, Steward, listed, reverse, rules, settings, topics};
 use crate::document::matches;
 use crate::groups;
 use crate::progress::{self, Progress};
@@ -75,7 +76,10 @@ pub(super) fn open(
             seams: seams.by_ref().take(topic.partitions.len()).collect(),
         }
     };
-    topics.iter().map(open).collect()
+    let changes = topics.iter().map(open).collect();
+    // A topic that was deleted here meanwhile stays at the source.
+    state.retire(&state.idle_fences(), now_ms);
+    changes
 }
 
 /// `2 topics with 6 partitions`.
@@ -135,6 +139,9 @@ async fn check(
         let seen = ends::twins(steward, &following).await?;
         check_readers(steward, asked, &following).await?;
         settings::follow(steward).await?;
+        if !asked.is_dry_run {
+            groups::prepare(&steward.source, &steward.here).await?;
+        }
         let (fences, open) = fence::plan(steward, &seen).await?;
         if !open.is_empty() && !asked.is_cut_off {
             return Err(format!(
@@ -189,11 +196,18 @@ async fn begin(
     asked: &Promotion,
     (chosen, fences): (&[Arc<TopicImage>], &Fences),
 ) -> Done {
-    let mut lines = fence::lines(fences);
+    // Rules are not copied after the last promotion, so those of the last seconds have to come now.
+    let rules = steward.patiently(MAX_LAG, async || rules::follow(steward).await);
+    let rules = Box::pin(rules).await;
+    let mut notes =
+        rules.unwrap_or_else(|why| vec![format!("ACLs and quotas may be missing: {why}")]);
     if asked.patterns.is_empty() {
-        let left_behind = super::few(topics::follow(steward).await?);
-        lines.extend(left_behind.iter().map(|it| format!("Note: {it}.")));
+        notes.extend(topics::follow(steward).await?);
     }
+    let mut all = steward.stored().document.steward.idle_fences();
+    all.extend(fences.clone());
+    let mut lines = fence::lines(&all);
+    lines.extend(super::few(notes).iter().map(|it| format!("Note: {it}.")));
     if asked.is_dry_run {
         lines.insert(
             0,
@@ -206,16 +220,16 @@ async fn begin(
         return steward.conclude(order, None, report).await;
     }
     let now_ms = steward.handle.now().wall_ms;
+    // The source stays fenced if this cluster dies, and then only the log says how.
+    fence::lines(fences).iter().for_each(|it| steward.info(it));
     let fence = |state: &mut State, order: &mut Order| {
-        for (topic, fence) in fences {
-            state
-                .fences
-                .entry(topic.clone())
-                .or_insert_with(|| fence.clone());
-        }
+        state.fences.extend(fences.clone());
         order
             .topics
             .extend(chosen.iter().map(|it| it.name.to_string()));
+        state
+            .lifted
+            .retain(|topic, _| !order.topics.contains(topic));
         order.lines.clone_from(&lines);
         order.fenced_ms.get_or_insert(now_ms);
         order.step = Step::Fencing;
@@ -225,18 +239,28 @@ async fn begin(
 }
 
 async fn drain(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
-    let fences = steward.stored().document.steward.fences.clone();
+    let stored = steward.stored();
+    let fences = &stored.document.steward.fences;
     let following = steward.topics_of(order, &[Phase::Following]);
     let seen = ends::twins(steward, &following).await?;
     let still = async || {
         if !mutant!(PromotedUnfenced) {
-            fence::hold(steward, &fences, &seen).await?;
+            Box::pin(fence::hold(steward, &stored, &seen)).await?;
         }
-        stable_ends(steward, &fences, &seen).await
+        stable_ends(steward, fences, &seen).await
     };
-    let goals = still().await?;
-    if !is_exact(&fences, &seen) && !mutant!(PromotedUnfenced) {
-        steward.handle.sleep(STILLNESS).await;
+    let (goals, still_at) = (still().await?, steward.handle.now().mono + STILLNESS);
+    // Leaders here may change meanwhile.
+    let has_arrived = async || {
+        let ids = following.iter().map(|it| it.id);
+        let view = steward.handle.view();
+        let now: Option<Vec<_>> = ids.map(|it| view.image.topic(it).cloned()).collect();
+        let places = Place::here(&now.ok_or("a topic was deleted here")?);
+        reached(steward, &places, &goals).await
+    };
+    steward.patiently(LAST_RECORDS, has_arrived).await?;
+    if !is_exact(fences, &seen) && !mutant!(PromotedUnfenced) {
+        steward.handle.sleep_until(still_at).await;
         let places = seen.iter().flat_map(Place::there);
         if let Some((place, _)) = places
             .zip(goals.iter().zip(still().await?))
@@ -245,10 +269,6 @@ async fn drain(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
             return Err(format!("somebody still writes to {place} at the source"));
         }
     }
-    let places = Place::here(&following);
-    steward
-        .patiently(STILLNESS, async || reached(steward, &places, &goals).await)
-        .await?;
     let seal = |_: &mut State, order: &mut Order| {
         let chosen = chosen(steward, asked);
         // A topic that came meanwhile has no fence yet.
@@ -274,12 +294,27 @@ async fn drain(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
 async fn finish(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
     let topics = steward.topics_of(order, &[Phase::Sealed]);
     let ends = settled(steward, &Place::here(&topics)).await?;
-    let names: Vec<_> = topics.iter().map(|it| it.name.clone()).collect();
-    if names.is_empty() {
+    if topics.is_empty() {
         return Err("its topics were deleted here".to_owned());
     }
-    Box::pin(groups::finish(&steward.handle, &steward.name, &names)).await?;
-    if let Err(why) = Box::pin(compare(steward, asked, &topics, &ends)).await {
+    // The source has neither records nor offsets of an orphan, so the offsets here stay.
+    let seen = topics.iter().zip(ends::seen(steward, &topics).await?);
+    let living = seen.filter(|(_, there)| !topics::is_gone(there));
+    let living: Vec<_> = living.map(|it| Arc::clone(it.0)).collect();
+    let names: Vec<_> = living.iter().map(|it| it.name.clone()).collect();
+    Box::pin(groups::finish(
+        &steward.source,
+        &steward.here,
+        &steward.name,
+        &names,
+    ))
+    .await?;
+    let ours = Place::here(&topics)
+        .iter()
+        .map(Place::key)
+        .zip(&ends)
+        .collect();
+    if let Err(why) = Box::pin(compare(steward, asked, &living, &ours)).await {
         let unseal = |_: &mut State, order: &mut Order| {
             (order.step, order.waits_for) = (Step::Fencing, why.clone());
             Ok(topics.iter().map(|it| TopicChange::Unseal(it.id)).collect())
@@ -310,56 +345,28 @@ async fn finish(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
     steward.advance(order, turn).await
 }
 
-/// Whether the sealed logs are still those of the fenced source. Only orphans have nothing to compare with.
+/// Whether the sealed logs of these topics are still those of the fenced source.
 async fn compare(
     steward: &Steward,
     asked: &Promotion,
     topics: &[Arc<TopicImage>],
-    ends: &[Ends],
+    ours: &BTreeMap<Key, &Ends>,
 ) -> Done {
     let is_hasty = mutant!(PromotedBehind);
     if is_hasty || mutant!(PromotedUnfenced) {
         return Ok(());
     }
-    let ours: BTreeMap<_, _> = Place::here(topics)
-        .iter()
-        .map(Place::key)
-        .zip(ends)
-        .collect();
-    let fences = steward.stored().document.steward.fences.clone();
-    let seen = ends::seen(steward, topics).await?;
-    let living = topics
-        .iter()
-        .zip(&seen)
-        .filter(|(_, there)| !topics::is_gone(there));
-    let living: Vec<_> = living.map(|it| Arc::clone(it.0)).collect();
-    let seen = ends::twins(steward, &living).await?;
-    fence::hold(steward, &fences, &seen).await?;
+    let (stored, seen) = (steward.stored(), ends::twins(steward, topics).await?);
+    Box::pin(fence::hold(steward, &stored, &seen)).await?;
     let places: Vec<_> = seen.iter().flat_map(Place::there).collect();
-    let theirs = stable_ends(steward, &fences, &seen).await?;
+    let theirs = stable_ends(steward, &stored.document.steward.fences, &seen).await?;
     let last_epoch = |it: &Place| {
         ours.get(&it.key())
             .map_or(LeaderEpoch::NONE, |it| it.last_epoch)
     };
     let epochs = ends::all(ends::of_epochs(&steward.source, &places, last_epoch).await)?;
-    for ((place, end), (epoch, epoch_end)) in places.iter().zip(theirs).zip(epochs) {
-        let ours = ours.get(&place.key()).filter(|it| it.log_end == end);
-        let ours = ours.ok_or_else(|| format!("the end of {place} has moved at the source"))?;
-        // The opening would abort it, and hide records that the source shows.
-        let unended = ours.open_transactions.first();
-        if let Some((_, first)) = unended.filter(|_| !mutant!(PromotedInTransaction)) {
-            return Err(format!(
-                "{place} lacks the marker of the transaction from offset {}, which has ended at the source. Delete the topic here to have it copied again",
-                first.0
-            ));
-        }
-        // A log that holds no record any more may have forgotten its epochs.
-        let is_known = ours.log_start < end && epoch != LeaderEpoch::NONE;
-        if is_known && epoch_end < end {
-            return Err(format!(
-                "the last records of {place} are not those of the source"
-            ));
-        }
+    for ((place, end), epoch_end) in places.iter().zip(theirs).zip(epochs) {
+        check_same(place, ours.get(&place.key()).copied(), end, epoch_end)?;
     }
     if asked.patterns.is_empty() {
         topics::follow(steward).await?;
@@ -369,6 +376,33 @@ async fn compare(
         })?;
     }
     Ok(())
+}
+
+/// The source's log ends at `end` without an open transaction, and this is its answer about our last leader epoch.
+fn check_same(
+    place: &impl Display,
+    ours: Option<&Ends>,
+    end: Offset,
+    (epoch, epoch_end): (LeaderEpoch, Offset),
+) -> Done {
+    let ours = ours.filter(|it| it.log_end == end);
+    let ours = ours.ok_or_else(|| format!("the end of {place} has moved at the source"))?;
+    // The opening would abort it, and hide records that the source shows.
+    let unended = ours.open_transactions.first();
+    if let Some((_, first)) = unended.filter(|_| !mutant!(PromotedInTransaction)) {
+        return Err(format!(
+            "{place} lacks the marker of the transaction from offset {}, which has ended at the source. Delete the topic here to have it copied again",
+            first.0
+        ));
+    }
+    // A log that holds no record any more may have forgotten its epochs.
+    let is_known = ours.log_start < end && epoch != LeaderEpoch::NONE;
+    match is_known && epoch_end < end {
+        true => Err(format!(
+            "the last records of {place} are not those of the source"
+        )),
+        false => Ok(()),
+    }
 }
 
 /// Whether the leaders' word is enough: no record passes Chronik's fence.
@@ -430,3 +464,42 @@ async fn reached(steward: &Steward, places: &[Place], goals: &[Offset]) -> Done 
 const MAX_LAG: Duration = Duration::from_secs(5);
 /// A request that Kafka took before it saw the fence is appended within this time.
 const STILLNESS: Duration = Duration::from_millis(500);
+/// If the last records take longer, the fence and the source's ends are read anew.
+const LAST_RECORDS: Duration = Duration::from_millis(1_500);
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::{LeaderEpoch, Offset, ProducerId};
+
+    use super::{Ends, check_same};
+
+    #[test]
+    fn a_log_is_opened_only_with_the_last_batch_and_all_markers_of_the_source() {
+        let verdict = |open_transactions, end, epoch_end| {
+            let ours = Ends {
+                leader_epoch: LeaderEpoch(100),
+                log_start: Offset(0),
+                log_end: Offset(10),
+                high_watermark: Offset(10),
+                last_stable: Offset(10),
+                last_epoch: LeaderEpoch(5),
+                clean_end: Offset(0),
+                has_min_isr: true,
+                is_settled: true,
+                phase: None,
+                is_fenced: false,
+                open_transactions,
+                progress: bytes::Bytes::new(),
+            };
+            let epoch_end = (LeaderEpoch(5), Offset(epoch_end));
+            check_same(&"it", Some(&ours), Offset(end), epoch_end)
+                .err()
+                .unwrap_or_default()
+        };
+        assert_eq!(verdict(vec![], 10, 10), "");
+        assert!(verdict(vec![], 11, 11).contains("has moved"));
+        assert!(verdict(vec![], 10, 9).contains("not those of the source"));
+        let open = vec![(ProducerId(7), Offset(3))];
+        assert!(verdict(open, 10, 10).contains("marker of the transaction from offset 3"));
+    }
+}

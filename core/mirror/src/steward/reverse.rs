@@ -153,9 +153,10 @@ async fn turn(steward: &Steward, order: &Order, way: &Source) -> Done {
         ));
         report.extend(Box::pin(install(steward, way, &topics)).await?);
     }
-    fence::lift(steward, &fences).await?;
+    Box::pin(fence::lift(steward, &stored, &fences)).await?;
+    let now_ms = steward.handle.now().wall_ms;
     let end = |state: &mut State, lines: &mut Vec<String>| {
-        state.fences.retain(|topic, _| !fences.contains_key(topic));
+        state.retire(&fences, now_ms);
         lines.extend(report.iter().cloned());
         Vec::new()
     };
@@ -237,6 +238,7 @@ fn plan(
         );
         state.opened.remove(name);
         state.fences.remove(name);
+        state.lifted.remove(name);
         state.notes.remove(CUTS);
         if !document.topics.has(name) {
             document.topics.included.push(name.to_owned());

@@ -3,6 +3,7 @@
 mod acls;
 mod quotas;
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,10 @@ pub(super) const PERIOD: Duration = Duration::from_secs(3);
 
 /// One pass. Returns what can not follow.
 pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
+    // A promotion makes a pass of its own. One with an older reading would remove what the other has created.
+    let turn = &*steward.rules_turn;
+    let free = || (Rc::strong_count(turn) == 1).then(|| Rc::clone(turn));
+    let _turn = steward.handle.until(free).await;
     let stored = steward.stored();
     let document = &stored.document;
     if document.is_paused || document.steward.is_finished || document.rules == Rules::None {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::fence::Fence;
+use super::fence::{self, Fences};
 use super::tails::Tail;
 use super::watch::Watch;
 use super::write_back::WriteBack;
@@ -27,7 +27,10 @@ pub struct State {
     pub(super) acls: BTreeSet<u64>,
     pub(super) quotas: BTreeSet<u64>,
     /// By topic. A fence is here before it is at the source, and until it is lifted there.
-    pub(super) fences: BTreeMap<String, Fence>,
+    pub(super) fences: Fences,
+    /// The fences that are to be gone. A late request may set one again, so they are looked for until `lifted_until_ms`.
+    pub(super) lifted: Fences,
+    pub(super) lifted_until_ms: i64,
     /// The topics that were opened. They are not copied again, even if somebody deletes them.
     pub(super) opened: BTreeMap<String, Watch>,
     /// The topics of a reversed mirror whose logs have yet to be cut, with one entry for each partition.
@@ -138,6 +141,10 @@ impl Order {
         }
     }
 
+    fn is_fencing_here(&self) -> bool {
+        self.kind == Kind::HandBack && self.step == Step::Fencing
+    }
+
     /// One line about its step.
     #[must_use]
     pub fn line(&self) -> String {
@@ -167,8 +174,8 @@ impl Kind {
 }
 
 impl State {
-    /// Gives an order. A failover replaces any other, since that may wait for a source that is gone. To give an order again
-    /// changes nothing.
+    /// Gives an order. A failover replaces another, since that may wait for a source that is gone; but not one that has fenced
+    /// topics here. To give an order again changes nothing.
     ///
     /// # Errors
     /// Another order is under way.
@@ -178,7 +185,7 @@ impl State {
             return Ok(());
         }
         if let Some(other) = &self.order
-            && !matches!(order.kind, Kind::Failover { .. })
+            && (!matches!(order.kind, Kind::Failover { .. }) || other.is_fencing_here())
         {
             return Err(format!(
                 "another command is under way ({}). Wait for it, or end it with `mirror promote NAME --abort`",
@@ -241,6 +248,28 @@ impl State {
         order.chain(back).chain(late).chain(notes).collect()
     }
 
+    /// One line for each kind of fence that the source has from this mirror.
+    #[must_use]
+    pub fn fence_lines(&self) -> Vec<String> {
+        fence::lines(&self.fences)
+    }
+
+    /// The fences of the topics that were not opened.
+    pub(super) fn idle_fences(&self) -> Fences {
+        let mut fences = self.fences.clone();
+        fences.retain(|topic, _| !self.opened.contains_key(topic));
+        fences
+    }
+
+    /// Hands these fences to [`fence::sweep`].
+    pub(super) fn retire(&mut self, fences: &Fences, now_ms: i64) {
+        if !fences.is_empty() {
+            self.fences.retain(|topic, _| !fences.contains_key(topic));
+            self.lifted.extend(fences.clone());
+            self.lifted_until_ms = now_ms.saturating_add(fence::SWEEP_MS);
+        }
+    }
+
     /// Whether an order has stopped this topic at the source, or may have.
     pub(super) fn is_leaving(&self, topic: &str) -> bool {
         self.order
@@ -263,4 +292,30 @@ impl State {
 /// For `skip_serializing_if`: a document has room for few bytes for each topic.
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Kind, Order, Promotion, State, Step};
+
+    #[test]
+    fn a_failover_leaves_no_fence_behind_in_this_cluster() {
+        let is_replaced = |kind, step| {
+            let order = Some(Order {
+                step,
+                ..Order::new(1, kind, 0)
+            });
+            let mut state = State {
+                order,
+                ..State::default()
+            };
+            (state.ask(Order::new(2, Kind::Failover { skip: 0 }, 0))).is_ok()
+        };
+        assert!(is_replaced(
+            Kind::Promote(Promotion::default()),
+            Step::Fencing
+        ));
+        assert!(is_replaced(Kind::HandBack, Step::Undoing));
+        assert!(!is_replaced(Kind::HandBack, Step::Fencing));
+    }
 }

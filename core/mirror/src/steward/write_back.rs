@@ -19,7 +19,7 @@ use chronik_protocol::messages::InitProducerIdRequest;
 use chronik_protocol::own::mirror::{Phase, TopicChange};
 use serde::{Deserialize, Serialize};
 
-use self::offsets::Committed;
+pub(super) use self::offsets::Committed;
 use self::round::Round;
 use self::route::Route;
 use super::ends::{self, Key, Mark, Place};
@@ -46,8 +46,8 @@ pub(super) type Positions = Rc<RefCell<BTreeMap<Key, Position>>>;
 pub(super) struct Position {
     here: i64,
     there: i64,
-    /// The source has refused a batch as too large, so none are joined.
-    is_narrow: bool,
+    /// The source has refused a batch as too large, so none are joined in so many of the next parcels.
+    narrow_parcels: u32,
 }
 
 impl WriteBack {
@@ -128,26 +128,25 @@ pub(super) async fn plan(
 
 /// Writes back whatever the document names, until it is dropped.
 pub(super) async fn run(steward: Steward) {
-    let (mut committed, mut due) = (Committed::new(), steward.handle.now().mono);
-    let mut earlier = Vec::new();
+    let (mut earlier, mut due) = (Vec::new(), steward.handle.now().mono);
     for turn in 0.. {
         let is_wanted = || {
             let stored = steward.stored();
             let state = &stored.document.steward;
-            // Until then the fences are there.
-            let is_turning = state.order().is_some_and(|it| it.step == Step::Turning);
-            (!state.write_back.is_empty() && !stored.document.is_paused && !is_turning)
-                .then_some(())
+            // While it turns, the fences are there. Under a seal, each new gap would void the last copy of groups.
+            let rests = |it: &Order| matches!(it.step, Step::Turning | Step::Sealed);
+            let rests = stored.document.is_paused || state.order().is_some_and(rests);
+            (!state.write_back.is_empty() && !rests).then_some(())
         };
         steward.handle.until_view(|_| is_wanted()).await;
-        let round = Box::pin(Round::make(&steward, &committed, turn)).await;
+        let round = Box::pin(Round::make(&steward, turn)).await;
         if steward.handle.now().mono >= due {
             let names: Vec<_> = topics_of(&steward)
                 .iter()
                 .map(|it| it.name.clone())
                 .collect();
-            let copied = Box::pin(offsets::copy(&steward, &names, &mut committed)).await;
-            let mut lines = copied.unwrap_or_else(|why| vec![why]);
+            let copied = Box::pin(offsets::copy(&steward, &names, false)).await;
+            let mut lines = copied.map_or_else(|why| vec![why], |it| it.refusals);
             lines.extend(round.as_ref().map_or_else(|why| vec![why.clone()], notes));
             // An election is no news.
             let lasting = lines
@@ -214,9 +213,9 @@ pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Done {
             ));
         }
     }
-    let refusals = Box::pin(offsets::copy(steward, &names, &mut Committed::new())).await?;
+    let left = Box::pin(offsets::copy(steward, &names, true)).await?;
     // There is no later pass, and the group would read its records again.
-    if let Some(refusal) = refusals.into_iter().next() {
+    if let Some(refusal) = left.refusals.into_iter().next() {
         return Err(refusal);
     }
     let end = |state: &mut State, lines: &mut Vec<String>| {
@@ -224,6 +223,9 @@ pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Done {
         state.notes.remove(SUBJECT);
         let size = promotion::size(&topics);
         lines.push(format!("The source has all records and offsets of {size}. They take no more records here: point the clients at the source."));
+        lines.extend((!left.ahead.is_empty()).then(|| {
+            format!("Note: these groups have come further at the source, and keep their offsets there: {}.", listed(&left.ahead))
+        }));
         Vec::new()
     };
     steward.conclude(order, None, end).await

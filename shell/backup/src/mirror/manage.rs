@@ -204,10 +204,20 @@ pub(super) fn delete(
     let what = format!("delete mirror {name}");
     let deleted =
         unreadable.map(|it| admin.commit(name, it.version, DocumentChange::Delete, &what));
+    let mut fences = Vec::new();
     if deleted.transpose()? != Some(true) {
         admin.replace(name, |document| {
+            fences = document.steward.fence_lines();
             refuse_during_order(name, &document).map(|()| DocumentChange::Delete)
         })?;
+    }
+    if !fences.is_empty() {
+        crate::tell(
+            &"the promoted topics stay fenced at the source, so that no producer goes on there",
+        );
+        fences
+            .iter()
+            .for_each(|it| crate::tell(&chronik_client::plain(it)));
     }
     let mirrored = all.topics.iter().filter_map(|it| it.mirrored.as_ref());
     let more = match mirrored

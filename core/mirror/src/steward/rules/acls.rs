@@ -8,7 +8,7 @@ use chronik_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use chronik_protocol::messages::{
     CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse,
 };
-use chronik_protocol::own::mirror::Phase;
+use chronik_protocol::own::mirror::{Mirrored, Phase};
 use serde::{Deserialize, Serialize};
 
 use super::{AT_ONCE, Rules, digest};
@@ -111,15 +111,24 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
         Err(failure) => return Err(failure.into()),
     };
     let after = steward.stored();
-    let states = [&before.document.steward, &after.document.steward];
-    if states[0].outcome != states[1].outcome {
-        return Err("a fence may have come and gone while the ACLs were read".to_owned());
-    }
-    for (topic, fence) in states.iter().flat_map(|it| &it.fences) {
-        if fence.has_acl && !mutant!(FenceIsCopied) {
-            wanted.remove(&Acl::fence(topic));
-        }
-    }
+    let view = steward.handle.view();
+    let is_fence = |acl: &Acl| {
+        let (name, states) = (
+            acl.name.as_str(),
+            [&before, &after].map(|it| &it.document.steward),
+        );
+        let mut fences = states.iter().flat_map(|it| [&it.fences, &it.lifted]);
+        // Another mirror may have fenced its topic at the same source, also one that was deleted since.
+        let is_foreign = |it: &Mirrored| {
+            *it.mirror != *steward.name
+                || (it.phase == Phase::Open && !states[1].opened.contains_key(name))
+        };
+        *acl == Acl::fence(name)
+            && (fences.any(|it| it.get(name).is_some_and(|it| it.has_acl))
+                || (view.image.topic_by_name(name))
+                    .is_some_and(|it| it.mirrored.as_ref().is_some_and(is_foreign)))
+    };
+    wanted.retain(|it| !is_fence(it) || mutant!(FenceIsCopied));
     if after.document.rules == Rules::Topics {
         let topics = steward.topics(&[
             Phase::Following,
@@ -140,7 +149,8 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
     apply(steward, &wanted, &present).await
 }
 
-/// At no time does somebody have a right that they had neither before nor afterwards.
+/// At no time does somebody have a right that they had neither before nor afterwards. New grants come before old ones go: under
+/// `allow.everyone.if.no.acl.found` a resource without any entry is open to all.
 async fn apply(
     steward: &Steward,
     wanted: &BTreeSet<Acl>,
@@ -158,8 +168,8 @@ async fn apply(
     };
     steward.change(claim).await?;
     create_acls(&steward.here, &denials).await?;
-    delete_acls(&steward.here, &old_grants).await?;
     let refusal = create_acls(&steward.here, &grants).await.err();
+    delete_acls(&steward.here, &old_grants).await?;
     delete_acls(&steward.here, &old_denials).await?;
     let kept: BTreeSet<_> = wanted.iter().map(digest).collect();
     let release = |state: &mut State| {

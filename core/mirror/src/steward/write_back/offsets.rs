@@ -12,29 +12,40 @@ use chronik_protocol::own::handover::CopiedOffset;
 use crate::groups;
 use crate::runtime::{Failure, Target};
 use crate::steward::ends::Key;
-use crate::steward::{Done, Steward, text};
+use crate::steward::{Done, Kind, Steward, text};
 
 /// By partition and group, the offsets here at the last pass.
-pub(super) type Committed = BTreeMap<Key, BTreeMap<String, i64>>;
+pub(in crate::steward) type Committed = BTreeMap<Key, BTreeMap<String, i64>>;
 
-/// One pass. Returns the groups that the source has refused.
+/// What a pass has not written back.
+#[derive(Debug, Default)]
+pub(super) struct Left {
+    /// Why the source has refused groups.
+    pub(super) refusals: Vec<String>,
+    /// The groups that have come further at the source.
+    pub(super) ahead: Vec<String>,
+}
+
+/// One pass.
 ///
 /// An offset at the source goes back only if the group was seen to go back here: a group may have returned already.
-pub(super) async fn copy(
-    steward: &Steward,
-    topics: &[TopicName],
-    known: &mut Committed,
-) -> Done<Vec<String>> {
-    let ours = groups::committed(&steward.here, topics).await?;
-    let theirs = groups::committed(&steward.source, topics).await?;
-    let (stored, mut now, mut refusals) = (steward.stored(), Committed::new(), Vec::new());
-    for (group, offsets) in ours
-        .into_iter()
-        .filter(|it| stored.document.groups.has(&it.0))
-    {
+pub(super) async fn copy(steward: &Steward, topics: &[TopicName], is_last: bool) -> Done<Left> {
+    let chosen = steward.stored().document.groups.clone();
+    let ours = groups::committed(&steward.here, topics, |it| chosen.has(it), is_last).await?;
+    let theirs =
+        groups::committed(&steward.source, topics, |it| ours.contains_key(it), is_last).await?;
+    let (known, mut now) = (steward.committed.borrow().clone(), Committed::new());
+    let mut left = Left::default();
+    for (group, offsets) in ours {
+        let stored = steward.stored();
+        let order = stored.document.steward.order();
+        // An older reading must not follow the last one.
+        if !is_last && order.is_some_and(|it| it.kind == Kind::HandBack) {
+            return Ok(left);
+        }
         let there = theirs.get(&group).into_iter().flatten();
         let there: BTreeMap<_, _> = there.map(|it| (key(it), it.offset.0)).collect();
-        let mut changed = Vec::new();
+        let (mut changed, mut is_ahead) = (Vec::new(), false);
         for offset in offsets {
             let (key, here) = (key(&offset), offset.offset.0);
             let routes = stored.document.steward.write_back.get(&key.0);
@@ -49,24 +60,26 @@ pub(super) async fn copy(
                 let is_due = there
                     .get(&key)
                     .is_none_or(|it| *it < wanted || has_gone_back);
+                is_ahead |= !is_due && there.get(&key) != Some(&wanted);
                 changed.extend(is_due.then_some((offset, wanted)));
             }
             now.entry(key).or_default().insert(group.clone(), here);
         }
+        left.ahead.extend(is_ahead.then(|| group.clone()));
         match commit(steward, &group, &changed).await {
             Err(Failure::Refused(ErrorCode::UnknownMemberId, _)) => {
-                refusals.push(format!(
+                left.refusals.push(format!(
                     "group {group} has members at the source, so its offsets are not written back"
                 ));
             }
             Err(Failure::Refused(ErrorCode::GroupAuthorizationFailed, _)) => {
-                refusals.push(format!("the offsets of group {group} are not written back: the source's user lacks Read on it"));
+                left.refusals.push(format!("the offsets of group {group} are not written back: the source's user lacks Read on it"));
             }
             result => result?,
         }
     }
-    *known = now;
-    Ok(refusals)
+    steward.committed.replace(now);
+    Ok(left)
 }
 
 fn key(offset: &CopiedOffset) -> Key {

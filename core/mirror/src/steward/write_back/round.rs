@@ -7,7 +7,6 @@ use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, mutant};
 use chronik_protocol::messages::ProduceRequest;
 use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
-use super::offsets::Committed;
 use super::parcel::{Limits, Parcel};
 use super::route::Route;
 use super::{Position, topics_of};
@@ -37,7 +36,7 @@ struct Pair {
 
 impl Round {
     /// `turn` counts the rounds, so that each partition is the first of a Fetch at times.
-    pub(super) async fn make(steward: &Steward, committed: &Committed, turn: usize) -> Done<Self> {
+    pub(super) async fn make(steward: &Steward, turn: usize) -> Done<Self> {
         let mut round = Self::default();
         let mut pairs = round.pairs(steward).await?;
         let theirs: Vec<_> = pairs.values().map(|it| it.there.clone()).collect();
@@ -51,9 +50,8 @@ impl Round {
         pairs.retain(|key, _| !round.obstacles.contains_key(key));
         let parcels = Box::pin(round.pack(steward, &pairs, turn)).await;
         Box::pin(round.pass_deleted(steward, &pairs)).await;
-        let note = |state: &mut State| {
-            note(steward, state, &parcels, committed, pairs.len()).map(|()| Vec::new())
-        };
+        let note =
+            |state: &mut State| note(steward, state, &parcels, pairs.len()).map(|()| Vec::new());
         if !mutant!(GapNotedLate) {
             steward.change(note).await?;
         }
@@ -149,7 +147,11 @@ impl Round {
                 base_sequence: pair.route.sequence(at.there),
             };
             let limits = Limits {
-                bytes: if at.is_narrow { 0 } else { JOINED_BYTES },
+                bytes: if at.narrow_parcels > 0 {
+                    0
+                } else {
+                    JOINED_BYTES
+                },
                 runs: (NEW_RUNS / pairs.len()).max(1),
             };
             let packed = fetched.and_then(|it| {
@@ -238,7 +240,10 @@ impl Round {
                     .remove(key)
                     .unwrap_or(Ok((0, at.there)))
                     .and_then(|(code, base)| {
-                        at.is_narrow |= code == ErrorCode::MessageTooLarge.code();
+                        at.narrow_parcels = match code == ErrorCode::MessageTooLarge.code() {
+                            true => NARROW_PARCELS,
+                            false => at.narrow_parcels.saturating_sub(1),
+                        };
                         ends::answered((&key.0, key.1), code, "write back", base).1
                     });
             match stored {
@@ -288,7 +293,7 @@ async fn find(steward: &Steward, pair: &Pair, end: Offset) -> Done {
     let position = Position {
         here,
         there: end.0,
-        is_narrow: false,
+        narrow_parcels: 0,
     };
     steward.written.borrow_mut().insert(key, position);
     Ok(())
@@ -299,7 +304,6 @@ fn note(
     steward: &Steward,
     state: &mut State,
     parcels: &BTreeMap<Key, Parcel>,
-    committed: &Committed,
     partitions: usize,
 ) -> Done {
     for (key, parcel) in parcels {
@@ -314,7 +318,7 @@ fn note(
         );
         route.place(there, &parcel.runs)?;
         if *route != before {
-            let wanted: Vec<_> = committed
+            let wanted: Vec<_> = (steward.committed.borrow())
                 .get(key)
                 .into_iter()
                 .flat_map(|it| it.values().copied())
@@ -330,4 +334,5 @@ const JOINED_BYTES: usize = 256 << 10;
 /// Runs that all partitions together may add in one round, and that they keep when these are written.
 const NEW_RUNS: usize = 2_000;
 const OLD_RUNS: usize = 2_000;
+const NARROW_PARCELS: u32 = 50;
 const TIMEOUT_MS: i32 = 10_000;
