@@ -205,6 +205,9 @@ impl MetadataImage {
         record: &MirrorRecord,
         delta: &mut MetadataDelta,
     ) -> Result<(), ReplayError> {
+        if self.level < Level::ONE {
+            return Err(ReplayError::BeforeLevel);
+        }
         match record {
             MirrorRecord::Mirror { name, mirror } => {
                 match mirror {

@@ -32,6 +32,9 @@ pub enum ReplayError {
     /// A partition out of order, or a change to one that does not exist.
     #[error("partition {} does not fit a topic with {} partitions", .0.0, .1)]
     NoPartition(PartitionIndex, usize),
+    /// A record that the cluster's level does not have.
+    #[error("a record of mirrors stands before level 1")]
+    BeforeLevel,
     /// Producer ids that would be handed out twice.
     #[error("producer ids from {} on were already free at {}", .next.0, .was.0)]
     ProducerIdsReused {
