@@ -53,8 +53,8 @@ pub(crate) struct Session {
     /// 0 while the broker has given none.
     id: i32,
     epoch: i32,
-    /// What the broker believes is wanted.
-    told: BTreeMap<Key, Want>,
+    /// What the broker believes is wanted, sorted.
+    told: Vec<Want>,
     /// The last partition that had records. A full request begins behind it, so that none starves.
     last_served: Option<Key>,
 }
@@ -76,7 +76,7 @@ impl Session {
             request = request
                 .with_session_id(self.id)
                 .with_session_epoch(self.epoch)
-                .with_forgotten_topics_data(self.forget_all_but(&wants));
+                .with_forgotten_topics_data(self.forgotten(&wants));
         }
         let answer = line.call_in(version, &request).await?;
         let throttle = answer.throttle_time_ms;
@@ -90,56 +90,65 @@ impl Session {
         }
         Failure::check(answer.error_code, "fetch from the source")?;
         let (id, answers) = (answer.session_id, fetched(answer, &wants));
-        let served = |key: &&Key| matches!(&answers[*key], Ok(it) if !it.records.is_empty());
-        let mut sent = self.rotated(&wants).map(|it| &it.key);
-        let last = sent.rfind(|key| answers.contains_key(*key) && served(key));
-        self.last_served = last.cloned().or_else(|| self.last_served.clone());
-        drop(sent);
+        let has_records =
+            |(_, it): &(_, &Result<Fetched, _>)| it.as_ref().is_ok_and(|it| !it.records.is_empty());
+        let served = answers.iter().filter(has_records).map(|(key, _)| key);
+        if let Some(last) = served.max_by_key(|key| self.was_served(key)) {
+            self.last_served = Some(last.clone());
+        }
         self.note(id, wants);
         let is_throttled = answers.is_empty() && throttle > 0;
         Ok(((!is_throttled).then_some(answers), throttle))
     }
 
-    fn rotated<'a>(
-        &self,
-        wants: &'a [Want],
-    ) -> impl DoubleEndedIterator<Item = &'a Want> + use<'a> {
-        let first = wants.partition_point(|it| Some(&it.key) <= self.last_served.as_ref());
-        wants[first..].iter().chain(&wants[..first])
+    /// Whether a request names this partition behind the others.
+    fn was_served(&self, key: &Key) -> bool {
+        Some(key) <= self.last_served.as_ref()
     }
 
     fn changes<'a>(&self, wants: &'a [Want]) -> Vec<&'a Want> {
-        let is_new = |want: &&Want| self.told.get(&want.key) != Some(*want);
-        self.rotated(wants).filter(is_new).collect()
+        let mut changes = without(wants, &self.told, |want, told| want == told);
+        let served = changes.partition_point(|it| self.was_served(&it.key));
+        changes.rotate_left(served);
+        changes
     }
 
-    fn forget_all_but(&mut self, wants: &[Want]) -> Vec<ForgottenTopic> {
-        let is_wanted = |told: &Want| find(wants, &told.key).is_some_and(|it| it.id == told.id);
-        let gone = self.told.extract_if(.., |_, told| !is_wanted(told));
-        let forgotten = |(_, told): (Key, Want)| {
+    fn forgotten(&self, wants: &[Want]) -> Vec<ForgottenTopic> {
+        let gone = without(&self.told, wants, |told, want| told.id == want.id);
+        let forgotten = |told: &Want| {
             ForgottenTopic::default()
                 .with_topic(wire_name(&told.key.0))
                 .with_topic_id(messages::uuid(told.id))
                 .with_partitions(vec![told.key.1.0])
         };
-        gone.map(forgotten).collect()
+        gone.into_iter().map(forgotten).collect()
     }
 
     /// Without an id there is no session, and the next request asks for one.
     fn note(&mut self, id: i32, wants: Vec<Want>) {
-        self.id = id;
-        if id == 0 {
-            self.epoch = 0;
-            return self.told.clear();
-        }
-        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
-        for want in wants {
-            match self.told.get_mut(&want.key) {
-                Some(told) => *told = want,
-                None => drop(self.told.insert(want.key.clone(), want)),
+        (self.id, self.epoch, self.told) = match id {
+            0 => (0, 0, Vec::new()),
+            _ => (id, self.epoch.checked_add(1).unwrap_or(1), wants),
+        };
+    }
+}
+
+/// Those of `these` for which `others` has nothing alike of the same partition. Both are sorted, so one pass does it.
+fn without<'a>(
+    these: &'a [Want],
+    others: &[Want],
+    is_alike: fn(&Want, &Want) -> bool,
+) -> Vec<&'a Want> {
+    let mut others = others.iter().peekable();
+    let is_alone = |want: &&Want| {
+        while let Some(other) = others.next_if(|it| it.key <= want.key) {
+            if other.key == want.key {
+                return !is_alike(want, other);
             }
         }
-    }
+        true
+    };
+    these.iter().filter(is_alone).collect()
 }
 
 /// One Fetch with `read_uncommitted`, without a session. It waits for a quota, but not for records. `wants` is sorted.
@@ -350,3 +359,30 @@ const SESSION_ERRORS: [ErrorCode; 3] = [
     ErrorCode::InvalidFetchSessionEpoch,
     ErrorCode::FetchSessionTopicIdError,
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_tells_what_has_changed_and_begins_behind_the_last_served() {
+        let want = |(index, offset)| Want {
+            key: (TopicName::new("t").unwrap(), PartitionIndex(index)),
+            id: TopicId::ZERO,
+            epoch: LeaderEpoch::NONE,
+            offset: Offset(offset),
+            max_bytes: 1,
+        };
+        let mut session = Session::default();
+        session.note(7, [(0, 0), (1, 0), (2, 0), (4, 0), (6, 0)].map(want).into());
+        session.last_served = Some(want((2, 0)).key);
+        let wants = [(1, 0), (2, 9), (3, 0), (4, 0), (5, 0)].map(want);
+        let changed =
+            |session: &Session| Vec::from_iter(session.changes(&wants).iter().map(|it| it.key.1.0));
+        assert_eq!(changed(&session), [3, 5, 2]);
+        let forgotten = session.forgotten(&wants).into_iter();
+        assert!(forgotten.flat_map(|it| it.partitions).eq([0, 6]));
+        session.note(0, wants.to_vec());
+        assert_eq!(changed(&session), [3, 4, 5, 1, 2]);
+    }
+}

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::batch::{BatchError, batches};
-use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, Offset, mutant};
 use chronik_protocol::own::mirror::{Append, Ends, MirrorRequest};
 
 use super::part::{Hold, Part, Stage, Turn};
@@ -20,6 +20,8 @@ struct Pump {
     copier: Rc<Copier>,
     broker: NodeId,
     appending: Option<Task<()>>,
+    /// From then on an answer also counts for the parts that it leaves out.
+    sweep_at: Mono,
 }
 
 /// An append, and what its answer must say.
@@ -48,6 +50,7 @@ pub(super) async fn run(copier: Rc<Copier>, broker: NodeId) {
         copier: Rc::clone(&copier),
         broker,
         appending: None,
+        sweep_at: Mono(0),
     };
     loop {
         let failure = match copier.source.connect(broker).await {
@@ -86,6 +89,7 @@ impl Pump {
         let is_new = self.has(Stage::Placed);
         if is_new {
             self.finish_append().await;
+            self.sweep_at = Mono(0);
             let placed = self.each(Stage::Placed, |key, part| (key.clone(), part.clone()));
             compare::run(&copier, self.broker, line, placed).await?;
         }
@@ -100,7 +104,7 @@ impl Pump {
                 part.want(key, end.max(part.source_start), PARTITION_BYTES),
             )
         });
-        let (asked, wants): (Vec<_>, Vec<_>) = asked.into_iter().unzip();
+        let (mut asked, wants): (Vec<_>, Vec<_>) = asked.into_iter().unzip();
         if wants.is_empty() {
             return Ok(());
         }
@@ -113,6 +117,10 @@ impl Pump {
         let (answers, throttle_ms) = session.fetch(line, wants, max_bytes, wait).await?;
         self.finish_append().await;
         if let Some(answers) = answers {
+            match self.sweep_at <= handle.now().mono {
+                true => self.sweep_at = handle.now().mono + SWEEP,
+                false => asked.retain(|(key, _)| answers.contains_key(key)),
+            }
             self.take(asked, answers, began.wall_ms);
         }
         line.rest(throttle_ms).await;
@@ -343,5 +351,7 @@ const WAIT: Duration = Duration::from_millis(500);
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 /// A source that answers at once, and brings nothing, is not asked more often.
 const LEAST_WAIT: Duration = Duration::from_millis(10);
+/// Parts without news hear only so often that they have caught up, so that a busy one does not pay for them.
+const SWEEP: Duration = Duration::from_millis(100);
 /// The rate may be caught up on for this long.
 const BURST: Duration = Duration::from_millis(100);
