@@ -213,10 +213,10 @@ impl Round<'_> {
                 }
                 match verdict {
                     Verdict::Flow => {
-                        // What the source has behind our last batch is newer than that, and was there when the log began.
+                        // A tombstone that we lack is newer than our last batch, or was still there when the log began.
                         let last_ms = facts.last.map_or(0, |it| it.max_timestamp().min(asked_ms));
-                        let begun_ms = copier.document.borrow().logs_begun_ms();
-                        part.whole_ms.get_or_insert(last_ms.max(begun_ms));
+                        let whole_ms = last_ms.max(copier.document.borrow().logs_begun_ms());
+                        part.whole_ms.get_or_insert(whole_ms);
                         part.see_end(facts.source.1, asked_ms);
                         copier.restage(part, Stage::Flowing(broker));
                     }
