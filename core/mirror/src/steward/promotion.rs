@@ -43,13 +43,18 @@ pub(super) async fn step(steward: &Steward, order: &Order, asked: &Promotion) ->
 pub(super) async fn settled(steward: &Steward, places: &[Place]) -> Done<Vec<Ends>> {
     let ends = ends::all(ends::exact(&steward.here, places).await)?;
     for (place, ends) in places.iter().zip(&ends) {
-        if ends.phase != Some(Phase::Sealed) || !(ends.is_settled || mutant!(PromotedWithoutIsr)) {
+        if !is_final(ends) {
             return Err(format!(
                 "not all replicas in the ISR of {place} have its last records, or they are too few"
             ));
         }
     }
     Ok(ends)
+}
+
+/// Whether no later leader has another end.
+fn is_final(ends: &Ends) -> bool {
+    ends.phase == Some(Phase::Sealed) && (ends.is_settled || mutant!(PromotedWithoutIsr))
 }
 
 /// The changes that open sealed topics at these ends, and what the state keeps of them.
@@ -471,25 +476,50 @@ const LAST_RECORDS: Duration = Duration::from_millis(1_500);
 mod tests {
     use chronik_model::{LeaderEpoch, Offset, ProducerId};
 
-    use super::{Ends, check_same};
+    use super::{Ends, Phase, check_same, is_final};
+
+    fn sealed() -> Ends {
+        Ends {
+            leader_epoch: LeaderEpoch(100),
+            log_start: Offset(0),
+            log_end: Offset(10),
+            high_watermark: Offset(10),
+            last_stable: Offset(10),
+            last_epoch: LeaderEpoch(5),
+            clean_end: Offset(0),
+            has_min_isr: true,
+            is_settled: true,
+            phase: Some(Phase::Sealed),
+            is_fenced: false,
+            open_transactions: Vec::new(),
+            progress: bytes::Bytes::new(),
+        }
+    }
+
+    #[test]
+    fn an_end_is_final_under_the_seal_once_the_whole_isr_has_it() {
+        let with = |phase, is_settled| {
+            is_final(&Ends {
+                is_settled,
+                phase: Some(phase),
+                ..sealed()
+            })
+        };
+        assert!(with(Phase::Sealed, true));
+        assert!(!with(Phase::Sealed, false));
+        assert!(!with(Phase::Following, true));
+    }
+    chronik_model::killed_by!(
+        PromotedWithoutIsr,
+        an_end_is_final_under_the_seal_once_the_whole_isr_has_it
+    );
 
     #[test]
     fn a_log_is_opened_only_with_the_last_batch_and_all_markers_of_the_source() {
         let verdict = |open_transactions, end, epoch_end| {
             let ours = Ends {
-                leader_epoch: LeaderEpoch(100),
-                log_start: Offset(0),
-                log_end: Offset(10),
-                high_watermark: Offset(10),
-                last_stable: Offset(10),
-                last_epoch: LeaderEpoch(5),
-                clean_end: Offset(0),
-                has_min_isr: true,
-                is_settled: true,
-                phase: None,
-                is_fenced: false,
                 open_transactions,
-                progress: bytes::Bytes::new(),
+                ..sealed()
             };
             let epoch_end = (LeaderEpoch(5), Offset(epoch_end));
             check_same(&"it", Some(&ours), Offset(end), epoch_end)
