@@ -10,7 +10,7 @@ use super::caller::{Broken, Caller, unless};
 use super::case::MirrorCase;
 use super::desk::{Desk, Site};
 use super::groups::committed;
-use super::ledger::{FRAIL, Found, KEYS, PARTS, Part};
+use super::ledger::{FRAIL, Found, KEYS, PARTS, Part, RecordId};
 use super::operator;
 use super::reading::{Log, read};
 use super::writers::MILL;
@@ -52,11 +52,15 @@ pub(super) async fn run(caller: &mut Caller, ending: Ending) -> Result<(), Broke
         .into_iter()
         .try_for_each(|part| judge_copy(desk, ending, part, [&logs[0][&part], &logs[1][&part]]))
         .and_then(|()| judge_written_back(desk, &logs))
-        .and_then(|()| judge_aside(desk, &found))
+        .and_then(|()| judge_aside(desk, ending, &found))
         .and_then(|()| desk.ledger.judge(&desk.terms, &found));
     match verdict {
         Ok(lost) => desk.counters.add("records-lost-in-a-failover", lost),
         Err((rule, what)) => desk.accuse(rule, what),
+    }
+    if desk.terms.since_ms.is_some() {
+        let left_out = logs[1][&PARTS[0]].extent.start.unsigned_abs();
+        desk.counters.add("offsets-left-out", left_out);
     }
     let aside = found.aside.len() as u64;
     desk.counters.add("records-set-aside", aside);
@@ -90,10 +94,11 @@ fn has_settled(desk: &Desk, ending: Ending) -> Result<(), String> {
             )
         };
         // A compacted log that is copied anew may begin at its first batch.
-        let starts = |it: Option<(i64, i64)>| {
-            it.map(|it| (it.0 * i64::from(!is_compacted(desk, part)), it.1))
+        let is_equal = |((start, end), here): ((i64, i64), (i64, i64))| {
+            let may_be_later = desk.terms.since_ms.is_some() && here.0 > start;
+            end == here.1 && (start == here.0 || may_be_later || is_compacted(desk, part))
         };
-        unless(starts(source) == starts(here), why)?;
+        unless(source.zip(here).map_or(source == here, is_equal), why)?;
     }
     Ok(())
 }
@@ -126,8 +131,9 @@ async fn find(caller: &mut Caller, ending: Ending, logs: &[Snapshot; 2]) -> Resu
         .flat_map(|it| ASIDE.map(|part| (it, part)))
     {
         if span(&caller.desk(), site, part).is_some() {
-            let records = read(caller, site, part).await?.records();
-            found.aside.extend(records.into_iter().map(|it| it.1));
+            found
+                .aside
+                .extend(read(caller, site, part).await?.origins());
         }
     }
     if caller.terms.case == MirrorCase::Late {
@@ -166,16 +172,59 @@ fn judge_copy(
     }
     let wish = Wish {
         is_compacted: is_compacted(desk, part),
+        may_start_later: desk.terms.since_ms.is_some() && !is_compacted(desk, part),
         seam: seam.map(|it| match desk.terms.case.has_failover() {
             true => stable_end(logs[1], it.end.0),
             false => it.end.0,
         }),
         ..Wish::default()
     };
+    let skipped = seam.map_or(0..0, |it| it.end.0..it.end.0 + desk.ledger.skip);
+    if let Some(record) = logs[1].records().iter().find(|it| skipped.contains(&it.0)) {
+        return differs(format!(
+            "{record:?} has one of the skipped offsets {skipped:?}"
+        ));
+    }
+    if let Some(offset) =
+        first_difference(logs, wish.seam, desk.ledger.since_ms).filter(|_| !wish.is_compacted)
+    {
+        return differs(format!("the batch at offset {offset} is not on both sides"));
+    }
     let Ok(outcome) = compare(&mut Both(logs), wish);
     outcome
         .difference
         .map_or(Ok(()), |it| differs(it.to_string()))
+}
+
+/// Where a source and its copy differ before `end`. `mirror verify` is part of the product, so this does without it.
+fn first_difference(logs: [&Log; 2], end: Option<i64>, since_ms: Option<i64>) -> Option<i64> {
+    let [source, copy] = logs.map(|log| {
+        let before = log.views().filter(|(view, _)| {
+            let header = view.header();
+            header.next_offset().0 > logs[0].extent.start
+                && end.is_none_or(|it| header.base_offset().0 < it)
+        });
+        BTreeMap::from_iter(
+            before.map(|(view, it)| (view.header().base_offset().0, (*view.header(), it))),
+        )
+    });
+    let differs = |offset: &i64| match (source.get(offset), copy.get(offset)) {
+        (Some((_, ours)), Some((_, theirs))) => {
+            (&ours.bytes, ours.is_aborted) != (&theirs.bytes, theirs.is_aborted)
+        }
+        (Some((header, _)), None) => {
+            let is_old =
+                since_ms.is_some_and(|it| header.is_control() || header.max_timestamp() < it);
+            !is_old || *offset >= logs[1].extent.start
+        }
+        (None, _) => true,
+    };
+    source
+        .keys()
+        .chain(copy.keys())
+        .copied()
+        .filter(differs)
+        .min()
 }
 
 /// What was written back to Kafka is what a `read_committed` consumer gets, in its order.
@@ -200,22 +249,18 @@ fn judge_written_back(desk: &mut Desk, logs: &[Snapshot; 2]) -> Result<(), (Rule
 }
 
 /// A mirror gives records up only where the source has lost them, or has written them behind a seam.
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "only some cases have a rule of their own"
-)]
-fn judge_aside(desk: &Desk, found: &Found) -> Result<(), (Rule, String)> {
-    let may = |record: &&usize| match desk.terms.case {
-        MirrorCase::Unclean => desk
-            .ledger
-            .sent
-            .get(**record)
-            .is_some_and(|it| it.part == FRAIL),
-        MirrorCase::Follow | MirrorCase::Outrun | MirrorCase::Recreated | MirrorCase::Refused => {
-            false
+fn judge_aside(desk: &Desk, ending: Ending, found: &Found) -> Result<(), (Rule, String)> {
+    let may = |(record, (_, offset)): &(&RecordId, &(i64, i64))| {
+        let Some(part) = desk.ledger.sent.get(**record).map(|it| it.part) else {
+            return false;
+        };
+        match ending {
+            Ending::Follows(_) if desk.terms.case == MirrorCase::Unclean => part == FRAIL,
+            // The ledger judges those that were acknowledged.
+            Ending::Follows(_) => desk.terms.case == MirrorCase::Failback,
+            Ending::Moved(copy) => (mirrored(desk, copy, part).and_then(|it| it.1))
+                .is_some_and(|seam| *offset >= seam.end.0),
         }
-        // The ledger judges those that were acknowledged.
-        _ => true,
     };
     let needless: Vec<_> = found.aside.iter().filter(|it| !may(it)).collect();
     let why = || format!("the records {needless:?} were set aside");

@@ -47,6 +47,8 @@ pub enum MirrorCase {
     WriteBack,
     /// The source refuses the mirror for a while, and then its addresses lead to another cluster.
     Refused,
+    /// One topic is promoted and written to, while the others follow. They are promoted later.
+    Partial,
 }
 
 impl MirrorCase {
@@ -82,6 +84,10 @@ pub(super) struct Terms {
     pub(super) shares_ids: bool,
     /// Whether the topic of the traps is compacted.
     pub(super) compacts_frail: bool,
+    /// `--since`: the age of the oldest records that are copied, when the mirror is created.
+    pub(super) since_ms: Option<i64>,
+    /// `--rate`, in bytes a second. Clients write about 10,000.
+    pub(super) rate_bytes: Option<u64>,
 }
 
 impl Terms {
@@ -97,6 +103,11 @@ impl Terms {
         let goes_back = matches!(case, MirrorCase::Failback | MirrorCase::Return);
         let is_kafka = matches!(case, MirrorCase::Late | MirrorCase::WriteBack)
             || (rng.below(2) == 0 && !goes_back);
+        // After a move the ledger would miss the older records.
+        let may_leave_out = matches!(
+            case,
+            MirrorCase::Follow | MirrorCase::Outrun | MirrorCase::Tombstones
+        );
         Self {
             seed,
             case,
@@ -105,6 +116,8 @@ impl Terms {
             is_kafka,
             shares_ids: is_kafka && rng.below(4) == 0,
             compacts_frail: case == MirrorCase::Unclean && rng.below(2) == 0,
+            since_ms: pick(&mut rng, &[None, None, Some(0), Some(400)]).filter(|_| may_leave_out),
+            rate_bytes: (rng.below(5) == 0).then(|| pick(&mut rng, &[30_000, 100_000])),
         }
     }
 

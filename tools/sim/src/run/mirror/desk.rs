@@ -155,7 +155,7 @@ impl Desk {
 }
 
 /// What a range of seeds has to exercise.
-const COUNTERS: [&str; 14] = [
+const COUNTERS: [&str; 17] = [
     "operations",
     "aborted-promotions",
     "batches-repeated-across-a-move",
@@ -164,7 +164,10 @@ const COUNTERS: [&str; 14] = [
     "groups-moved",
     "kills-at-a-step",
     "late-requests",
+    "offsets-left-out",
+    "partial-promotions",
     "promotions",
+    "promotions-with-a-reverse",
     "records-lost-in-a-failover",
     "records-set-aside",
     "reverses",

@@ -80,6 +80,10 @@ pub(super) struct Ledger {
     pub(super) transactions: Vec<End>,
     /// DeleteRecords was asked to move the start of [`FRAIL`] up to here.
     pub(super) deleted_below: i64,
+    /// The mirror may leave out the records before this time, in ms since 1970.
+    pub(super) since_ms: Option<i64>,
+    /// Offsets behind each seam that a failover was told to leave unused.
+    pub(super) skip: i64,
     /// The offset behind the last record that was acknowledged in the first partition of [`PLAIN`].
     pub(super) inputs: i64,
     /// By client: the site of its last success, and how many it has had.
@@ -91,8 +95,8 @@ pub(super) struct Ledger {
 pub(super) struct Found {
     /// The committed records of the cluster that the clients have ended at.
     pub(super) records: BTreeMap<(Part, i64), RecordId>,
-    /// The records that either cluster has set aside.
-    pub(super) aside: BTreeSet<RecordId>,
+    /// The records that either cluster has set aside, with the partition and the offset that they name.
+    pub(super) aside: BTreeMap<RecordId, (i64, i64)>,
     /// The transformer's committed offset.
     pub(super) transformed: i64,
 }
@@ -143,8 +147,12 @@ impl Ledger {
         if claim.is_read && end == Some(End::Aborted) {
             return Err((Rule::DirtyRead, words()));
         }
+        let is_there = offsets.get(&claim.record).map(|it| *it == claim.offset);
+        if is_there == Some(false) {
+            return Err((Rule::Lost, words()));
+        }
         let is_promised = claim.is_read || matches!(end, None | Some(End::Committed(_)));
-        let is_there = offsets.get(&claim.record) == Some(&claim.offset);
+        let is_aside = found.aside.get(&claim.record) == Some(&(sent.part.1.into(), claim.offset));
         #[expect(
             clippy::wildcard_enum_match_arm,
             reason = "only some cases have a rule of their own"
@@ -153,13 +161,13 @@ impl Ledger {
             MirrorCase::Unclean => sent.part == FRAIL,
             _ => matches!(case, MirrorCase::Late | MirrorCase::Failback) && claim.site == Site::Old,
         };
-        if !is_promised || is_there || (may_be_aside && found.aside.contains(&claim.record)) {
+        if !is_promised || is_there.is_some() || (may_be_aside && is_aside) {
             return Ok(false);
         }
         let is_compacted = sent.part == KEYS || (sent.part == FRAIL && terms.compacts_frail);
         let has_key =
             |it: &RecordId| (self.sent[*it].part, self.sent[*it].key) == (sent.part, sent.key);
-        let mut later = (offsets.keys().chain(&found.aside)).filter(|it| **it > claim.record);
+        let mut later = (offsets.keys().chain(found.aside.keys())).filter(|it| **it > claim.record);
         #[expect(
             clippy::wildcard_enum_match_arm,
             reason = "only some cases have a rule of their own"
@@ -239,11 +247,11 @@ mod tests {
     use super::*;
     use crate::random::Seed;
 
-    /// The old cluster has acknowledged record 0 at offset 0. Record 1 is the aborted output of input 0.
+    /// The old cluster has acknowledged record 0 at offset 0. Record 1 is the aborted output of input 0. Record 2 had no answer.
     fn verdict(
         case: MirrorCase,
         records: &[(Part, RecordId)],
-        aside: &[RecordId],
+        aside_at: &[i64],
         transformed: i64,
     ) -> Result<u64, Rule> {
         let sent = |part, transaction, input| Sent {
@@ -259,7 +267,11 @@ mod tests {
             is_read: false,
         };
         let ledger = Ledger {
-            sent: vec![sent(PLAIN[0], None, None), sent(DEALS[0], Some(0), Some(0))],
+            sent: vec![
+                sent(PLAIN[0], None, None),
+                sent(DEALS[0], Some(0), Some(0)),
+                sent(PLAIN[0], None, None),
+            ],
             claims: [claim].into(),
             transactions: vec![End::Aborted],
             ..Ledger::default()
@@ -269,7 +281,7 @@ mod tests {
                 .zip(records)
                 .map(|(at, it)| ((it.0, at), it.1))
                 .collect(),
-            aside: aside.iter().copied().collect(),
+            aside: aside_at.iter().map(|at| (0, (0, *at))).collect(),
             transformed,
         };
         let terms = Terms::draw(Seed(0), case, false);
@@ -283,6 +295,7 @@ mod tests {
         assert_eq!(verdict(Failover, &[], &[], 0), Ok(1));
         assert_eq!(verdict(Failback, &[], &[], 0), Err(Rule::Lost));
         assert_eq!(verdict(Failback, &[], &[0], 0), Ok(0));
+        assert_eq!(verdict(Failback, &[], &[1], 0), Err(Rule::Lost));
     }
 
     #[test]
@@ -295,5 +308,11 @@ mod tests {
         check(Some((DEALS[0], 1)), 0, Rule::DirtyRead);
         check(Some((DEALS[0], 7)), 0, Rule::Unsent);
         check(None, 1, Rule::ExactlyOnce);
+    }
+
+    #[test]
+    fn not_even_a_failover_moves_a_record_to_another_offset() {
+        let records = [(PLAIN[0], 2), (PLAIN[0], 0)];
+        assert_eq!(verdict(Failover, &records, &[], 0), Err(Rule::Lost));
     }
 }

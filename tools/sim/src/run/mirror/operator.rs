@@ -17,11 +17,15 @@ const NAME: &str = "move";
 
 pub(super) async fn create(caller: &mut Caller) -> Result<(), Broken> {
     caller.tell("mirror create");
+    let created_ms = caller.handle.now().wall_ms;
     let document = Document {
         source: caller.source(Site::Old),
-        created_ms: caller.handle.now().wall_ms,
+        since_ms: caller.terms.since_ms.map(|age| created_ms - age),
+        rate_bytes: caller.terms.rate_bytes,
+        created_ms,
         ..Document::default()
     };
+    caller.desk().ledger.since_ms = document.since_ms;
     let attempt = async |caller: &mut Caller| {
         put(caller, Site::New, 0, &document).await;
         read(&caller.desk(), Site::New).map(drop)
@@ -32,16 +36,7 @@ pub(super) async fn create(caller: &mut Caller) -> Result<(), Broken> {
 /// Waits until every topic follows at this site.
 pub(super) async fn await_topics(caller: &mut Caller, site: Site) -> Result<(), Broken> {
     let follow = |desk: &mut Desk| {
-        let phase = |part: Part| {
-            Some(
-                desk.image(site)?
-                    .topic_by_name(part.0)?
-                    .mirrored
-                    .as_ref()?
-                    .phase,
-            )
-        };
-        let phases = PARTS.map(phase);
+        let phases = PARTS.map(|part| phase(desk, site, part));
         unless(phases == [Some(Phase::Following); 6], || {
             format!("{phases:?}")
         })
@@ -73,6 +68,30 @@ pub(super) async fn promote(
     Ok(())
 }
 
+/// Promotes the topic of this partition, and no other.
+pub(super) async fn promote_one(caller: &mut Caller, part: Part) -> Result<(), Broken> {
+    let promotion = Promotion {
+        patterns: vec![part.0.to_owned()],
+        ..Promotion::default()
+    };
+    insist(caller, Site::New, &Kind::Promote(promotion)).await?;
+    caller.desk().count("partial-promotions");
+    Ok(())
+}
+
+/// Asks for `promote --reverse` until the topics are open. False if the reverse has failed then.
+pub(super) async fn swap(caller: &mut Caller) -> Result<bool, Broken> {
+    let kind = Kind::Promote(Promotion {
+        reverse: Some(caller.source(Site::New)),
+        ..Promotion::default()
+    });
+    let is_open = |desk: &Desk| phase(desk, Site::New, PARTS[0]) == Some(Phase::Open);
+    let is_reversed = insist_until(caller, Site::New, &kind, is_open).await?;
+    let counters = &mut caller.desk().counters;
+    counters.add("promotions-with-a-reverse", is_reversed.into());
+    Ok(is_reversed)
+}
+
 /// Begins a promotion, and aborts it. False if that was too late.
 pub(super) async fn abort(caller: &mut Caller) -> Result<bool, Broken> {
     let id = give(caller, Site::New, &Kind::Promote(Promotion::default())).await?;
@@ -87,6 +106,7 @@ pub(super) async fn abort(caller: &mut Caller) -> Result<bool, Broken> {
 
 pub(super) async fn fail_over(caller: &mut Caller) -> Result<(), Broken> {
     let skip = caller.dice.pick(&[0, 0, 1_000]);
+    caller.desk().ledger.skip = skip.into();
     insist(caller, Site::New, &Kind::Failover { skip }).await?;
     caller.desk().count("failovers");
     Ok(())
@@ -112,11 +132,23 @@ pub(super) fn status(desk: &Desk) -> String {
 }
 
 async fn insist(caller: &mut Caller, site: Site, kind: &Kind) -> Result<(), Broken> {
+    insist_until(caller, site, kind, |_| false).await.map(drop)
+}
+
+/// Gives an order until it is carried out, or has failed with enough done. Returns whether it was carried out.
+async fn insist_until(
+    caller: &mut Caller,
+    site: Site,
+    kind: &Kind,
+    is_enough: impl Fn(&Desk) -> bool,
+) -> Result<bool, Broken> {
     let end = caller.now().plus_ms(120_000);
     loop {
         let id = give(caller, site, kind).await?;
-        match outcome(caller, site, id).await?.failure {
-            None => return Ok(()),
+        let failure = outcome(caller, site, id).await?.failure;
+        match failure {
+            None => return Ok(true),
+            Some(_) if is_enough(&caller.desk()) => return Ok(false),
             Some(why) if caller.now() > end => {
                 return Err(caller.accuse(Rule::Stuck, format!("{}: {why}", kind.name())));
             }
@@ -179,6 +211,10 @@ async fn put(caller: &mut Caller, site: Site, version: i64, document: &Document)
     });
     let request = OwnRequest::<{ ApiKey::Mirror.code() }>(request.encode());
     caller.ask(site, &Target::Any, &request).await;
+}
+
+fn phase(desk: &Desk, site: Site, part: Part) -> Option<Phase> {
+    desk.image(site)?.topic_by_name(part.0)?.phase()
 }
 
 fn read(desk: &Desk, site: Site) -> Result<(i64, Document), String> {

@@ -36,6 +36,27 @@ impl Log {
 
     /// The committed records, with their offsets.
     pub(super) fn records(&self) -> Vec<(i64, RecordId)> {
+        self.each(|record| (record.offset.0, id(record).unwrap_or(RecordId::MAX)))
+    }
+
+    /// Of a topic with records that were set aside: each with the partition and the offset that it names.
+    pub(super) fn origins(&self) -> Vec<(RecordId, (i64, i64))> {
+        let number = |record: &RecordView<'_>, key: &str| {
+            let text = header(record, key.as_bytes()).and_then(|it| str::from_utf8(it).ok());
+            text.and_then(|it| it.parse().ok()).unwrap_or(-1)
+        };
+        let origins = self.each(|it| {
+            let origin = (
+                number(it, "chronik.aside.partition"),
+                number(it, "chronik.aside.offset"),
+            );
+            Some((id(it)?, origin))
+        });
+        // Markers are set aside too, and have no id.
+        origins.into_iter().flatten().collect()
+    }
+
+    fn each<T>(&self, make: impl Fn(&RecordView<'_>) -> T) -> Vec<T> {
         let (mut found, mut scratch) = (Vec::new(), Decompressor::new());
         let counted = self
             .views()
@@ -44,10 +65,9 @@ impl Log {
             let read = records(&view, &mut scratch, DecompressLimits::default());
             for record in read.expect("a batch can be unpacked") {
                 let record = record.expect("a record can be read");
-                found.push((record.offset.0, id(&record).unwrap_or(RecordId::MAX)));
+                found.extend((record.offset.0 >= self.extent.start).then(|| make(&record)));
             }
         }
-        found.retain(|(offset, _)| *offset >= self.extent.start);
         found
     }
 }
@@ -157,9 +177,13 @@ pub(super) fn topic(part: Part) -> TopicName {
 }
 
 fn id(record: &RecordView<'_>) -> Option<RecordId> {
-    let mut headers = record.headers;
-    let value = headers.find(|it| it.key == ID_HEADER)?.value?;
+    let value = header(record, ID_HEADER)?;
     usize::try_from(u64::from_be_bytes(value.try_into().ok()?)).ok()
+}
+
+fn header<'a>(record: &RecordView<'a>, key: &[u8]) -> Option<&'a [u8]> {
+    let mut headers = record.headers;
+    headers.find(|it| it.key == key)?.value
 }
 
 const EARLIEST: i64 = -2;

@@ -133,6 +133,7 @@ impl Story {
             MirrorCase::Refused => self.refuse().await?,
             MirrorCase::WriteBack => return self.write_back().await,
             MirrorCase::Abort => {
+                operator::await_topics(caller, Site::New).await?;
                 move_groups(caller, Site::New).await?;
                 if !operator::abort(caller).await? {
                     caller.desk().serving = Some(Site::New);
@@ -149,13 +150,8 @@ impl Story {
                 return self.promote(Site::New).await;
             }
             MirrorCase::Failover | MirrorCase::Failback => return self.fail_over().await,
-            MirrorCase::Return => {
-                self.promote(Site::New).await?;
-                self.progress().await?;
-                operator::reverse(&mut self.caller).await?;
-                self.caller.pause(200, 2_000).await;
-                return self.promote(Site::Old).await;
-            }
+            MirrorCase::Return => return self.come_back().await,
+            MirrorCase::Partial => return self.promote_by_turns().await,
         }
         Ok(Ending::Follows(Site::New))
     }
@@ -219,6 +215,7 @@ impl Story {
 
     async fn promote(&mut self, to: Site) -> Result<Ending, Broken> {
         let (case, from) = (self.caller.terms.case, to.other());
+        operator::await_topics(&mut self.caller, to).await?;
         move_groups(&mut self.caller, to).await?;
         if matches!(
             case,
@@ -236,6 +233,37 @@ impl Story {
         self.caller.desk().serving = Some(to);
         self.clients.extend(straggler);
         Ok(Ending::Moved(to))
+    }
+
+    async fn promote_by_turns(&mut self) -> Result<Ending, Broken> {
+        let caller = &mut self.caller;
+        let pioneer = Producer::new(caller.another(), "pioneer", Some(Site::New));
+        self.clients.push(caller.handle.spawn(pioneer.scatter()));
+        operator::await_topics(caller, Site::New).await?;
+        operator::promote_one(caller, FRAIL).await?;
+        caller.pause(200, 2_000).await;
+        move_groups(caller, Site::New).await?;
+        operator::promote(caller, Site::New, false).await?;
+        caller.desk().serving = Some(Site::New);
+        Ok(Ending::Moved(Site::New))
+    }
+
+    async fn come_back(&mut self) -> Result<Ending, Broken> {
+        let mut is_reversed = false;
+        if self.caller.dice.chance(30) {
+            operator::await_topics(&mut self.caller, Site::New).await?;
+            move_groups(&mut self.caller, Site::New).await?;
+            is_reversed = operator::swap(&mut self.caller).await?;
+            self.caller.desk().serving = Some(Site::New);
+        } else {
+            self.promote(Site::New).await?;
+        }
+        self.progress().await?;
+        if !is_reversed {
+            operator::reverse(&mut self.caller).await?;
+        }
+        self.caller.pause(200, 2_000).await;
+        self.promote(Site::Old).await
     }
 
     async fn fail_over(&mut self) -> Result<Ending, Broken> {
@@ -282,7 +310,6 @@ impl Story {
 
 /// Waits until the members have left for the copy. It may not have let them in yet.
 async fn move_groups(caller: &mut Caller, to: Site) -> Result<(), Broken> {
-    operator::await_topics(caller, to).await?;
     caller.desk().groups_at = to;
     let have_left = |desk: &mut Desk| {
         let have_left = GROUPS.iter().all(|it| desk.members.get(it) == Some(&to));
