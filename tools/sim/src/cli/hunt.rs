@@ -57,6 +57,23 @@ const FIRST_OF_ACCESS: Mutant = Mutant::ServedAfterFailedLogin;
 /// Among those, these need two clusters.
 const OF_MIRRORS: Range<Mutant> = Mutant::RefusalOrphans..Mutant::RestoreAnsweredEarly;
 
+/// Mutants of mirrors with the case that finds them. For the others the cases take turns.
+const CASES: &[(Mutant, MirrorCase)] = &[
+    (Mutant::RefusalOrphans, MirrorCase::Refused),
+    (Mutant::NewTopicFollowed, MirrorCase::Recreated),
+    (Mutant::FenceIsCopied, MirrorCase::Abort),
+    (Mutant::PromotedUnfenced, MirrorCase::Promote),
+    (Mutant::PromotedInTransaction, MirrorCase::Promote),
+    (Mutant::PromotedBehind, MirrorCase::Promote),
+    (Mutant::LateRecordsIgnored, MirrorCase::Late),
+    (Mutant::ReverseCutsByEpochs, MirrorCase::Failback),
+    (Mutant::GapNotedLate, MirrorCase::WriteBack),
+    (Mutant::MirrorTrustsAnyCluster, MirrorCase::Refused),
+    (Mutant::MirrorCutsWithoutAside, MirrorCase::Unclean),
+    (Mutant::OffsetsAheadOfRecords, MirrorCase::Failover),
+    (Mutant::BusyGroupOpened, MirrorCase::Promote),
+];
+
 /// The last line says what became of it; `xtask mutants` reads that.
 pub(super) fn run(args: &HuntArgs) -> Outcome {
     if args.list {
@@ -73,8 +90,14 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
     let has_mirrors = chosen.is_none_or(|it| OF_MIRRORS.contains(&it));
     let mut worlds: Vec<World> = Vec::new();
     if has_mirrors {
-        worlds.push(Box::new(|seed| {
-            mirror(Seed(seed), MirrorCase::of_seed(seed), true, None)
+        let case = CASES.iter().find(|it| Some(it.0) == chosen).map(|it| it.1);
+        worlds.push(Box::new(move |seed| {
+            mirror(
+                Seed(seed),
+                case.unwrap_or_else(|| MirrorCase::of_seed(seed)),
+                true,
+                None,
+            )
         }));
     }
     if chosen.is_none() || !has_mirrors {

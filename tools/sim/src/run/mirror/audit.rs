@@ -9,8 +9,8 @@ use chronik_model::mirror::{Phase, Seam};
 use super::caller::{Broken, Caller, unless};
 use super::case::MirrorCase;
 use super::desk::{Desk, Site};
-use super::groups::committed;
-use super::ledger::{FRAIL, Found, KEYS, PARTS, Part, RecordId};
+use super::groups::{BOOKMARK, committed};
+use super::ledger::{FRAIL, Found, KEYS, PARTS, PLAIN, Part, RecordId};
 use super::operator;
 use super::reading::{Log, read};
 use super::writers::MILL;
@@ -51,7 +51,7 @@ pub(super) async fn run(caller: &mut Caller, ending: Ending) -> Result<(), Broke
     let verdict = PARTS
         .into_iter()
         .try_for_each(|part| judge_copy(desk, ending, part, [&logs[0][&part], &logs[1][&part]]))
-        .and_then(|()| judge_written_back(desk, &logs))
+        .and_then(|()| judge_written_back(desk, &logs, &found))
         .and_then(|()| judge_aside(desk, ending, &found))
         .and_then(|()| desk.ledger.judge(&desk.terms, &found));
     match verdict {
@@ -124,7 +124,7 @@ async fn find(caller: &mut Caller, ending: Ending, logs: &[Snapshot; 2]) -> Resu
         let records = log.records().into_iter();
         (found.records).extend(records.map(|(offset, it)| ((*part, offset), it)));
     }
-    let offset = committed(caller, site, MILL).await;
+    let offset = committed(caller, site, (MILL, PLAIN[0])).await;
     found.transformed = offset.map_err(|it| format!("the offset of {MILL}: {}", it.name()))?;
     for (site, part) in Site::BOTH
         .into_iter()
@@ -134,6 +134,13 @@ async fn find(caller: &mut Caller, ending: Ending, logs: &[Snapshot; 2]) -> Resu
             found
                 .aside
                 .extend(read(caller, site, part).await?.origins());
+        }
+    }
+    if caller.terms.case == MirrorCase::WriteBack {
+        for site in Site::BOTH {
+            let offset = committed(caller, site, BOOKMARK).await;
+            found.bookmarks[site as usize] =
+                offset.map_err(|it| format!("the bookmark: {}", it.name()))?;
         }
     }
     if caller.terms.case == MirrorCase::Late {
@@ -227,8 +234,12 @@ fn first_difference(logs: [&Log; 2], end: Option<i64>, since_ms: Option<i64>) ->
         .min()
 }
 
-/// What was written back to Kafka is what a `read_committed` consumer gets, in its order.
-fn judge_written_back(desk: &mut Desk, logs: &[Snapshot; 2]) -> Result<(), (Rule, String)> {
+/// What was written back to Kafka is what a `read_committed` consumer gets, in its order. A group goes on with the same record.
+fn judge_written_back(
+    desk: &mut Desk,
+    logs: &[Snapshot; 2],
+    found: &Found,
+) -> Result<(), (Rule, String)> {
     if desk.terms.case != MirrorCase::WriteBack {
         return Ok(());
     }
@@ -243,6 +254,18 @@ fn judge_written_back(desk: &mut Desk, logs: &[Snapshot; 2]) -> Result<(), (Rule
         // A record that reached the source behind the seam stays in front.
         if !old.ends_with(&new) || BTreeSet::from_iter(&old).len() < old.len() {
             return Err((Rule::Copy, format!("{part}: {new:?} came back as {old:?}")));
+        }
+        let unread = |site: Site| {
+            let records = logs[site as usize][&part].records().into_iter();
+            let later = records.filter(|it| it.0 >= found.bookmarks[site as usize]);
+            Vec::from_iter(later.map(|it| it.1))
+        };
+        if part == BOOKMARK.1 && unread(Site::Old) != unread(Site::New) {
+            let [old, new] = found.bookmarks;
+            return Err((
+                Rule::CommitLost,
+                format!("{part}: the offset {new} came back as {old}"),
+            ));
         }
     }
     Ok(())

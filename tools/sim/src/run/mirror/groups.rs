@@ -16,11 +16,14 @@ use chronik_protocol::messages::{
     OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, StrBytes, SyncGroupRequest,
 };
 
-use super::caller::Caller;
+use super::caller::{Broken, Caller};
 use super::desk::Site;
-use super::ledger::PLAIN;
-use super::reading::topic;
+use super::ledger::{DEALS, PLAIN, Part};
+use super::reading::{read, topic};
 use crate::checker::Rule;
+
+/// A group without members, in a partition whose offsets change on the way back to Kafka.
+pub(super) const BOOKMARK: (&str, Part) = ("bookmark", DEALS[0]);
 
 #[derive(Debug)]
 pub(super) struct Member {
@@ -60,6 +63,9 @@ impl Member {
                 goal = Site::New;
             }
             if goal != self.site && self.is_expected(goal).await {
+                if self.caller.dice.chance(30) {
+                    let _may_fail = self.overlap(goal).await;
+                }
                 self.go(goal).await;
             }
             let _may_fail = self.session().await;
@@ -68,10 +74,19 @@ impl Member {
 
     /// A mirror holds only the groups that it has seen, so the operator waits for their first offsets. A failover can not.
     async fn is_expected(&mut self, site: Site) -> bool {
-        let found = committed(&mut self.caller, site, self.group).await;
+        let found = committed(&mut self.caller, site, (self.group, PLAIN[0])).await;
         let is_forced =
             self.caller.terms.case.has_failover() && self.caller.serving() == Some(site);
         is_forced || found.is_ok_and(|it| it > self.left_at)
+    }
+
+    /// Another consumer knocks at the other cluster, while this member goes on. It does not join again, as the group may move
+    /// once it has no member.
+    async fn overlap(&mut self, site: Site) -> Result<(), ErrorCode> {
+        let generation = self.join().await?;
+        let knock = self.join_request().with_member_id(StrBytes::default());
+        self.caller.ask(site, &self.target(), &knock).await;
+        self.commit_on(generation, 10).await
     }
 
     async fn go(&mut self, site: Site) {
@@ -92,7 +107,7 @@ impl Member {
     /// Joins, checks the group's offset, and commits a few times.
     async fn session(&mut self) -> Result<(), ErrorCode> {
         let generation = self.join().await?;
-        let found = committed(&mut self.caller, self.site, self.group).await?;
+        let found = committed(&mut self.caller, self.site, (self.group, PLAIN[0])).await?;
         if !self.offsets.contains(&found) {
             let rule = match found < *self.offsets.start() {
                 true => Rule::CommitLost,
@@ -102,11 +117,16 @@ impl Member {
             let what = format!("group {group} is at {found} in {site}, and not in {offsets:?}");
             self.caller.accuse(rule, what);
         }
-        for _ in 0..self.caller.dice.between(1, 4) {
+        let times = self.caller.dice.between(1, 4);
+        self.commit_on(generation, times).await
+    }
+
+    async fn commit_on(&mut self, generation: i32, times: u64) -> Result<(), ErrorCode> {
+        for _ in 0..times {
             let inputs = self.caller.desk().ledger.inputs;
             let offset = (*self.offsets.end() + 1).min(inputs);
             self.offsets = *self.offsets.start()..=offset;
-            self.commit(generation, offset).await?;
+            self.commit(generation, (PLAIN[0], offset)).await?;
             self.offsets = offset..=offset;
             self.caller.desk().ledger.succeeded(self.group, self.site);
             self.caller.pause(50, 300).await;
@@ -114,18 +134,21 @@ impl Member {
         Ok(())
     }
 
-    async fn join(&mut self) -> Result<i32, ErrorCode> {
+    fn join_request(&self) -> JoinGroupRequest {
         let protocol = JoinGroupRequestProtocol::default()
             .with_name(StrBytes::from_static_str("range"))
             .with_metadata(consumer_protocol(&[]));
-        let request = JoinGroupRequest::default()
+        JoinGroupRequest::default()
             .with_group_id(self.group_id())
             .with_member_id(self.id.clone())
             .with_session_timeout_ms(1_500)
             .with_rebalance_timeout_ms(500)
             .with_protocol_type(StrBytes::from_static_str("consumer"))
-            .with_protocols(vec![protocol]);
-        let (site, target) = (self.site, self.target());
+            .with_protocols(vec![protocol])
+    }
+
+    async fn join(&mut self) -> Result<i32, ErrorCode> {
+        let (site, target, request) = (self.site, self.target(), self.join_request());
         let is_first = |it: &JoinGroupResponse| it.error_code == ErrorCode::MemberIdRequired.code();
         let code = |it: &JoinGroupResponse| Some(if is_first(it) { 0 } else { it.error_code });
         let joined = self.caller.check((site, &target), &request, code).await;
@@ -151,10 +174,16 @@ impl Member {
         synced.await.map(|_| joined.generation_id)
     }
 
-    async fn commit(&mut self, generation: i32, offset: i64) -> Result<(), ErrorCode> {
-        let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+    async fn commit(
+        &mut self,
+        generation: i32,
+        (part, offset): (Part, i64),
+    ) -> Result<(), ErrorCode> {
+        let partition = OffsetCommitRequestPartition::default()
+            .with_partition_index(part.1)
+            .with_committed_offset(offset);
         let offsets = OffsetCommitRequestTopic::default()
-            .with_name(topic(PLAIN[0]))
+            .with_name(topic(part))
             .with_partitions(vec![partition]);
         let request = OffsetCommitRequest::default()
             .with_group_id(self.group_id())
@@ -177,15 +206,33 @@ impl Member {
     }
 }
 
-/// A group's stable offset in the first partition of [`PLAIN`]; 0 without one.
+/// Commits an offset close to the end for [`BOOKMARK`], at the new cluster.
+pub(super) async fn set_bookmark(caller: &mut Caller) -> Result<(), Broken> {
+    let (group, part) = BOOKMARK;
+    let mut member = Member::new(caller.another(), group);
+    member.site = Site::New;
+    let back = i64::from(caller.dice.small(0, 12));
+    let end = caller
+        .until("a bookmark", async |it| read(it, Site::New, part).await)
+        .await?
+        .extent
+        .end;
+    let commit = async |_: &mut Caller| {
+        let done = member.commit(-1, (part, (end - back).max(0))).await;
+        done.map_err(|it| it.name().to_owned())
+    };
+    caller.until("a bookmark", commit).await
+}
+
+/// A group's stable offset; 0 without one.
 pub(super) async fn committed(
     caller: &mut Caller,
     site: Site,
-    group: &'static str,
+    (group, part): (&'static str, Part),
 ) -> Result<i64, ErrorCode> {
     let wanted = OffsetFetchRequestTopic::default()
-        .with_name(topic(PLAIN[0]))
-        .with_partition_indexes(vec![0]);
+        .with_name(topic(part))
+        .with_partition_indexes(vec![part.1]);
     let request = OffsetFetchRequest::default()
         .with_group_id(GroupId(StrBytes::from_static_str(group)))
         .with_topics(Some(vec![wanted]))

@@ -99,6 +99,8 @@ pub(super) struct Found {
     pub(super) aside: BTreeMap<RecordId, (i64, i64)>,
     /// The transformer's committed offset.
     pub(super) transformed: i64,
+    /// By site, the offset of the group that marks a place on the way back to Kafka.
+    pub(super) bookmarks: [i64; 2],
 }
 
 type Verdict<T> = Result<T, (Rule, String)>;
@@ -283,6 +285,7 @@ mod tests {
                 .collect(),
             aside: aside_at.iter().map(|at| (0, (0, *at))).collect(),
             transformed,
+            ..Found::default()
         };
         let terms = Terms::draw(Seed(0), case, false);
         ledger.judge(&terms, &found).map_err(|(rule, _)| rule)

@@ -54,8 +54,10 @@ struct Storm {
     /// Of a hundred changes of the metadata, those around which a node dies.
     kill_percent: u64,
     kills_left: u64,
+    /// Kills at a Produce are counted apart, as they come late in a story.
+    writers_left: u64,
     kill: Option<(Mono, (Site, BrokerId))>,
-    /// Fetches between some nodes and brokers are always late, so that their partitions lag behind the others.
+    /// Fetches between some nodes and brokers are late until [`LAG_ENDS`], so that their partitions lag behind the others.
     lagging: Option<u16>,
 }
 
@@ -87,6 +89,7 @@ impl Pair {
                 late_percent: dice.pick(&[0, 1, 3]),
                 kill_percent: dice.pick(&[0, 10, 40]),
                 kills_left: dice.between(1, 4),
+                writers_left: 2,
                 kill: None,
                 lagging: dice.chance(lag_percent).then(|| dice.pick(&[0, 1, 2])),
                 dice,
@@ -278,6 +281,9 @@ impl Pair {
             ));
             self.storm.aim(desk, node, called.0);
         }
+        if request.key == ApiKey::Produce.code() {
+            self.storm.aim_at_writer(desk, node);
+        }
         let late_ms = self.storm.late_ms(desk, (node, called), request.key);
         let at = Mono(desk.now.0 + late_ms * MS);
         self.wires.send(desk, owner, &request, at);
@@ -310,6 +316,15 @@ impl Storm {
         self.kill = Some((at, self.dice.pick(&[asker, any])));
     }
 
+    /// A node writes records back, or sets them aside: it may die before it has the answer.
+    fn aim_at_writer(&mut self, desk: &Desk, writer: (Site, BrokerId)) {
+        let is_ready = desk.is_stormy && self.writers_left > 0 && self.kill.is_none();
+        if is_ready && self.dice.chance(self.kill_percent) {
+            self.writers_left -= 1;
+            self.kill = Some((self.dice.later(desk.now, 0, 1), writer));
+        }
+    }
+
     fn late_ms(
         &mut self,
         desk: &mut Desk,
@@ -319,7 +334,8 @@ impl Storm {
         if !desk.is_stormy {
             return 0;
         }
-        if key == ApiKey::Fetch.code() && self.lagging == Some((node.1.0 + called.1.0) % 3) {
+        let lags = self.lagging == Some((node.1.0 + called.1.0) % 3) && desk.now < LAG_ENDS;
+        if key == ApiKey::Fetch.code() && lags {
             return self.dice.between(300, 1_500);
         }
         // Offsets of groups are copied rarely, and a late copy is a trap.
@@ -370,5 +386,7 @@ fn stranger(version: i16) -> BytesMut {
 
 /// The number of the story's machine.
 const STORY: u32 = 0;
+/// A late Fetch brings one small segment, which is less than clients write meanwhile. No promotion could ever begin.
+const LAG_ENDS: Mono = Mono(20_000 * MS);
 /// Every wait of the story has a deadline, and all of them are shorter than this.
 const LONGEST_NS: u64 = 1_800_000 * MS;

@@ -178,7 +178,7 @@ pub(super) fn topic(part: Part) -> TopicName {
 
 fn id(record: &RecordView<'_>) -> Option<RecordId> {
     let value = header(record, ID_HEADER)?;
-    usize::try_from(u64::from_be_bytes(value.try_into().ok()?)).ok()
+    usize::try_from(u32::from_be_bytes(value.try_into().ok()?)).ok()
 }
 
 fn header<'a>(record: &RecordView<'a>, key: &[u8]) -> Option<&'a [u8]> {

@@ -6,7 +6,7 @@ use super::audit::{self, Ending};
 use super::caller::{Broken, Caller, unless};
 use super::case::MirrorCase;
 use super::desk::{Desk, Shared, Site};
-use super::groups::Member;
+use super::groups::{Member, set_bookmark};
 use super::ledger::{DEALS, FRAIL, KEYS, PLAIN};
 use super::writers::{MILL, Producer};
 use super::{operator, reading, traps};
@@ -55,6 +55,7 @@ impl Story {
             .watch("the clients", |_| unless(is_over(), why))
             .await?;
         if caller.terms.case == MirrorCase::WriteBack {
+            set_bookmark(caller).await?;
             operator::hand_back(caller).await?;
         }
         Box::pin(audit::run(caller, ending)).await
@@ -217,6 +218,12 @@ impl Story {
         let (case, from) = (self.caller.terms.case, to.other());
         operator::await_topics(&mut self.caller, to).await?;
         move_groups(&mut self.caller, to).await?;
+        if case == MirrorCase::Promote && self.caller.dice.chance(50) {
+            let producer = Producer::new(self.caller.another(), "laggard", Some(from));
+            self.clients
+                .push(self.caller.handle.spawn(producer.linger()));
+            self.caller.pause(100, 400).await;
+        }
         if matches!(
             case,
             MirrorCase::Fenced | MirrorCase::Late | MirrorCase::WriteBack

@@ -40,6 +40,10 @@ pub(super) struct Producer {
     sequences: BTreeMap<Part, i32>,
     /// The open one, by its place in the ledger.
     transaction: Option<usize>,
+    /// Its batches are no larger than a marker.
+    is_tiny: bool,
+    /// It waits up to so long before a commit.
+    linger_ms: u64,
 }
 
 impl Producer {
@@ -51,6 +55,8 @@ impl Producer {
             id: None,
             sequences: BTreeMap::new(),
             transaction: None,
+            is_tiny: false,
+            linger_ms: 0,
         }
     }
 
@@ -80,8 +86,9 @@ impl Producer {
         }
     }
 
-    /// Writes a few batches, with long pauses, and ignores the move.
+    /// Writes a few batches that pass Kafka's fence, with long pauses, and ignores the move.
     pub(super) async fn straggle(mut self) {
+        self.is_tiny = true;
         for _ in 0..4 {
             self.caller.pause(300, 1_200).await;
             let _may_fail = self.write(PLAIN[1], None, 1).await;
@@ -99,6 +106,15 @@ impl Producer {
         }
     }
 
+    /// Keeps each transaction open for longer than a promotion takes, while its own cluster serves.
+    pub(super) async fn linger(mut self) {
+        self.linger_ms = 1_500;
+        while self.caller.is_working() && self.caller.serving() == self.site {
+            self.transact(&DEALS, None).await;
+            self.caller.pause(20, 400).await;
+        }
+    }
+
     /// Turns each offset of [`PLAIN`] into one record, and commits its position in the same transaction.
     pub(super) async fn transform(mut self) {
         let (mut position, mut floor) = (None, (Site::Old, 0));
@@ -109,7 +125,9 @@ impl Producer {
             };
             let Some((_, input)) = position.take().filter(|(known, _)| *known == site) else {
                 if self.id.is_some() || self.init(true).await.is_ok() {
-                    let found = committed(&mut self.caller, site, MILL).await.ok();
+                    let found = committed(&mut self.caller, site, (MILL, PLAIN[0]))
+                        .await
+                        .ok();
                     // A coordinator that was deposed may know an older offset.
                     let found = found.filter(|it| floor.0 != site || *it >= floor.1);
                     position = found.map(|it| (site, it));
@@ -150,6 +168,7 @@ impl Producer {
         }
         let commits = filled.is_ok() && self.caller.dice.chance(80);
         if commits {
+            self.caller.pause(self.linger_ms / 2, self.linger_ms).await;
             self.caller.desk().ledger.transactions[number] = End::Unknown;
         }
         let ended = self.end(commits).await;
@@ -306,7 +325,13 @@ impl Producer {
     }
 
     fn batch(&mut self, part: Part, input: Option<i64>) -> (Vec<RecordId>, Bytes) {
-        let count = input.map_or_else(|| self.caller.dice.small(1, 3), |_| 1);
+        let most = if input.is_some() || self.is_tiny {
+            1
+        } else {
+            3
+        };
+        let count = self.caller.dice.small(1, most);
+        let is_packed = !self.is_tiny && self.caller.dice.chance(33);
         let sequence = self.sequences.entry(part).or_default();
         let mut builder = BatchBuilder::new(BatchSpec {
             producer: self.id.map(|(id, epoch, _)| ProducerState {
@@ -315,10 +340,7 @@ impl Producer {
                 base_sequence: *sequence,
             }),
             transactional: self.transaction.is_some(),
-            codec: self
-                .caller
-                .dice
-                .pick(&[Codec::None, Codec::None, Codec::Lz4]),
+            codec: if is_packed { Codec::Lz4 } else { Codec::None },
             ..BatchSpec::default()
         });
         *sequence += count;
@@ -331,8 +353,8 @@ impl Producer {
             };
             // Some keys are rare, so that their last record is an old one.
             let index = self.caller.dice.pick(&[0, 0, 0, 0, 0, 0, 1, 1, 1, 2, 3]);
-            let is_tombstone = part == KEYS && self.caller.dice.chance(25);
-            let id = (record as u64).to_be_bytes();
+            let is_tombstone = self.is_tiny || (part == KEYS && self.caller.dice.chance(25));
+            let id = u32::try_from(record).expect("a run is short").to_be_bytes();
             let header = Header {
                 key: ID_HEADER,
                 value: Some(&id),
