@@ -416,7 +416,7 @@ impl Client {
         let form = form.map(|row| (row.api_key, header.api_version));
         let mut own = [ApiKey::Mirror, ApiKey::Handover].into_iter();
         let own = own.find(|it| it.code() == header.api_key && header.api_version == 0);
-        let form = form.or(own.zip(Some(0)));
+        let form = form.or_else(|| own.zip(Some(0)));
         if let Some((ApiKey::Produce, version)) = form {
             let unanswered = ProduceRequest::decode(&body, version).is_ok_and(|it| it.acks == 0);
             if unanswered {
