@@ -178,6 +178,7 @@ fn is_denial(error: &ClientError) -> bool {
     error.code().is_some_and(|it| DENIALS.contains(&it))
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "the others say enough")]
 fn source_failure(error: ClientError) -> BackupError {
     let why = match &error {
         // The client would advise to start a server of Chronik.
