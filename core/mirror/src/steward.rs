@@ -19,7 +19,7 @@ mod watch;
 mod write_back;
 
 use std::cell::RefCell;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,8 +50,8 @@ struct Steward {
     known: Rc<RefCell<Rc<Stored>>>,
     written: write_back::Positions,
     committed: Rc<RefCell<write_back::Committed>>,
-    /// The pass that copies rules holds a clone of the inner one.
-    rules_turn: Rc<Rc<()>>,
+    /// The pass that copies rules keeps this alive.
+    rules_turn: Rc<RefCell<Weak<()>>>,
 }
 
 /// A document with its version.

@@ -30,9 +30,10 @@ pub(super) const PERIOD: Duration = Duration::from_secs(3);
 /// One pass. Returns what can not follow.
 pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
     // A promotion makes a pass of its own. One with an older reading would remove what the other has created.
-    let turn = &*steward.rules_turn;
-    let free = || (Rc::strong_count(turn) == 1).then(|| Rc::clone(turn));
-    let _turn = steward.handle.until(free).await;
+    let is_free = || (steward.rules_turn.borrow().strong_count() == 0).then_some(());
+    steward.handle.until(is_free).await;
+    let turn = Rc::new(());
+    steward.rules_turn.replace(Rc::downgrade(&turn));
     let stored = steward.stored();
     let document = &stored.document;
     if document.is_paused || document.steward.is_finished || document.rules == Rules::None {
