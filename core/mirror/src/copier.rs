@@ -157,6 +157,7 @@ impl Copier {
                 let mut part =
                     known.unwrap_or_else(|| Part::new(id, mirrored.source_id, now.wall_ms));
                 part.configure(view.topic_config(topic.id));
+                part.purged_ms = document.steward.purged_ms.get(topic.name.as_str()).copied();
                 if part.lead(image.leader_epoch)
                     || document.is_paused != (part.stage == Stage::Paused)
                 {

@@ -35,6 +35,8 @@ pub(super) struct Part {
     mark: Option<(Offset, i64)>,
     /// The topic's `delete.retention.ms`, if it is compacted.
     pub(super) tombstones_ms: Option<i64>,
+    /// Up to this time the source may have removed tombstones under a former setting.
+    pub(super) purged_ms: Option<i64>,
     /// The topic's `retention.ms`, if that deletes.
     pub(super) retention_ms: Option<i64>,
     /// Until this time the source has compacted nothing away that the log would have to hear of.
@@ -89,6 +91,7 @@ impl Part {
             in_doubt: 0,
             mark: None,
             tombstones_ms: None,
+            purged_ms: None,
             retention_ms: None,
             whole_ms: None,
             is_spoilt: false,

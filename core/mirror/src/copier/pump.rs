@@ -225,9 +225,9 @@ pub(super) fn prepare(
     if start >= at {
         part.whole_ms = Some(asked_ms);
     }
-    let is_late = |(kept_ms, whole_ms): (i64, i64)| now_ms.saturating_sub(whole_ms) > kept_ms;
-    let may_miss =
-        run.has_gaps && start < at && part.tombstones_ms.zip(part.whole_ms).is_some_and(is_late);
+    let purged_ms = (part.tombstones_ms.map(|it| now_ms.saturating_sub(it))).max(part.purged_ms);
+    let is_late = part.whole_ms.is_some() && part.whole_ms < purged_ms;
+    let may_miss = run.has_gaps && start < at && is_late;
     if may_miss && !mutant!(MirrorMissesTombstones) {
         part.is_spoilt = true;
         return Err(Hold::waiting(

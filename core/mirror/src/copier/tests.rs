@@ -199,7 +199,7 @@ fn a_run_has_the_whole_batches_that_continue_the_log() {
 
 #[test]
 fn a_gap_after_the_time_of_tombstones_spoils_a_compacted_log() {
-    let is_spoilt = |next: i64, now_ms: i64| {
+    let is_spoilt = |next: i64, now_ms: i64, purged_ms| {
         let id = TopicPartition {
             topic_id: TopicId::ZERO,
             partition: PartitionIndex(0),
@@ -208,6 +208,7 @@ fn a_gap_after_the_time_of_tombstones_spoils_a_compacted_log() {
         part.lead(LeaderEpoch(100));
         part.range = Some((Offset::ZERO, Offset(10)));
         (part.tombstones_ms, part.whole_ms) = (Some(1_000), Some(0));
+        part.purged_ms = purged_ms;
         let answer = Fetched {
             start: Offset::ZERO,
             end: Offset(20),
@@ -217,9 +218,12 @@ fn a_gap_after_the_time_of_tombstones_spoils_a_compacted_log() {
         assert_eq!(is_held, part.is_spoilt);
         is_held
     };
-    assert!(is_spoilt(11, 1_001));
-    assert!(!is_spoilt(11, 1_000));
-    assert!(!is_spoilt(10, 1_001));
+    assert!(is_spoilt(11, 1_001, None));
+    assert!(!is_spoilt(11, 1_000, None));
+    assert!(!is_spoilt(10, 1_001, None));
+    // The setting was raised during the lag.
+    assert!(is_spoilt(11, 1_000, Some(1)));
+    assert!(!is_spoilt(11, 1_000, Some(0)));
 }
 
 killed_by!(

@@ -99,7 +99,9 @@ fn copy(state: &TransactionState, topics: &BTreeSet<&str>) -> Result<Option<Prod
     );
     let is_open = name == "Ongoing" || name.starts_with("Prepare");
     let mut own = state.topics.iter().map(|it| it.topic.as_str());
-    if let Some(topic) = own.find(|it| is_open && topics.contains(it)) {
+    if let Some(topic) =
+        own.find(|it| is_open && topics.contains(it) && !mutant!(PromotedInTransaction))
+    {
         return Err(format!(
             "the transaction of {id:?} is still open in {topic} at the source"
         ));

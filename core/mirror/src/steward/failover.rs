@@ -17,9 +17,7 @@ pub(super) async fn step(steward: &Steward, order: &Order, skip: i32) -> Done {
     let waiting = || steward.topics(&[Phase::Following, Phase::Orphaned]);
     let topics = steward.topics(&[Phase::Sealed]);
     if waiting().is_empty() && topics.is_empty() {
-        return steward
-            .refuse(order, "the mirror has no topic that is not open")
-            .await;
+        return steward.refuse(order, "no topic is left to fail over").await;
     }
     if order.step == Step::Checking || !waiting().is_empty() {
         let seal = |_: &mut State, order: &mut Order| {

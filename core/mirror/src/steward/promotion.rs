@@ -122,11 +122,11 @@ async fn check(
     let is_unused = |pattern: &&String| !chosen.iter().any(|it| matches(pattern, it.name.as_str()));
     if let Some(pattern) = asked.patterns.iter().find(is_unused) {
         return Err(format!(
-            "the mirror has no topic {pattern} that is not open. See its topics with `mirror status`"
+            "no topic {pattern} is left to promote. See the mirror's topics with `mirror status`"
         ));
     }
     if chosen.is_empty() {
-        return Err("the mirror has no topic that is not open".to_owned());
+        return Err("no topic is left to promote".to_owned());
     }
     let new = |phases: &[Phase]| {
         let mut topics = steward.topics(phases);

@@ -13,6 +13,7 @@ use chronik_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigs
 use chronik_protocol::own::mirror::Phase;
 
 use super::fence::{MARKER_BYTES, SIZE_KEY};
+use super::state::State;
 use super::{Done, Steward, listed, text};
 use crate::check::Settings;
 use crate::runtime::{Cluster, Failure, Target};
@@ -27,6 +28,9 @@ pub const INHERITED_KEYS: [&str; 7] = [
     "retention.bytes",
     "retention.ms",
 ];
+
+/// The keys that decide how long a tombstone stays.
+const TOMBSTONE_KEYS: [&str; 2] = ["cleanup.policy", "delete.retention.ms"];
 
 pub(super) const PERIOD: Duration = Duration::from_secs(3);
 
@@ -61,7 +65,7 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
     };
     let seen: BTreeMap<_, _> = seen.iter().map(|it| (&it.name, it)).collect();
     let (defaults, view) = (defaults(steward), steward.handle.view());
-    let (mut notes, mut changes) = (Vec::new(), Vec::new());
+    let (mut notes, mut changes, mut purged) = (Vec::new(), Vec::new(), Vec::new());
     let mut left_out: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (topic, described) in topics.iter().zip(described) {
         let there = seen.get(&topic.name);
@@ -80,7 +84,31 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
             left_out.entry(key).or_default().push(topic.name.as_str());
         }
         let edits = edits(&now.configs, &wanted, described.is_fenced());
+        let old = view.topic_config(topic.id);
+        if old.cleanup_compact && edits.iter().any(|it| TOMBSTONE_KEYS.contains(&&*it.0)) {
+            let now_ms = steward.handle.now().wall_ms;
+            purged.push((
+                topic.name.to_string(),
+                now_ms.saturating_sub(old.delete_retention_ms),
+            ));
+        }
         changes.extend((!edits.is_empty()).then(|| (topic.name.clone(), edits)));
+    }
+    // A copier that lags would judge by the new setting what the source has removed under the old one.
+    let note = |state: &mut State| {
+        (state.purged_ms).retain(|name, _| {
+            view.image
+                .topic_by_name(name)
+                .is_some_and(|it| it.phase() != Some(Phase::Open))
+        });
+        for (name, at_ms) in &purged {
+            let known = state.purged_ms.entry(name.clone()).or_default();
+            *known = (*known).max(*at_ms);
+        }
+        Ok(Vec::new())
+    };
+    if !purged.is_empty() {
+        steward.change(note).await?;
     }
     let results = alter(&steward.here, &changes, false).await?;
     notes.extend(

@@ -37,6 +37,9 @@ pub struct State {
     pub(super) tails: BTreeMap<String, Vec<Tail>>,
     /// The topics whose new records are produced to the source.
     pub(super) write_back: BTreeMap<String, WriteBack>,
+    /// By topic: under a former setting the source may have removed tombstones up to this time, in ms since 1970.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) purged_ms: BTreeMap<String, i64>,
 }
 
 /// What a command has asked for. A mirror has one order at a time.
@@ -246,6 +249,12 @@ impl State {
         let back = (!back.is_empty())
             .then(|| format!("written back to the source: {}", super::listed(&back)));
         order.chain(back).chain(late).chain(notes).collect()
+    }
+
+    /// Whether new records are produced to the source.
+    #[must_use]
+    pub fn writes_back(&self) -> bool {
+        !self.write_back.is_empty()
     }
 
     /// One line for each kind of fence that the source has from this mirror.
