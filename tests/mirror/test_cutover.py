@@ -297,7 +297,7 @@ def test_a_promotion_under_load_loses_nothing(here: Side, source: Side, topic: s
     assert_moved(here.read(topic), source.read(topic), old, new)
     assert here.committed(topic, topic) == 1
     assert not source.takes(topic) and here.settings(topic) == {}
-    assert "no topic that is not open" in here.run("mirror", "promote", topic, "--all", status=1)
+    assert "no topic is left to promote" in here.run("mirror", "promote", topic, "--all", status=1)
     record_property("the producers' pause", f"{new.times[0] - old.times[-1]:.2f} s for 100 partitions")
 
 

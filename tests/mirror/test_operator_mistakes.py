@@ -93,6 +93,12 @@ def test_the_way_back_does_not_end_without_the_offsets_of_a_group(here: Side, so
     assert source.committed("early", topic) == 2
 
 
+def test_a_delete_says_that_it_ends_the_way_back(here: Side, topic: str) -> None:
+    here.run("mirror", "promote", topic, "--all", "--reverse")
+    assert "no topic is left to promote" in here.run("mirror", "promote", topic, "--all", status=1)
+    assert "no longer go back to the source" in here.run("mirror", "delete", topic)
+
+
 def test_a_second_move_does_not_take_the_topics_of_the_first_for_copies(here: Side, source: Side, topic: str) -> None:
     here.run("mirror", "promote", topic, "--all", "--reverse")
     here.write(topic, "b")

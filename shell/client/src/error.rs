@@ -170,11 +170,14 @@ impl ClientError {
             }
             Some(_) | None => name,
         };
+        // A mirrored or fenced topic answers with this code too, and says why.
+        let is_explained =
+            known == Some(ErrorCode::NotEnoughReplicas) && message.is_some_and(|it| !it.is_empty());
         Self::Refused {
             what: what.into(),
             why,
             code: Some(code),
-            next: known.map_or("", advice).into(),
+            next: known.filter(|_| !is_explained).map_or("", advice).into(),
         }
     }
 
@@ -388,6 +391,11 @@ mod tests {
             Some("Topic 't' already exists."),
             "cannot do it: Topic 't' already exists (TOPIC_ALREADY_EXISTS). Add --if-not-exists \
              to accept that",
+        );
+        check(
+            19,
+            Some("it is mirrored"),
+            "cannot do it: it is mirrored (NOT_ENOUGH_REPLICAS)",
         );
         check(7, None, "cannot do it: REQUEST_TIMED_OUT");
         check(7, Some(""), "cannot do it: REQUEST_TIMED_OUT");

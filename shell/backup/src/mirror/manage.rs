@@ -204,12 +204,18 @@ pub(super) fn delete(
     let what = format!("delete mirror {name}");
     let deleted =
         unreadable.map(|it| admin.commit(name, it.version, DocumentChange::Delete, &what));
-    let mut fences = Vec::new();
+    let (mut fences, mut wrote_back) = (Vec::new(), false);
     if deleted.transpose()? != Some(true) {
         admin.replace(name, |document| {
             fences = document.steward.fence_lines();
+            wrote_back = document.steward.writes_back();
             refuse_during_order(name, &document).map(|()| DocumentChange::Delete)
         })?;
+    }
+    if wrote_back {
+        crate::tell(
+            &"new records no longer go back to the source, and its topics are not fenced. See that no producer goes on there",
+        );
     }
     if !fences.is_empty() {
         crate::tell(
