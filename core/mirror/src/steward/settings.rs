@@ -86,30 +86,11 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
         let edits = edits(&now.configs, &wanted, described.is_fenced());
         let old = view.topic_config(topic.id);
         if old.cleanup_compact && edits.iter().any(|it| TOMBSTONE_KEYS.contains(&&*it.0)) {
-            let now_ms = steward.handle.now().wall_ms;
-            purged.push((
-                topic.name.to_string(),
-                now_ms.saturating_sub(old.delete_retention_ms),
-            ));
+            purged.push((&topic.name, old.delete_retention_ms));
         }
         changes.extend((!edits.is_empty()).then(|| (topic.name.clone(), edits)));
     }
-    // A copier that lags would judge by the new setting what the source has removed under the old one.
-    let note = |state: &mut State| {
-        (state.purged_ms).retain(|name, _| {
-            view.image
-                .topic_by_name(name)
-                .is_some_and(|it| it.phase() != Some(Phase::Open))
-        });
-        for (name, at_ms) in &purged {
-            let known = state.purged_ms.entry(name.clone()).or_default();
-            *known = (*known).max(*at_ms);
-        }
-        Ok(Vec::new())
-    };
-    if !purged.is_empty() {
-        steward.change(note).await?;
-    }
+    note_purges(steward, &purged).await?;
     let results = alter(&steward.here, &changes, false).await?;
     notes.extend(
         results
@@ -121,6 +102,26 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
         left_out.map(|(key, topics)| format!("{key} is not copied, of {}", listed(topics))),
     );
     Ok(notes)
+}
+
+/// Comes before these topics lose this `delete.retention.ms`. A copier that lags would judge by the new value what the source has
+/// removed under the old one.
+async fn note_purges(steward: &Steward, topics: &[(&TopicName, i64)]) -> Done {
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let (view, now_ms) = (steward.handle.view(), steward.handle.now().wall_ms);
+    let note = |state: &mut State| {
+        let topic = |name: &str| view.image.topic_by_name(name);
+        (state.purged_ms)
+            .retain(|name, _| topic(name).is_some_and(|it| it.phase() != Some(Phase::Open)));
+        for (name, kept_ms) in topics {
+            let known = state.purged_ms.entry(name.to_string()).or_default();
+            *known = (*known).max(now_ms.saturating_sub(*kept_ms));
+        }
+        Ok(Vec::new())
+    };
+    steward.change(note).await
 }
 
 /// The values of the [`INHERITED_KEYS`] for a topic here that sets none.
