@@ -216,7 +216,8 @@ pub(super) fn prepare(
 ) -> Result<(Option<Append>, Run), Hold> {
     let (start, at) = part.range.expect("a part that flows was compared");
     let answer = answer.unwrap_or_else(|| Fetched {
-        start,
+        // A log that began with the batch around the source's start has yet to move its own.
+        start: part.source_start,
         end: part.progress.source_end.unwrap_or(at),
         records: Bytes::new(),
     });

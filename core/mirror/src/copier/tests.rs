@@ -198,6 +198,23 @@ fn a_run_has_the_whole_batches_that_continue_the_log() {
 }
 
 #[test]
+fn a_log_start_inside_the_first_batch_follows_without_further_records() {
+    let id = TopicPartition {
+        topic_id: TopicId::ZERO,
+        partition: PartitionIndex(0),
+    };
+    let mut part = Part::new(id, TopicId::ZERO, 0);
+    (part.range, part.source_start) = (Some((Offset(7), Offset(10))), Offset(8));
+    let mut start = || {
+        prepare(&mut part, None, (0, 0))
+            .unwrap()
+            .0
+            .map(|it| it.start)
+    };
+    assert_eq!([start(), start()], [Some(Offset(8)), None]);
+}
+
+#[test]
 fn a_gap_after_the_time_of_tombstones_spoils_a_compacted_log() {
     let is_spoilt = |next: i64, now_ms: i64, purged_ms| {
         let id = TopicPartition {
