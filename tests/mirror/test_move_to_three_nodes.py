@@ -45,6 +45,8 @@ def test_users_reach_all_nodes_and_a_lost_partition_is_a_problem(cluster: Cluste
     wait_until("the loss to be seen", PATIENCE_S, lambda: partitions_of(alive, "thin")[0].leader != lost.node_id)
     found = findings(single, alive.bootstrap, "--timeout", "3s", status=3)
 
-    assert subjects(found, "problem", "topics", "more replicas") == ["wide"]
+    assert subjects(found, "warning", "topics", "fewer replicas") == ["wide"]
     assert subjects(found, "problem", "records", "can not be read") == ["thin [0] (it has no leader)"]
     assert subjects(found, "problem", "users", "missing")[:2] == ["ann", "bob"]
+    for_backup = findings(single, alive.bootstrap, "--timeout", "3s", "--backup", status=3)
+    assert subjects(for_backup, "problem", "topics", "more replicas") == ["wide"]

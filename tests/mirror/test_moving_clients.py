@@ -7,11 +7,12 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 
 import pytest
 from clusters import Cluster
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Message, Producer, TopicPartition
 from copying import QUICK, Input, Working
 from doors import Door
 from jvm import Jvm
@@ -133,11 +134,14 @@ def wait_committed(bootstrap: str, group: str, topic: str, test: Callable[[list[
         return wait_until(f"the offsets of {group}", PATIENCE_S, passed)
 
 
+def committed(bootstrap: str, topic: str) -> Iterator[Message]:
+    starts = [TopicPartition(topic, one, OFFSET_BEGINNING) for one in range(PARTITIONS)]
+    return messages(bootstrap, starts, isolation_level="read_committed")
+
+
 def records(bootstrap: str, topic: str) -> list[tuple[int, int, bytes]]:
     """Partition, offset and value of what is committed."""
-    starts = [TopicPartition(topic, one, OFFSET_BEGINNING) for one in range(PARTITIONS)]
-    found = messages(bootstrap, starts, isolation_level="read_committed")
-    return sorted((one.partition(), one.offset(), one.value()) for one in found)
+    return sorted((one.partition(), one.offset(), one.value()) for one in committed(bootstrap, topic))
 
 
 def values(bootstrap: str, topic: str) -> list[bytes]:
@@ -312,7 +316,9 @@ def test_a_whole_cluster_moves_without_a_restart_of_clients_and_then_moves_back(
 def move_in(old: Old, new: Cluster, name: Door, clients: Clients, writer: Input) -> str:
     """Returns how long it took."""
     source, java = old.broker.bootstrap, clients.java
-    wait_until("counts in Kafka", PATIENCE_S, lambda: len(values(source, "words-output")) >= PROGRESS)
+    # While Streams commits all the time, a reader may never come to the end of its output.
+    has_counted = lambda: len(list(islice(committed(source, "words-output"), PROGRESS))) == PROGRESS
+    wait_until("counts in Kafka", PATIENCE_S, has_counted)
     clients.wait_for(source, len(writer.written), PROGRESS)
     obey(java, "init zombie one", "write zombie 1", "commit zombie", "init heir one", "write heir 2", "commit heir")
     obey(java, "init slow two", "write slow lost")
