@@ -14,6 +14,7 @@ use crate::programs::mirror_maker;
 const JVM_FLAGS: &str = "-Xms256M -Xmx2G -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
     -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15";
 /// The same names, committed records only, and offsets of groups every second. A worker that was killed is not waited for.
+/// MirrorMaker ignores most settings of its worker unless they name a cluster.
 const PROPERTIES: &str = "\
 clusters=source,target
 source->target.enabled=true
@@ -28,8 +29,8 @@ sync.group.offsets.interval.seconds=1
 emit.checkpoints.interval.seconds=1
 refresh.groups.interval.seconds=1
 refresh.topics.interval.seconds=1
-offset.flush.interval.ms=1000
-scheduled.rebalance.max.delay.ms=0
+target.offset.flush.interval.ms=1000
+target.scheduled.rebalance.max.delay.ms=0
 offset-syncs.topic.location=target
 replication.factor=1
 checkpoints.topic.replication.factor=1
