@@ -10,8 +10,8 @@ from tiers.commands import REPOSITORY, TARGET, Shell, Timed, head_start, timed
 # With fewer seeds the simulator does not check that everything was exercised.
 SEEDS = "0..400"
 HOSTILE_FRAMES = "75000"
-# One of each implementation of the protocol that is in wide use.
-CLIENT_SUITES = ("java_4_3", "confluent_kafka_python", "franz_go")
+# One of each implementation of the protocol that is in wide use, except librdkafka, which most other tests use.
+CLIENT_SUITES = ("java_4_3", "franz_go")
 CLIPPY = ("cargo", "xtask", "check", "clippy")
 
 
