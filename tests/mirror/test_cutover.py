@@ -280,6 +280,27 @@ def test_a_promoted_orphan_keeps_the_offsets_of_its_groups(here: Side, source: S
     assert here.committed(topic, topic) == 2 and here.takes(topic)
 
 
+@pytest.mark.gate
+@only_chronik
+def test_a_copy_outlives_a_kill_and_is_promoted_with_its_offsets(here: Side, source: Side, topic: str) -> None:
+    source.create(topic, partitions=2)
+    source.wait_for_leaders(topic)
+    with Sender(source.bootstrap, topic, "old") as old:
+        old.wait_for(2)
+        here.mirror(topic, source)
+        here.run("mirror", "status", topic, "--wait", "1m")
+        here.broker.kill9()
+        old.wait_for(2)
+        source.commit(topic, topic, 1)
+        here.broker.start()
+        here = Side(here.broker)
+        with Sender(here.bootstrap, topic, "new") as new:
+            here.run("mirror", "promote", topic, "--all")
+            new.wait_for(2)
+    assert_moved(here.read(topic), source.read(topic), old, new)
+    assert here.committed(topic, topic) == 1
+
+
 def test_a_promotion_under_load_loses_nothing(here: Side, source: Side, topic: str, record_property) -> None:
     source.create(topic, partitions=100)
     source.wait_for_leaders(topic)
