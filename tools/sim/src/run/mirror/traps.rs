@@ -52,8 +52,8 @@ pub(super) async fn create(caller: &mut Caller, last: Part) -> Result<(), Broken
     }
     let is_unclean = last == FRAIL && terms.case == MirrorCase::Unclean;
     if is_unclean {
+        // The election is asked for. `unclean.leader.election.enable` would be copied, and let the copy lose records too.
         configs.push(("min.insync.replicas", "1".to_owned()));
-        configs.push(("unclean.leader.election.enable", "true".to_owned()));
     }
     let config = |(key, value)| {
         CreatableTopicConfig::default()
