@@ -22,7 +22,6 @@ usage: cargo xtask <command>
   fix                 format and apply the suggestions of clippy and ruff
   mutants [NAME...]   whether the simulator finds every deliberate bug; all of them takes a while
     --quick           begin with the seeds in tools/sim/mutants.md, and do not look far
-    --new             believe the seeds in that table, and hunt only the others
     --write           put the table into tools/sim/mutants.md
   race [OPTION...]    Chronik beside Apache Kafka on this machine; `race --help` has the options";
 

@@ -35,8 +35,6 @@ pub(crate) struct Options {
     quick: bool,
     /// Put the table on the page.
     write: bool,
-    /// Believe the seeds that the page has, and hunt only the other mutants.
-    new: bool,
     /// Only these.
     names: Vec<String>,
 }
@@ -47,7 +45,6 @@ impl Options {
         for arg in args {
             match *arg {
                 "--quick" => options.quick = true,
-                "--new" => options.new = true,
                 "--write" => options.write = true,
                 flag if flag.starts_with('-') => return Err(format!("mutants knows no {flag}")),
                 name => options.names.push(name.to_owned()),
@@ -73,7 +70,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     let mutants = simulator.mutants()?;
     let names: Vec<&str> = mutants.iter().map(|mutant| mutant.name.as_str()).collect();
     absent::check(&names)?;
-    let seeds = if options.quick || options.new {
+    let seeds = if options.quick {
         QUICK_CANARY_SEEDS
     } else {
         CANARY_SEEDS
@@ -86,14 +83,10 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         if by_tests.contains(&mutant.name) {
             return Ok(Verdict::KilledByTest);
         }
-        match table::known_kill(&page, &mutant.name) {
-            Some((seed, rule)) if options.new => Ok(Verdict::Killed { seed, rule }),
-            known => find(
-                &simulator,
-                mutant,
-                options.quick.then_some(known.map(|it| it.0)),
-            ),
-        }
+        let known = options
+            .quick
+            .then(|| table::known_seed(&page, &mutant.name));
+        find(&simulator, mutant, known)
     })?;
     println!("{}", table::render(&outcomes));
     if options.write {

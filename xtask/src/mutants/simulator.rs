@@ -20,7 +20,12 @@ pub(super) struct Mutant {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// A seed broke a rule.
-    Killed { seed: u64, rule: String },
+    Killed {
+        seed: u64,
+        rule: String,
+        /// How often that seed came to the place of the bug.
+        reached: u64,
+    },
     /// A test fails with it, so no seed was tried.
     KilledByTest,
     /// All of so many seeds passed.
@@ -50,9 +55,10 @@ impl FromStr for Verdict {
         let wrong = || format!("chronik-sim mutant ended with {line:?}");
         let number = |text: &str| text.parse::<u64>().map_err(|_not_one| wrong());
         match *line.split('\t').collect::<Vec<_>>() {
-            ["killed", seed, rule, _reached] => Ok(Self::Killed {
+            ["killed", seed, rule, reached] => Ok(Self::Killed {
                 seed: number(seed)?,
                 rule: rule.to_owned(),
+                reached: number(reached)?,
             }),
             ["survived", seeds, reached] => Ok(Self::Survived {
                 seeds: number(seeds)?,

@@ -36,16 +36,14 @@ pub(super) fn put_in(page: &str, outcomes: &[Outcome]) -> Option<String> {
     Some(format!("{before}{BEGIN}\n\n{table}\n{END}{after}"))
 }
 
-/// The seed that killed a mutant when the page was written, and the rule that it broke.
-pub(super) fn known_kill(page: &str, name: &str) -> Option<(u64, String)> {
+/// The seed that killed a mutant when the page was written.
+pub(super) fn known_seed(page: &str, name: &str) -> Option<u64> {
     let (_, rest) = page.split_once(BEGIN)?;
     let (table, _) = rest.split_once(END)?;
     let cells = |line: &str| line.split('|').map(|cell| cell.trim().to_owned()).collect();
     let rows = table.lines().map(cells);
     let mut rows = rows.filter_map(|cells: Vec<String>| match cells.as_slice() {
-        [_, mutant, _, seed, rule, ..] if mutant == name => {
-            Some((seed.parse().ok()?, rule.clone()))
-        }
+        [_, mutant, _, seed, ..] if mutant == name => seed.parse().ok(),
         _ => None,
     });
     rows.next()
@@ -60,6 +58,7 @@ mod tests {
         let killed = |seed| Verdict::Killed {
             seed,
             rule: "lost write".to_owned(),
+            reached: 1,
         };
         let survived = Verdict::Survived {
             seeds: 2000,
@@ -87,10 +86,7 @@ mod tests {
         assert!(page.contains("| A | it forgets | 12 | lost write |"));
         assert!(page.contains("2 of 3 killed."));
         assert!(!page.contains("old"));
-        let check = |name, seed: Option<u64>| {
-            let expected = seed.map(|it| (it, "lost write".to_owned()));
-            assert_eq!(known_kill(&page, name), expected, "{name}");
-        };
+        let check = |name, expected| assert_eq!(known_seed(&page, name), expected, "{name}");
         check("A", Some(12));
         check("AB", Some(3));
         check("B", None);
