@@ -59,6 +59,7 @@ pub(super) async fn run(
     round.ask_first_batches(line).await?;
     round.ask_epochs(line).await?;
     round.ask_batches(line).await?;
+    round.ask_identity(line).await?;
     round.act(asked_ms).await
 }
 
@@ -187,6 +188,18 @@ impl Round<'_> {
         self.take(&wants, answers, Hold::of_source, |facts, last| {
             facts.source_last = last
         });
+        Ok(())
+    }
+
+    /// Offsets and epochs are asked for by name, so they may be those of a topic that was created anew. A Fetch names the
+    /// topic's id. So it comes last before a log gives records up.
+    async fn ask_identity(&mut self, line: &mut Line) -> Result<(), Failure> {
+        let mut wants = self.wants(|it| it.verdict().is_ok_and(|it| it != Verdict::Flow));
+        for want in &mut wants {
+            want.offset = self.cases[&want.key].1.source.1;
+        }
+        let answers = reads::headers(line, wants.clone()).await?;
+        self.take(&wants, answers, Hold::of_source, |_, _| {});
         Ok(())
     }
 
