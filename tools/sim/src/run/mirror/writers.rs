@@ -299,6 +299,9 @@ impl Producer {
         attempts: u32,
         code: impl Fn(&A::Response) -> Option<i16>,
     ) -> Result<(Site, A::Response), ErrorCode> {
+        let terms = self.caller.terms;
+        let has_no_gap = attempts == u32::MAX && !terms.case.has_failover() && !terms.shares_ids;
+        let mut doubted_at = None;
         for attempt in 0..attempts {
             if attempt > 0 {
                 let most_ms = 10 << attempt.min(5);
@@ -314,6 +317,14 @@ impl Producer {
             match self.caller.check((site, target), request, &code).await {
                 // That is the fence of a source without an authorizer.
                 Err(ErrorCode::MessageTooLarge) if self.transaction.is_none() => {}
+                // A deposed leader lacks the batches that its heir has taken. A true gap outlasts it.
+                Err(error @ ErrorCode::OutOfOrderSequenceNumber) if has_no_gap => {
+                    let now = self.caller.now();
+                    if now.since(*doubted_at.get_or_insert(now)) > DEPOSED_LEADER {
+                        return Err(error);
+                    }
+                    continue;
+                }
                 Err(error) if passes(error) => {}
                 answer => return answer.map(|it| (site, it)),
             }
@@ -391,3 +402,5 @@ impl Producer {
 const ATTEMPTS: u32 = 7;
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(3);
 const VALUE: [u8; 60] = [b'v'; 60];
+/// A leader that was deposed learns of it, or loses its lease, within this time.
+const DEPOSED_LEADER: Duration = Duration::from_secs(5);
