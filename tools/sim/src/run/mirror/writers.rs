@@ -128,8 +128,11 @@ impl Producer {
                     let found = committed(&mut self.caller, site, (MILL, PLAIN[0]))
                         .await
                         .ok();
-                    // A coordinator that was deposed may know an older offset.
-                    let found = found.filter(|it| floor.0 != site || *it >= floor.1);
+                    // A coordinator that was deposed may know an older offset. A promotion keeps the last one.
+                    let case = self.caller.terms.case;
+                    let may_differ = case.has_failover() || case == MirrorCase::WriteBack;
+                    let found =
+                        found.filter(|it| (floor.0 != site && may_differ) || *it >= floor.1);
                     position = found.map(|it| (site, it));
                 }
                 continue;
