@@ -205,6 +205,9 @@ impl MetadataImage {
         record: &MirrorRecord,
         delta: &mut MetadataDelta,
     ) -> Result<(), ReplayError> {
+        if self.level < Level::ONE {
+            return Err(ReplayError::BeforeLevel);
+        }
         match record {
             MirrorRecord::Mirror { name, mirror } => {
                 match mirror {
@@ -249,7 +252,8 @@ impl MetadataImage {
     }
 
     fn has_had_topic_id(&self, topic_id: TopicId) -> bool {
-        self.topic(topic_id).is_some() || self.mirrors.retired_ids.contains(&topic_id)
+        self.topic(topic_id).is_some()
+            || (self.mirrors.retired_ids.contains(&topic_id) && !mutant!(DeletedIdReturns))
     }
 }
 

@@ -59,6 +59,7 @@ pub(super) async fn run(
     round.ask_first_batches(line).await?;
     round.ask_epochs(line).await?;
     round.ask_batches(line).await?;
+    round.ask_identity(line).await?;
     round.act(asked_ms).await
 }
 
@@ -165,7 +166,10 @@ impl Round<'_> {
     }
 
     async fn ask_batches(&mut self, line: &mut Line) -> Result<(), Failure> {
-        let wants = self.own_wants(has_batches);
+        let mut wants = self.own_wants(has_batches);
+        for want in &mut wants {
+            want.offset = self.cases[&want.key].1.compared_at();
+        }
         let work = async |line: &mut _| reads::headers(line, wants.clone()).await;
         let answers = self.copier.here.on_line(&Target::Any, work).await?;
         self.take(&wants, answers, of_this_node, |facts, last| {
@@ -184,6 +188,18 @@ impl Round<'_> {
         self.take(&wants, answers, Hold::of_source, |facts, last| {
             facts.source_last = last
         });
+        Ok(())
+    }
+
+    /// Offsets and epochs are asked for by name, so they may be those of a topic that was created anew. A Fetch names the
+    /// topic's id. So it comes last before a log gives records up.
+    async fn ask_identity(&mut self, line: &mut Line) -> Result<(), Failure> {
+        let mut wants = self.wants(|it| it.verdict().is_ok_and(|it| it != Verdict::Flow));
+        for want in &mut wants {
+            want.offset = self.cases[&want.key].1.source.1;
+        }
+        let answers = reads::headers(line, wants.clone()).await?;
+        self.take(&wants, answers, Hold::of_source, |_, _| {});
         Ok(())
     }
 
@@ -210,11 +226,10 @@ impl Round<'_> {
                 }
                 match verdict {
                     Verdict::Flow => {
-                        let created_ms = copier.document.borrow().created_ms;
-                        let last_ms = facts.last.map_or(created_ms, |it| {
-                            it.max_timestamp().min(asked_ms).max(created_ms)
-                        });
-                        part.whole_ms.get_or_insert(last_ms);
+                        // A tombstone that we lack is newer than our last batch, or was still there when the log began.
+                        let last_ms = facts.last.map_or(0, |it| it.max_timestamp().min(asked_ms));
+                        let whole_ms = last_ms.max(copier.document.borrow().logs_begun_ms());
+                        part.whole_ms.get_or_insert(whole_ms);
                         part.see_end(facts.source.1, asked_ms);
                         copier.restage(part, Stage::Flowing(broker));
                     }
@@ -343,4 +358,5 @@ fn of_this_node(code: i16) -> Hold {
 
 /// By so much a raise puts our leader epoch above the source's.
 const EPOCH_LEAD: i32 = 100;
-const BATCH_BYTES: i32 = 1 << 20;
+/// Of each partition, where only a header is wanted. A larger batch comes when it is the first of an answer.
+const BATCH_BYTES: i32 = 64 << 10;

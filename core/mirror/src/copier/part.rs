@@ -35,6 +35,8 @@ pub(super) struct Part {
     mark: Option<(Offset, i64)>,
     /// The topic's `delete.retention.ms`, if it is compacted.
     pub(super) tombstones_ms: Option<i64>,
+    /// Up to this time the source may have removed tombstones under a former setting.
+    pub(super) purged_ms: Option<i64>,
     /// The topic's `retention.ms`, if that deletes.
     pub(super) retention_ms: Option<i64>,
     /// Until this time the source has compacted nothing away that the log would have to hear of.
@@ -89,6 +91,7 @@ impl Part {
             in_doubt: 0,
             mark: None,
             tombstones_ms: None,
+            purged_ms: None,
             retention_ms: None,
             whole_ms: None,
             is_spoilt: false,
@@ -179,6 +182,11 @@ impl Hold {
         if error == ErrorCode::TopicAuthorizationFailed {
             return Self::stopped(
                 "the source refuses the mirror's login: allow it Read on the topic",
+            );
+        }
+        if error == ErrorCode::UnsupportedForMessageFormat {
+            return Self::stopped(
+                "records have a format from before Kafka 0.11: delete them at the source, or create the mirror with --since",
             );
         }
         Self::waiting(format!("the source answers {}", error.name()))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::batch::{BatchError, batches};
-use chronik_model::{LeaderEpoch, NodeId, Offset, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, Offset, mutant};
 use chronik_protocol::own::mirror::{Append, Ends, MirrorRequest};
 
 use super::part::{Hold, Part, Stage, Turn};
@@ -20,6 +20,8 @@ struct Pump {
     copier: Rc<Copier>,
     broker: NodeId,
     appending: Option<Task<()>>,
+    /// From then on an answer also counts for the parts that it leaves out.
+    sweep_at: Mono,
 }
 
 /// An append, and what its answer must say.
@@ -48,6 +50,7 @@ pub(super) async fn run(copier: Rc<Copier>, broker: NodeId) {
         copier: Rc::clone(&copier),
         broker,
         appending: None,
+        sweep_at: Mono(0),
     };
     loop {
         let failure = match copier.source.connect(broker).await {
@@ -86,6 +89,7 @@ impl Pump {
         let is_new = self.has(Stage::Placed);
         if is_new {
             self.finish_append().await;
+            self.sweep_at = Mono(0);
             let placed = self.each(Stage::Placed, |key, part| (key.clone(), part.clone()));
             compare::run(&copier, self.broker, line, placed).await?;
         }
@@ -100,7 +104,7 @@ impl Pump {
                 part.want(key, end.max(part.source_start), PARTITION_BYTES),
             )
         });
-        let (asked, wants): (Vec<_>, Vec<_>) = asked.into_iter().unzip();
+        let (mut asked, wants): (Vec<_>, Vec<_>) = asked.into_iter().unzip();
         if wants.is_empty() {
             return Ok(());
         }
@@ -109,13 +113,20 @@ impl Pump {
             (false, Some(_)) => SHORT_WAIT,
             (false, None) => WAIT,
         };
-        let asked_ms = handle.now().wall_ms;
-        let (answers, throttle) = session.fetch(line, wants, max_bytes, wait).await?;
+        let began = handle.now();
+        let (answers, throttle_ms) = session.fetch(line, wants, max_bytes, wait).await?;
         self.finish_append().await;
         if let Some(answers) = answers {
-            self.take(asked, answers, asked_ms);
+            match self.sweep_at <= handle.now().mono {
+                true => self.sweep_at = handle.now().mono + SWEEP,
+                false => asked.retain(|(key, _)| answers.contains_key(key)),
+            }
+            self.take(asked, answers, began.wall_ms);
         }
-        handle.sleep(throttle.min(LONGEST_THROTTLE)).await;
+        line.rest(throttle_ms).await;
+        if self.appending.is_none() && !is_new {
+            handle.sleep_until(began.mono + LEAST_WAIT).await;
+        }
         Ok(())
     }
 
@@ -205,7 +216,8 @@ pub(super) fn prepare(
 ) -> Result<(Option<Append>, Run), Hold> {
     let (start, at) = part.range.expect("a part that flows was compared");
     let answer = answer.unwrap_or_else(|| Fetched {
-        start,
+        // A log that began with the batch around the source's start has yet to move its own.
+        start: part.source_start,
         end: part.progress.source_end.unwrap_or(at),
         records: Bytes::new(),
     });
@@ -214,9 +226,9 @@ pub(super) fn prepare(
     if start >= at {
         part.whole_ms = Some(asked_ms);
     }
-    let is_late = |(kept_ms, whole_ms): (i64, i64)| now_ms.saturating_sub(whole_ms) > kept_ms;
-    let may_miss =
-        run.has_gaps && start < at && part.tombstones_ms.zip(part.whole_ms).is_some_and(is_late);
+    let purged_ms = (part.tombstones_ms.map(|it| now_ms.saturating_sub(it))).max(part.purged_ms);
+    let is_late = part.whole_ms.is_some() && part.whole_ms < purged_ms;
+    let may_miss = run.has_gaps && start < at && is_late;
     if may_miss && !mutant!(MirrorMissesTombstones) {
         part.is_spoilt = true;
         return Err(Hold::waiting(
@@ -320,27 +332,27 @@ impl Run {
 }
 
 fn unreadable(error: &BatchError, at: Offset) -> Hold {
-    Hold::stopped(match matches!(error, BatchError::UnsupportedMagic { .. }) {
-        true => format!(
-            "offset {} has a format from before Kafka 0.11: delete those records at the source, or create the mirror with --since",
-            at.0
-        ),
-        false => format!(
-            "the source's batch at offset {} can not be read: {error}",
-            at.0
-        ),
-    })
+    if matches!(error, BatchError::UnsupportedMagic { .. }) {
+        return Hold::of_source(ErrorCode::UnsupportedForMessageFormat.code());
+    }
+    Hold::stopped(format!(
+        "the source's batch at offset {} can not be read: {error}",
+        at.0
+    ))
 }
 
 /// Of the Fetches of all brokers together.
 const FETCH_BYTES: usize = 4 << 20;
-const LEAST_FETCH_BYTES: usize = 1 << 20;
+const LEAST_FETCH_BYTES: usize = 256 << 10;
 const PARTITION_BYTES: i32 = 2 << 20;
 /// Room in a request beside its largest batch.
 const FRAME_BYTES: usize = 64 << 10;
 /// How long the source holds a Fetch without news; and while a part may join soon.
 const WAIT: Duration = Duration::from_millis(500);
 const SHORT_WAIT: Duration = Duration::from_millis(100);
+/// A source that answers at once, and brings nothing, is not asked more often.
+const LEAST_WAIT: Duration = Duration::from_millis(10);
+/// Parts without news hear only so often that they have caught up, so that a busy one does not pay for them.
+const SWEEP: Duration = Duration::from_millis(100);
 /// The rate may be caught up on for this long.
 const BURST: Duration = Duration::from_millis(100);
-const LONGEST_THROTTLE: Duration = Duration::from_secs(120);

@@ -115,6 +115,23 @@ fn only_the_epochs_of_a_later_leader_cut_a_log() {
 }
 
 #[test]
+fn a_cut_takes_the_whole_batch_that_it_falls_into() {
+    let change = |it: &mut Facts| {
+        parted(it, 5, 85);
+        assert_eq!(it.compared_at(), Offset(85));
+        (it.source.0, it.last) = (Offset(85), header(80, 90, &[80, 89], "a"));
+    };
+    check(change, "keep 80..100, cut at 80");
+}
+
+#[test]
+fn impossible_offsets_of_the_source_empty_no_log() {
+    for (start, end) in [(200, 150), (-1, 150), (10, -1)] {
+        check(|it| it.source = (Offset(start), Offset(end)), "waiting");
+    }
+}
+
+#[test]
 fn an_epoch_that_the_source_never_had_is_cut_whole() {
     for (own_end, expected) in [
         (60, "keep 60..100, cut at 60"),
@@ -181,8 +198,25 @@ fn a_run_has_the_whole_batches_that_continue_the_log() {
 }
 
 #[test]
+fn a_log_start_inside_the_first_batch_follows_without_further_records() {
+    let id = TopicPartition {
+        topic_id: TopicId::ZERO,
+        partition: PartitionIndex(0),
+    };
+    let mut part = Part::new(id, TopicId::ZERO, 0);
+    (part.range, part.source_start) = (Some((Offset(7), Offset(10))), Offset(8));
+    let mut start = || {
+        prepare(&mut part, None, (0, 0))
+            .unwrap()
+            .0
+            .map(|it| it.start)
+    };
+    assert_eq!([start(), start()], [Some(Offset(8)), None]);
+}
+
+#[test]
 fn a_gap_after_the_time_of_tombstones_spoils_a_compacted_log() {
-    let is_spoilt = |next: i64, now_ms: i64| {
+    let is_spoilt = |next: i64, now_ms: i64, purged_ms| {
         let id = TopicPartition {
             topic_id: TopicId::ZERO,
             partition: PartitionIndex(0),
@@ -191,6 +225,7 @@ fn a_gap_after_the_time_of_tombstones_spoils_a_compacted_log() {
         part.lead(LeaderEpoch(100));
         part.range = Some((Offset::ZERO, Offset(10)));
         (part.tombstones_ms, part.whole_ms) = (Some(1_000), Some(0));
+        part.purged_ms = purged_ms;
         let answer = Fetched {
             start: Offset::ZERO,
             end: Offset(20),
@@ -200,9 +235,12 @@ fn a_gap_after_the_time_of_tombstones_spoils_a_compacted_log() {
         assert_eq!(is_held, part.is_spoilt);
         is_held
     };
-    assert!(is_spoilt(11, 1_001));
-    assert!(!is_spoilt(11, 1_000));
-    assert!(!is_spoilt(10, 1_001));
+    assert!(is_spoilt(11, 1_001, None));
+    assert!(!is_spoilt(11, 1_000, None));
+    assert!(!is_spoilt(10, 1_001, None));
+    // The setting was raised during the lag.
+    assert!(is_spoilt(11, 1_000, Some(1)));
+    assert!(!is_spoilt(11, 1_000, Some(0)));
 }
 
 killed_by!(

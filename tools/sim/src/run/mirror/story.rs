@@ -6,7 +6,7 @@ use super::audit::{self, Ending};
 use super::caller::{Broken, Caller, unless};
 use super::case::MirrorCase;
 use super::desk::{Desk, Shared, Site};
-use super::groups::Member;
+use super::groups::{Member, set_bookmark};
 use super::ledger::{DEALS, FRAIL, KEYS, PLAIN};
 use super::writers::{MILL, Producer};
 use super::{operator, reading, traps};
@@ -55,6 +55,7 @@ impl Story {
             .watch("the clients", |_| unless(is_over(), why))
             .await?;
         if caller.terms.case == MirrorCase::WriteBack {
+            set_bookmark(caller).await?;
             operator::hand_back(caller).await?;
         }
         Box::pin(audit::run(caller, ending)).await
@@ -133,6 +134,7 @@ impl Story {
             MirrorCase::Refused => self.refuse().await?,
             MirrorCase::WriteBack => return self.write_back().await,
             MirrorCase::Abort => {
+                operator::await_topics(caller, Site::New).await?;
                 move_groups(caller, Site::New).await?;
                 if !operator::abort(caller).await? {
                     caller.desk().serving = Some(Site::New);
@@ -149,13 +151,8 @@ impl Story {
                 return self.promote(Site::New).await;
             }
             MirrorCase::Failover | MirrorCase::Failback => return self.fail_over().await,
-            MirrorCase::Return => {
-                self.promote(Site::New).await?;
-                self.progress().await?;
-                operator::reverse(&mut self.caller).await?;
-                self.caller.pause(200, 2_000).await;
-                return self.promote(Site::Old).await;
-            }
+            MirrorCase::Return => return self.come_back().await,
+            MirrorCase::Partial => return self.promote_by_turns().await,
         }
         Ok(Ending::Follows(Site::New))
     }
@@ -219,7 +216,14 @@ impl Story {
 
     async fn promote(&mut self, to: Site) -> Result<Ending, Broken> {
         let (case, from) = (self.caller.terms.case, to.other());
+        operator::await_topics(&mut self.caller, to).await?;
         move_groups(&mut self.caller, to).await?;
+        if case == MirrorCase::Promote && self.caller.dice.chance(50) {
+            let producer = Producer::new(self.caller.another(), "laggard", Some(from));
+            self.clients
+                .push(self.caller.handle.spawn(producer.linger()));
+            self.caller.pause(100, 400).await;
+        }
         if matches!(
             case,
             MirrorCase::Fenced | MirrorCase::Late | MirrorCase::WriteBack
@@ -236,6 +240,37 @@ impl Story {
         self.caller.desk().serving = Some(to);
         self.clients.extend(straggler);
         Ok(Ending::Moved(to))
+    }
+
+    async fn promote_by_turns(&mut self) -> Result<Ending, Broken> {
+        let caller = &mut self.caller;
+        let pioneer = Producer::new(caller.another(), "pioneer", Some(Site::New));
+        self.clients.push(caller.handle.spawn(pioneer.scatter()));
+        operator::await_topics(caller, Site::New).await?;
+        operator::promote_one(caller, FRAIL).await?;
+        caller.pause(200, 2_000).await;
+        move_groups(caller, Site::New).await?;
+        operator::promote(caller, Site::New, false).await?;
+        caller.desk().serving = Some(Site::New);
+        Ok(Ending::Moved(Site::New))
+    }
+
+    async fn come_back(&mut self) -> Result<Ending, Broken> {
+        let mut is_reversed = false;
+        if self.caller.dice.chance(30) {
+            operator::await_topics(&mut self.caller, Site::New).await?;
+            move_groups(&mut self.caller, Site::New).await?;
+            is_reversed = operator::swap(&mut self.caller).await?;
+            self.caller.desk().serving = Some(Site::New);
+        } else {
+            self.promote(Site::New).await?;
+        }
+        self.progress().await?;
+        if !is_reversed {
+            operator::reverse(&mut self.caller).await?;
+        }
+        self.caller.pause(200, 2_000).await;
+        self.promote(Site::Old).await
     }
 
     async fn fail_over(&mut self) -> Result<Ending, Broken> {
@@ -282,7 +317,6 @@ impl Story {
 
 /// Waits until the members have left for the copy. It may not have let them in yet.
 async fn move_groups(caller: &mut Caller, to: Site) -> Result<(), Broken> {
-    operator::await_topics(caller, to).await?;
     caller.desk().groups_at = to;
     let have_left = |desk: &mut Desk| {
         let have_left = GROUPS.iter().all(|it| desk.members.get(it) == Some(&to));

@@ -40,6 +40,10 @@ pub(super) struct Producer {
     sequences: BTreeMap<Part, i32>,
     /// The open one, by its place in the ledger.
     transaction: Option<usize>,
+    /// Its batches are no larger than a marker.
+    is_tiny: bool,
+    /// It waits up to so long before a commit.
+    linger_ms: u64,
 }
 
 impl Producer {
@@ -51,6 +55,8 @@ impl Producer {
             id: None,
             sequences: BTreeMap::new(),
             transaction: None,
+            is_tiny: false,
+            linger_ms: 0,
         }
     }
 
@@ -80,8 +86,9 @@ impl Producer {
         }
     }
 
-    /// Writes a few batches, with long pauses, and ignores the move.
+    /// Writes a few batches that pass Kafka's fence, with long pauses, and ignores the move.
     pub(super) async fn straggle(mut self) {
+        self.is_tiny = true;
         for _ in 0..4 {
             self.caller.pause(300, 1_200).await;
             let _may_fail = self.write(PLAIN[1], None, 1).await;
@@ -99,6 +106,15 @@ impl Producer {
         }
     }
 
+    /// Keeps each transaction open for longer than a promotion takes, while its own cluster serves.
+    pub(super) async fn linger(mut self) {
+        self.linger_ms = 1_500;
+        while self.caller.is_working() && self.caller.serving() == self.site {
+            self.transact(&DEALS, None).await;
+            self.caller.pause(20, 400).await;
+        }
+    }
+
     /// Turns each offset of [`PLAIN`] into one record, and commits its position in the same transaction.
     pub(super) async fn transform(mut self) {
         let (mut position, mut floor) = (None, (Site::Old, 0));
@@ -109,9 +125,14 @@ impl Producer {
             };
             let Some((_, input)) = position.take().filter(|(known, _)| *known == site) else {
                 if self.id.is_some() || self.init(true).await.is_ok() {
-                    let found = committed(&mut self.caller, site, MILL).await.ok();
-                    // A coordinator that was deposed may know an older offset.
-                    let found = found.filter(|it| floor.0 != site || *it >= floor.1);
+                    let found = committed(&mut self.caller, site, (MILL, PLAIN[0]))
+                        .await
+                        .ok();
+                    // A coordinator that was deposed may know an older offset. A promotion keeps the last one.
+                    let case = self.caller.terms.case;
+                    let may_differ = case.has_failover() || case == MirrorCase::WriteBack;
+                    let found =
+                        found.filter(|it| (floor.0 != site && may_differ) || *it >= floor.1);
                     position = found.map(|it| (site, it));
                 }
                 continue;
@@ -150,6 +171,7 @@ impl Producer {
         }
         let commits = filled.is_ok() && self.caller.dice.chance(80);
         if commits {
+            self.caller.pause(self.linger_ms / 2, self.linger_ms).await;
             self.caller.desk().ledger.transactions[number] = End::Unknown;
         }
         let ended = self.end(commits).await;
@@ -280,6 +302,9 @@ impl Producer {
         attempts: u32,
         code: impl Fn(&A::Response) -> Option<i16>,
     ) -> Result<(Site, A::Response), ErrorCode> {
+        let terms = self.caller.terms;
+        let has_no_gap = attempts == u32::MAX && !terms.case.has_failover() && !terms.shares_ids;
+        let mut doubted_at = None;
         for attempt in 0..attempts {
             if attempt > 0 {
                 let most_ms = 10 << attempt.min(5);
@@ -295,6 +320,14 @@ impl Producer {
             match self.caller.check((site, target), request, &code).await {
                 // That is the fence of a source without an authorizer.
                 Err(ErrorCode::MessageTooLarge) if self.transaction.is_none() => {}
+                // A deposed leader lacks the batches that its heir has taken. A true gap outlasts it.
+                Err(error @ ErrorCode::OutOfOrderSequenceNumber) if has_no_gap => {
+                    let now = self.caller.now();
+                    if now.since(*doubted_at.get_or_insert(now)) > DEPOSED_LEADER {
+                        return Err(error);
+                    }
+                    continue;
+                }
                 Err(error) if passes(error) => {}
                 answer => return answer.map(|it| (site, it)),
             }
@@ -306,7 +339,13 @@ impl Producer {
     }
 
     fn batch(&mut self, part: Part, input: Option<i64>) -> (Vec<RecordId>, Bytes) {
-        let count = input.map_or_else(|| self.caller.dice.small(1, 3), |_| 1);
+        let most = if input.is_some() || self.is_tiny {
+            1
+        } else {
+            3
+        };
+        let count = self.caller.dice.small(1, most);
+        let is_packed = !self.is_tiny && self.caller.dice.chance(33);
         let sequence = self.sequences.entry(part).or_default();
         let mut builder = BatchBuilder::new(BatchSpec {
             producer: self.id.map(|(id, epoch, _)| ProducerState {
@@ -315,10 +354,7 @@ impl Producer {
                 base_sequence: *sequence,
             }),
             transactional: self.transaction.is_some(),
-            codec: self
-                .caller
-                .dice
-                .pick(&[Codec::None, Codec::None, Codec::Lz4]),
+            codec: if is_packed { Codec::Lz4 } else { Codec::None },
             ..BatchSpec::default()
         });
         *sequence += count;
@@ -331,8 +367,8 @@ impl Producer {
             };
             // Some keys are rare, so that their last record is an old one.
             let index = self.caller.dice.pick(&[0, 0, 0, 0, 0, 0, 1, 1, 1, 2, 3]);
-            let is_tombstone = part == KEYS && self.caller.dice.chance(25);
-            let id = (record as u64).to_be_bytes();
+            let is_tombstone = self.is_tiny || (part == KEYS && self.caller.dice.chance(25));
+            let id = u32::try_from(record).expect("a run is short").to_be_bytes();
             let header = Header {
                 key: ID_HEADER,
                 value: Some(&id),
@@ -369,3 +405,5 @@ impl Producer {
 const ATTEMPTS: u32 = 7;
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(3);
 const VALUE: [u8; 60] = [b'v'; 60];
+/// A leader that was deposed learns of it, or loses its lease, within this time.
+const DEPOSED_LEADER: Duration = Duration::from_secs(5);
