@@ -15,6 +15,7 @@ pub mod offset;
 pub mod principal;
 pub mod rights;
 pub mod rng;
+pub mod tier;
 pub mod time;
 
 pub use error_code::ErrorCode;

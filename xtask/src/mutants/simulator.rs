@@ -127,7 +127,7 @@ impl Simulator {
 
 /// The packages that have a `killed_by!`, and the server, which gives dependencies their usual features.
 /// The mutant of a `killed_by!` in another package is left to the seeds.
-const WITH_KILLING_TESTS: [&str; 10] = [
+const WITH_KILLING_TESTS: [&str; 11] = [
     "controller",
     "coordinator",
     "frontend",
@@ -138,6 +138,7 @@ const WITH_KILLING_TESTS: [&str; 10] = [
     "sim",
     "status",
     "storage",
+    "tier",
 ];
 
 /// Runs the tests that `killed_by!` makes, and returns the names of their mutants.

@@ -18,6 +18,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("status", &["model"]),
     ("search", &["model"]),
     ("schema", &["model"]),
+    ("tier", &["model"]),
     ("registry", &["model", "protocol", "schema"]),
     (
         "mirror",

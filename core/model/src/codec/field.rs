@@ -113,6 +113,22 @@ fields!(struct ProducerId { 0 });
 fields!(struct TopicId { 0 });
 fields!(struct TopicPartition { topic_id, partition });
 
+macro_rules! unsigned {
+    ($($type:ty: $signed:ty),*) => {$(
+        impl Field for $type {
+            fn write(&self, out: &mut Writer<'_>) {
+                self.cast_signed().write(out);
+            }
+
+            fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
+                <$signed>::read(it).map(<$signed>::cast_unsigned)
+            }
+        }
+    )*};
+}
+
+unsigned!(u32: i32, u64: i64);
+
 impl Field for bool {
     fn write(&self, out: &mut Writer<'_>) {
         out.i8((*self).into());
@@ -150,6 +166,16 @@ impl Field for Bytes {
 
     fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
         it.bytes()
+    }
+}
+
+impl<T: Field> Field for Box<T> {
+    fn write(&self, out: &mut Writer<'_>) {
+        T::write(self, out);
+    }
+
+    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
+        T::read(it).map(Self::new)
     }
 }
 

@@ -1,0 +1,106 @@
+//! What a cluster needs beside its partitions to come back from its bucket: the catalog, and the offsets of groups.
+
+use bytes::Bytes;
+use chronik_model::tier::{CatalogToken, Head};
+use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, fields};
+
+use crate::format::{BODY_AT, Many, Sealed, require};
+
+/// One object in `catalog/`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Catalog {
+    /// Tells whose it is. It comes first, so that it can be found in a damaged catalog.
+    pub token: CatalogToken,
+    /// The number in its name.
+    pub number: u64,
+    /// When it was made, in ms since the Unix epoch.
+    pub written_ms: i64,
+    /// The metadata.
+    pub contents: Contents,
+}
+
+/// The part of the metadata that a catalog has. It has no users, tokens or secrets.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Contents {
+    /// The cluster.
+    pub cluster_id: String,
+    /// Also those that are not tiered.
+    pub topics: Many<Topic>,
+    /// Deleted topics that may still have objects.
+    pub deleted: Many<TopicId>,
+    /// The cluster's settings, ACLs and quotas, as records of the metadata log.
+    pub records: Many<Bytes>,
+}
+
+/// A topic in a catalog.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Topic {
+    /// Its name, which obeys Kafka's rules.
+    pub name: String,
+    /// Its id, which names its folder.
+    pub id: TopicId,
+    /// Replicas of each partition.
+    pub replication_factor: i16,
+    /// Its own settings.
+    pub configs: Vec<(String, String)>,
+    /// By index: the leader epoch, and the committed head if the partition is tiered.
+    pub partitions: Vec<(LeaderEpoch, Option<Head>)>,
+}
+
+/// One object in `groups/`: the committed offsets of the groups of one coordinator.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct GroupOffsets {
+    /// When it was made, in ms since the Unix epoch.
+    pub written_ms: i64,
+    /// By group id.
+    pub groups: Many<(String, Many<CommittedOffset>)>,
+}
+
+/// Where a group is in one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CommittedOffset {
+    /// The name of the topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The next offset to read.
+    pub offset: Offset,
+    /// The leader epoch of the record before it, if the consumer has named it.
+    pub leader_epoch: LeaderEpoch,
+    /// What the consumer has stored with it.
+    pub metadata: String,
+    /// When it was committed, in ms since the Unix epoch.
+    pub committed_ms: i64,
+}
+
+impl Catalog {
+    /// The token in the bytes of a catalog, which need not be whole.
+    pub(crate) fn token_in(bytes: &[u8]) -> Option<CatalogToken> {
+        let token = bytes.get(BODY_AT..)?.first_chunk()?;
+        Some(CatalogToken(*token))
+    }
+}
+
+impl Sealed for Catalog {
+    const MAGIC: [u8; 4] = *b"CTCA";
+
+    fn check(&self) -> Result<(), &'static str> {
+        let mut topics = self.contents.topics.0.iter();
+        let are_named = topics.all(|topic| TopicName::new(&topic.name).is_ok());
+        require(are_named, "a topic has no valid name")
+    }
+}
+
+impl Sealed for GroupOffsets {
+    const MAGIC: [u8; 4] = *b"CTGR";
+
+    fn check(&self) -> Result<(), &'static str> {
+        Ok(())
+    }
+}
+
+fields!(struct Catalog { token, number, written_ms, contents });
+fields!(struct Contents { cluster_id, topics, deleted, records });
+fields!(struct Topic { name, id, replication_factor, configs, partitions });
+fields!(struct GroupOffsets { written_ms, groups });
+fields!(struct CommittedOffset { topic, partition, offset, leader_epoch, metadata, committed_ms });

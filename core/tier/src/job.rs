@@ -1,0 +1,237 @@
+//! Work that is written as an `async fn`, and stepped as a machine. A job waits for one thing at a time, and never without a deadline.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use chronik_model::tier::Refusal;
+use chronik_model::{Mono, Now};
+
+use crate::ask::{Ask, Reply};
+use crate::format::FormatError;
+use crate::object::{ObjectDone, ObjectError, ObjectOp, ObjectRequest, Patience, Token};
+
+/// Work that ends with a `T`. It is not `Send`: one thread makes it and steps it. To drop it is safe at any time.
+pub struct Job<T> {
+    io: Io,
+    work: Option<Pin<Box<dyn Future<Output = T>>>>,
+}
+
+/// What a host tells a job. An answer that it no longer waits for does no harm.
+#[derive(Debug, Clone)]
+pub enum Input {
+    /// The job is new, or its deadline has come.
+    Time,
+    /// The store has answered.
+    Object(ObjectDone),
+    /// The host has answered.
+    Reply(Token, Reply),
+}
+
+/// What machines want done. A host keeps one for its whole life, and empties the lists after each step.
+#[derive(Debug, Default)]
+#[expect(clippy::partial_pub_fields, reason = "only the outbox makes tokens")]
+pub struct Outbox {
+    /// For the store.
+    pub objects: Vec<ObjectRequest>,
+    /// For the rest of the node.
+    pub asks: Vec<(Token, Ask)>,
+    tokens: u64,
+}
+
+/// Why work has ended early. The text is one line for the operator.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    /// The store has failed in each try.
+    #[error("{0}: {1}")]
+    Store(String, ObjectError),
+    /// The object of this name was wrong in each try.
+    #[error("{0} is damaged: {1}")]
+    Damaged(String, FormatError),
+    /// The controller has refused a change.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The disk, the local log or the way to the controller has failed.
+    #[error("{0}")]
+    Host(String),
+    /// This node does not see the catalog that the cluster has published.
+    #[error(
+        "this node does not find the cluster's catalog in its bucket: compare its settings of the bucket with the other nodes'"
+    )]
+    NoCatalog,
+}
+
+/// A job's way to its host.
+#[derive(Clone)]
+pub(crate) struct Io {
+    board: Rc<RefCell<Board>>,
+    pub(crate) patience: Patience,
+}
+
+/// A machine that runs one job after the other, each with the memory that the last one has left.
+pub(crate) struct Worker<M, R> {
+    memory: Option<M>,
+    job: Option<Job<(M, R)>>,
+}
+
+pub(crate) enum Call {
+    Object(ObjectOp, Duration),
+    Ask(Box<Ask>),
+}
+
+#[derive(Default)]
+struct Board {
+    now: Now,
+    until: Mono,
+    call: Option<Call>,
+    awaited: Option<Token>,
+    last_token: u64,
+    arrived: Option<Input>,
+}
+
+impl<T> Job<T> {
+    pub(crate) fn new(patience: Patience, work: impl AsyncFnOnce(Io) -> T + 'static) -> Self {
+        let board = Rc::default();
+        let io = Io { board, patience };
+        let inner = io.clone();
+        Self {
+            io,
+            work: Some(Box::pin(async move { work(inner).await })),
+        }
+    }
+
+    /// Takes one input, and works until it has to wait. The result comes once.
+    pub fn step(&mut self, now: Now, input: Input, out: &mut Outbox) -> Option<T> {
+        self.io.board.borrow_mut().take(now, input);
+        let work = self.work.as_mut()?.as_mut();
+        if let Poll::Ready(result) = work.poll(&mut Context::from_waker(Waker::noop())) {
+            self.work = None;
+            return Some(result);
+        }
+        let mut board = self.io.board.borrow_mut();
+        let token = match board.call.take()? {
+            Call::Object(op, timeout) => out.request(op, timeout),
+            Call::Ask(ask) => out.ask(*ask),
+        };
+        (board.awaited, board.last_token) = (Some(token), token.0);
+        None
+    }
+
+    /// When it wants [`Input::Time`]; `None` once it has ended.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Mono> {
+        self.work.as_ref().map(|_| self.io.board.borrow().until)
+    }
+}
+
+impl<T> fmt::Debug for Job<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Job")
+    }
+}
+
+impl Outbox {
+    pub(crate) fn request(&mut self, op: ObjectOp, timeout: Duration) -> Token {
+        let token = self.token();
+        self.objects.push(ObjectRequest { token, op, timeout });
+        token
+    }
+
+    fn ask(&mut self, ask: Ask) -> Token {
+        let token = self.token();
+        self.asks.push((token, ask));
+        token
+    }
+
+    const fn token(&mut self) -> Token {
+        self.tokens += 1;
+        Token(self.tokens)
+    }
+}
+
+impl Io {
+    pub(crate) fn now(&self) -> Now {
+        self.board.borrow().now
+    }
+
+    /// Waits before the try that follows so many failures.
+    pub(crate) async fn pause(&self, failures: u32) {
+        let token = Token(self.board.borrow().last_token);
+        self.wait(None, self.patience.pause_after(failures, token))
+            .await;
+    }
+
+    /// The answer to `call`, or `None` after `time`.
+    pub(crate) async fn wait(&self, call: Option<Call>, time: Duration) -> Option<Input> {
+        {
+            let mut board = self.board.borrow_mut();
+            board.until = board.now.mono + time;
+            (board.call, board.awaited, board.arrived) = (call, None, None);
+        }
+        poll_fn(|_| {
+            let mut board = self.board.borrow_mut();
+            if board.arrived.is_some() || board.now.mono >= board.until {
+                return Poll::Ready(board.arrived.take());
+            }
+            Poll::Pending
+        })
+        .await
+    }
+}
+
+impl<M: 'static, R: 'static> Worker<M, R> {
+    pub(crate) const fn new(memory: M) -> Self {
+        Self {
+            memory: Some(memory),
+            job: None,
+        }
+    }
+
+    /// Makes the next job, unless one is under way.
+    pub(crate) fn begin(
+        &mut self,
+        patience: Patience,
+        work: impl AsyncFnOnce(Io, &mut M) -> R + 'static,
+    ) {
+        if let Some(mut memory) = self.memory.take() {
+            self.job = Some(Job::new(patience, async move |io| {
+                let result = work(io, &mut memory).await;
+                (memory, result)
+            }));
+        }
+    }
+
+    pub(crate) fn step(&mut self, now: Now, input: Input, out: &mut Outbox) -> Option<R> {
+        let (memory, result) = self.job.as_mut()?.step(now, input, out)?;
+        (self.memory, self.job) = (Some(memory), None);
+        Some(result)
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        self.job.as_ref()?.deadline()
+    }
+}
+
+impl<M, R> fmt::Debug for Worker<M, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.job.is_some() { "busy" } else { "idle" })
+    }
+}
+
+impl Board {
+    fn take(&mut self, now: Now, input: Input) {
+        self.now = now;
+        let token = match &input {
+            Input::Time => return,
+            Input::Object(done) => done.token,
+            Input::Reply(token, _) => *token,
+        };
+        if self.awaited == Some(token) {
+            self.arrived = Some(input);
+        }
+    }
+}

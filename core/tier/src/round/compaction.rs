@@ -1,0 +1,244 @@
+//! Compaction in the bucket. The host knows the keys and picks the records, and this file says in which order.
+//!
+//! A pass learns the keys of the dirty objects, and then rewrites objects oldest first. It takes several rounds, and each commits
+//! its part. So a tombstone never goes before the values that it deletes.
+
+use chronik_model::Offset;
+use chronik_model::tier::Head;
+
+use super::{Draft, Turn};
+use crate::ask::{Ask, Batches, Reply};
+use crate::job::Failure;
+use crate::manifest::{Entry, Span, Survey};
+use crate::tree::Tree;
+
+/// When a compaction is due.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Compaction {
+    /// `min.cleanable.dirty.ratio`.
+    pub min_dirty_ratio: f64,
+    /// `min.compaction.lag.ms`.
+    pub min_lag_ms: i64,
+    /// `max.compaction.lag.ms`.
+    pub max_lag_ms: i64,
+}
+
+/// What a leader remembers of compaction between rounds.
+#[derive(Debug, Default)]
+pub(super) struct Compactor {
+    pass: Option<Pass>,
+    /// No pass is due for this revision and these settings before this wall time in ms.
+    rest: Option<(u64, Compaction, i64)>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Pass {
+    is_learning: bool,
+    /// The next object holds this offset.
+    at: Offset,
+    /// Keys are learned below this offset.
+    end: Offset,
+}
+
+/// Neighbours that become one object.
+struct Group {
+    span: Span,
+    parts: Vec<Batches>,
+    is_changed: bool,
+}
+
+impl Compactor {
+    pub(super) const fn is_at_work(&self) -> bool {
+        self.pass.is_some()
+    }
+
+    pub(super) const fn forget(&mut self) {
+        self.pass = None;
+    }
+}
+
+impl Turn<'_> {
+    /// Whether the manifest has to be read for a compaction.
+    pub(super) fn may_compact(&mut self, head: &Head) -> bool {
+        let compactor = &mut self.memory.compactor;
+        let Some(settings) = self.facts.settings.compaction else {
+            compactor.forget();
+            return false;
+        };
+        let rests = compactor.rest.is_some_and(|(revision, known, until_ms)| {
+            (revision, known) == (head.revision, settings) && self.facts.wall_ms < until_ms
+        });
+        compactor.is_at_work() || (head.all.end > head.clean_end.max(head.start) && !rests)
+    }
+
+    /// Does the next part of a pass, and adds its objects to `draft`. A failure ends the pass.
+    pub(super) async fn compact(&mut self, draft: &mut Draft) -> Result<(), Failure> {
+        if !self.may_compact(&draft.head) {
+            return Ok(());
+        }
+        let known = self.memory.compactor.pass.take();
+        let begun = match known {
+            Some(pass) => Some(pass),
+            None => self.begin_pass(&draft.head, &mut draft.tree).await?,
+        };
+        let Some(mut pass) = begun else {
+            return Ok(());
+        };
+        let mut budget = self.facts.settings.limits.objects;
+        while pass.is_learning && budget > 0 {
+            self.learn(&mut pass, draft).await?;
+            budget -= 1;
+        }
+        if !pass.is_learning {
+            self.rewrite(&mut pass, draft, budget).await?;
+        }
+        if pass.is_learning || pass.at < pass.end {
+            self.memory.compactor.pass = Some(pass);
+            self.report.has_more = true;
+        } else {
+            draft.head.clean_end = draft.head.clean_end.max(pass.end);
+        }
+        Ok(())
+    }
+
+    async fn begin_pass(&mut self, head: &Head, tree: &mut Tree) -> Result<Option<Pass>, Failure> {
+        let Some(settings) = self.facts.settings.compaction else {
+            return Ok(None);
+        };
+        let (from, now_ms) = (head.clean_end.max(head.start), self.facts.wall_ms);
+        let (mut dirty, mut until_ms) = (None::<Span>, i64::MAX);
+        let mut young_bytes = 0;
+        while let Some(entry) = tree.find(dirty.map_or(from, |it| it.end)).await? {
+            let ripe_ms = entry.span.newest_ms.saturating_add(settings.min_lag_ms);
+            if settings.min_lag_ms > 0 && ripe_ms > now_ms {
+                until_ms = ripe_ms;
+                young_bytes = tree.bytes_from(entry.span.first).await?;
+                break;
+            }
+            dirty = Some(dirty.map_or(entry.span, |it| it.join(entry.span)));
+        }
+        if let Some(dirty) = dirty {
+            let overdue_ms = dirty.oldest_ms.saturating_add(settings.max_lag_ms);
+            let ratio = dirty.bytes as f64 / head.all.bytes.saturating_sub(young_bytes) as f64;
+            if ratio >= settings.min_dirty_ratio || overdue_ms <= now_ms {
+                self.io.ask(Ask::BeginPass(from..dirty.end)).await?;
+                return Ok(Some(Pass {
+                    is_learning: true,
+                    at: from,
+                    end: dirty.end,
+                }));
+            }
+            until_ms = until_ms.min(overdue_ms);
+        }
+        self.memory.compactor.rest = Some((head.revision, settings, until_ms));
+        Ok(None)
+    }
+
+    async fn learn(&mut self, pass: &mut Pass, draft: &mut Draft) -> Result<(), Failure> {
+        if let Some(entry) = next_object(pass, draft).await? {
+            let batches = draft.tree.read(&entry).await?;
+            let Reply::Learned(full_at) = self.io.ask(Ask::Learn(batches)).await? else {
+                panic!("the host answers with what it has learned");
+            };
+            pass.at = entry.span.end;
+            pass.end = pass.end.min(full_at.unwrap_or(pass.end));
+        }
+        if pass.at >= pass.end {
+            (pass.is_learning, pass.at) = (false, draft.head.start);
+        }
+        Ok(())
+    }
+
+    async fn rewrite(
+        &mut self,
+        pass: &mut Pass,
+        draft: &mut Draft,
+        budget: usize,
+    ) -> Result<(), Failure> {
+        let object_bytes = self.facts.settings.limits.object_bytes;
+        let mut open: Option<Group> = None;
+        for _ in 0..budget {
+            let Some(entry) = next_object(pass, draft).await? else {
+                break;
+            };
+            let next = self.filter(&entry, &draft.tree).await?;
+            pass.at = entry.span.end;
+            if let Some(full) = open.take_if(|it| it.span.bytes + next.span.bytes > object_bytes) {
+                self.close(full, draft).await?;
+            }
+            open = Some(match open {
+                Some(group) => group.join(next),
+                None => next,
+            });
+        }
+        match open {
+            Some(group) => self.close(group, draft).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn filter(&self, entry: &Entry, tree: &Tree) -> Result<Group, Failure> {
+        let before = tree.read(entry).await?;
+        let Reply::Kept(bytes) = self.io.ask(Ask::Filter(before.clone())).await? else {
+            panic!("the host answers with what stays");
+        };
+        Ok(Group {
+            span: Span {
+                bytes: bytes.len() as u64,
+                ..entry.span
+            },
+            is_changed: bytes != before.bytes,
+            parts: vec![Batches { bytes, ..before }],
+        })
+    }
+
+    async fn close(&mut self, group: Group, draft: &mut Draft) -> Result<(), Failure> {
+        let Group {
+            span,
+            parts,
+            is_changed,
+        } = group;
+        if is_changed {
+            let bytes: Vec<&[u8]> = parts.iter().map(|part| &*part.bytes).collect();
+            let batches = Batches {
+                bytes: bytes.concat().into(),
+                aborted: parts.into_iter().flat_map(|part| part.aborted).collect(),
+            };
+            let block_bytes = self.facts.settings.limits.block_bytes;
+            let survey = Survey::of(&batches.bytes, block_bytes, self.facts.wall_ms);
+            let mut survey = survey.map_err(|why| {
+                Failure::Host(format!("compaction from offset {}: {why}", span.first))
+            })?;
+            assert_eq!(survey.span.end, span.end, "the last batch stays");
+            survey.span = Span {
+                max_timestamp_ms: survey.span.max_timestamp_ms,
+                ..span
+            };
+            let entry = self.write_object(batches, survey).await?;
+            draft.edit.entries.push(entry);
+        }
+        draft.head.exclusive_end = draft.head.exclusive_end.max(span.end);
+        Ok(())
+    }
+}
+
+impl Group {
+    fn join(mut self, mut next: Self) -> Self {
+        self.parts.append(&mut next.parts);
+        Self {
+            span: self.span.join(next.span),
+            parts: self.parts,
+            is_changed: true,
+        }
+    }
+}
+
+/// The object that a pass comes to. If retention has left none, the pass has reached its end.
+async fn next_object(pass: &mut Pass, draft: &mut Draft) -> Result<Option<Entry>, Failure> {
+    let from = pass.at.max(draft.head.start);
+    let found = draft.tree.find(from).await?.filter(|_| from < pass.end);
+    if found.is_none() {
+        pass.at = pass.at.max(pass.end);
+    }
+    Ok(found)
+}

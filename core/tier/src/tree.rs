@@ -1,0 +1,298 @@
+//! Reading and changing a manifest. A change writes new pages for the paths that it touches, and leaves the old tree as it is.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use chronik_model::tier::{Head, Link, ObjectId, Stamp};
+use chronik_model::{Offset, TopicPartition, mutant};
+
+use crate::ask::Batches;
+use crate::format::{self, MAX_SEALED_BYTES, Sealed};
+use crate::job::{Failure, Io};
+use crate::manifest::{AbortedList, Branch, Entry, Node, Page, Root, Span};
+use crate::name::{Kind, Name};
+
+/// The manifest of one head. It keeps one page of each height, so a walk in the order of offsets reads each page once.
+pub(crate) struct Tree {
+    io: Io,
+    partition: TopicPartition,
+    link: Option<Link>,
+    pub(crate) root: Root,
+    path: BTreeMap<u32, (ObjectId, Rc<[Node]>)>,
+}
+
+/// Writes the objects of one leader, each under a name of its own.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    pub(crate) partition: TopicPartition,
+    pub(crate) incarnation: u64,
+    /// The stamp of the next object.
+    pub(crate) next: Stamp,
+    /// A PUT has failed, so there may be an orphan.
+    pub(crate) has_littered: bool,
+}
+
+/// A change of a tree.
+#[derive(Debug, Default)]
+pub(crate) struct Edit {
+    /// Objects that end at or below this offset go.
+    pub(crate) start: Offset,
+    /// In the order of offsets. Each takes the place of the objects that it overlaps, or is appended.
+    pub(crate) entries: Vec<Entry>,
+}
+
+/// Something that a new tree no longer reaches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dropped {
+    /// This object alone.
+    Object(Kind, ObjectId),
+    /// A page with all that is under it.
+    Subtree(Branch),
+}
+
+impl Tree {
+    /// A tree without objects, and without a root in the bucket.
+    pub(crate) fn empty(io: &Io, partition: TopicPartition) -> Self {
+        Self {
+            io: io.clone(),
+            partition,
+            link: None,
+            root: Root::default(),
+            path: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) async fn open(
+        io: &Io,
+        partition: TopicPartition,
+        head: &Head,
+    ) -> Result<Self, Failure> {
+        let mut tree = Self::empty(io, partition);
+        if let Some(link) = &head.root {
+            tree.root = tree.linked(Kind::Root, link).await?;
+            tree.link = head.root;
+        }
+        Ok(tree)
+    }
+
+    pub(crate) async fn page(&mut self, branch: &Branch) -> Result<Rc<[Node]>, Failure> {
+        let id = branch.link.id;
+        if let Some((_, nodes)) = self.path.get(&branch.height).filter(|it| it.0 == id) {
+            return Ok(Rc::clone(nodes));
+        }
+        let name = Kind::Page.of(self.partition, id).to_string();
+        let range = 0..branch.link.bytes.into();
+        let nodes = self.io.get(&name, range, |it| branch.open(&it)).await?;
+        let nodes = Rc::from(nodes);
+        self.path.insert(branch.height, (id, Rc::clone(&nodes)));
+        Ok(nodes)
+    }
+
+    /// The nodes from the root down to the first object that ends behind `offset`.
+    pub(crate) async fn descend(&mut self, offset: Offset) -> Result<Vec<Node>, Failure> {
+        let pick = |nodes: &[Node]| nodes.get(Node::seek(nodes, offset, i64::MIN)?).cloned();
+        let mut path = Vec::from_iter(pick(&self.root.nodes));
+        while let Some(&Node::Page(branch)) = path.last() {
+            let Some(child) = pick(&self.page(&branch).await?) else {
+                unreachable!("a page ends where its branch says");
+            };
+            path.push(child);
+        }
+        Ok(path)
+    }
+
+    /// The first object that ends behind `offset`.
+    pub(crate) async fn find(&mut self, offset: Offset) -> Result<Option<Entry>, Failure> {
+        Ok(match self.descend(offset).await?.pop() {
+            Some(Node::Object(entry)) => Some(entry),
+            Some(Node::Page(_)) | None => None,
+        })
+    }
+
+    /// Bytes of the objects that end behind `offset`.
+    pub(crate) async fn bytes_from(&mut self, offset: Offset) -> Result<u64, Failure> {
+        let mut nodes: Rc<[Node]> = self.root.nodes.as_slice().into();
+        let mut bytes = 0;
+        loop {
+            let before = nodes.partition_point(|node| node.span().end <= offset);
+            let later = nodes.get(before..).unwrap_or_default();
+            let total = |nodes| Span::of(nodes).map_or(0, |it| it.bytes);
+            let Some((&Node::Page(branch), rest)) = later.split_first() else {
+                return Ok(total(later).saturating_add(bytes));
+            };
+            bytes = total(rest).saturating_add(bytes);
+            nodes = self.page(&branch).await?;
+        }
+    }
+
+    /// Whether the object belongs to this tree.
+    pub(crate) async fn reaches(&mut self, name: &Name) -> Result<bool, Failure> {
+        if name.kind == Kind::Root {
+            return Ok(self.link.is_some_and(|link| link.id == name.id));
+        }
+        let path = self.descend(name.id.first).await?;
+        let mut objects = path.iter().flat_map(Dropped::objects_of);
+        Ok(objects.any(|it| it == Dropped::Object(name.kind, name.id)))
+    }
+
+    /// A whole object, checked.
+    pub(crate) async fn read(&self, entry: &Entry) -> Result<Batches, Failure> {
+        let aborted = match &entry.aborted {
+            Some(link) => self.linked(Kind::Aborted, link).await?,
+            None => AbortedList::default(),
+        };
+        let name = Kind::Log.of(self.partition, entry.id).to_string();
+        let open = |bytes: Bytes| entry.verify(&bytes).map(|()| bytes);
+        Ok(Batches {
+            bytes: self.io.get(&name, 0..entry.span.bytes, open).await?,
+            aborted: aborted.0.0,
+        })
+    }
+
+    /// The nodes of the root after `edit`, with at most `fanout` of each height. The new pages are written, and the root is not.
+    pub(crate) async fn edited(
+        &mut self,
+        edit: &Edit,
+        fanout: usize,
+        writer: &mut Writer,
+        dropped: &mut Vec<Dropped>,
+    ) -> Result<Vec<Node>, Failure> {
+        let old = self.root.nodes.clone();
+        let end = old.last().map(|node| node.span().end);
+        let mut nodes = self.rewrite(&old, edit, writer, dropped).await?;
+        let is_new = |entry: &&Entry| !old.iter().any(|it| it.span().overlaps(entry.span));
+        let appended = edit.entries.iter().filter(is_new);
+        nodes.extend(appended.cloned().map(Node::Object));
+        assert!(nodes.last().is_none_or(|it| Some(it.span().end) >= end));
+        let mut height = 0;
+        while nodes.first().is_some_and(|it| it.height() >= height) {
+            let from = nodes.partition_point(|it| it.height() > height);
+            if nodes.partition_point(|it| it.height() >= height) - from > fanout {
+                let page = nodes.drain(from..from + fanout).collect();
+                nodes.insert(from, writer.page(&self.io, page).await?);
+            } else {
+                height += 1;
+            }
+        }
+        dropped.extend(self.link.map(|link| Dropped::Object(Kind::Root, link.id)));
+        Ok(nodes)
+    }
+
+    async fn rewrite(
+        &mut self,
+        nodes: &[Node],
+        edit: &Edit,
+        writer: &mut Writer,
+        dropped: &mut Vec<Dropped>,
+    ) -> Result<Vec<Node>, Failure> {
+        let mut kept = Vec::new();
+        for node in nodes {
+            let span = node.span();
+            let before = edit.entries.partition_point(|it| it.span.end <= span.first);
+            let successor = edit.entries.get(before).filter(|it| it.span.overlaps(span));
+            match node {
+                _ if successor.is_none() && node.oldest().end > edit.start => {
+                    kept.push(node.clone())
+                }
+                Node::Object(_) => {
+                    dropped.extend(Dropped::objects_of(node));
+                    // An entry stands where the first of those stood that it replaces.
+                    let is_first = |it: &&Entry| it.span.first == span.first;
+                    kept.extend(successor.filter(is_first).cloned().map(Node::Object));
+                }
+                Node::Page(branch) if successor.is_none() && span.end <= edit.start => {
+                    dropped.push(Dropped::Subtree(*branch));
+                }
+                Node::Page(branch) => {
+                    let children = self.page(branch).await?;
+                    let left = Box::pin(self.rewrite(&children, edit, writer, dropped)).await?;
+                    dropped.extend(Dropped::objects_of(node));
+                    if !left.is_empty() {
+                        kept.push(writer.page(&self.io, left).await?);
+                    }
+                }
+            }
+        }
+        Ok(kept)
+    }
+
+    async fn linked<T: Sealed>(&self, kind: Kind, link: &Link) -> Result<T, Failure> {
+        let name = kind.of(self.partition, link.id).to_string();
+        let range = 0..link.bytes.min(MAX_SEALED_BYTES).into();
+        self.io
+            .get(&name, range, |it| T::open_linked(&it, link))
+            .await
+    }
+}
+
+impl Writer {
+    /// Writes an object and reads it back. Each try has a new name: a PUT that has failed may arrive later, and damaged.
+    pub(crate) async fn put(
+        &mut self,
+        io: &Io,
+        kind: Kind,
+        first: Offset,
+        bytes: &Bytes,
+    ) -> Result<ObjectId, Failure> {
+        let mut last = None;
+        io.persist(async || {
+            let again = last.filter(|_| mutant!(ObjectNameUsedTwice));
+            let id = again.unwrap_or_else(|| self.name(first));
+            self.has_littered |= last.replace(id).is_some();
+            let name = kind.of(self.partition, id).to_string();
+            io.put_and_compare(&name, bytes).await.map(|()| id)
+        })
+        .await
+        .inspect_err(|_| self.has_littered = true)
+    }
+
+    pub(crate) async fn seal(
+        &mut self,
+        io: &Io,
+        kind: Kind,
+        first: Offset,
+        value: &impl Sealed,
+    ) -> Result<Link, Failure> {
+        let sealed = value.seal();
+        let bytes = u32::try_from(sealed.len()).ok();
+        let bytes = bytes.filter(|it| *it <= MAX_SEALED_BYTES).ok_or_else(|| {
+            Failure::Host(format!("the manifest has a part of {} bytes", sealed.len()))
+        })?;
+        Ok(Link {
+            id: self.put(io, kind, first, &sealed).await?,
+            bytes,
+            checksum: format::checksum(&sealed),
+        })
+    }
+
+    async fn page(&mut self, io: &Io, nodes: Vec<Node>) -> Result<Node, Failure> {
+        let first = nodes.first().expect("a page has nodes").span().first;
+        let page = Page(nodes);
+        let link = self.seal(io, Kind::Page, first, &page).await?;
+        Ok(Node::Page(
+            Branch::of(link, &page.0).expect("a page has nodes"),
+        ))
+    }
+
+    const fn name(&mut self, first: Offset) -> ObjectId {
+        let stamp = self.next;
+        self.next.number += 1;
+        ObjectId {
+            first,
+            stamp,
+            incarnation: self.incarnation,
+        }
+    }
+}
+
+impl Dropped {
+    /// The objects that a node names itself.
+    pub(crate) fn objects_of(node: &Node) -> impl Iterator<Item = Self> + use<> {
+        let (own, list) = match node {
+            Node::Object(entry) => (Self::Object(Kind::Log, entry.id), entry.aborted),
+            Node::Page(branch) => (Self::Object(Kind::Page, branch.link.id), None),
+        };
+        std::iter::once(own).chain(list.map(|link| Self::Object(Kind::Aborted, link.id)))
+    }
+}
