@@ -45,7 +45,7 @@ impl Replicas {
         }
         (fetched.high_watermark, fetched.log_start) = (log.high_watermark(), log.log_start);
         fetched.last_stable = log.last_stable_offset(fetched.high_watermark);
-        if (log.log_start..=log.log_end).contains(&part.offset) {
+        if (log.local_start..=log.log_end).contains(&part.offset) {
             return Ok(fetched.high_watermark);
         }
         // A consumer that takes this node for the leader would reset its position, which the leader may well have.

@@ -49,8 +49,8 @@ impl Shard {
 fn backlog(log: &PartitionLog, end: Option<Offset>, behind: Duration) -> Backlog {
     let bytes: u64 = log.segments.iter().map(|segment| segment.bytes).sum();
     let records_from = |from: Offset| u128::from(log.log_end.0.abs_diff(from.min(log.log_end).0));
-    let lacks = records_from(end.map_or(log.log_start, |end| end.max(log.log_start)));
-    let left = u128::from(bytes) * lacks / records_from(log.log_start).max(1);
+    let lacks = records_from(end.map_or(log.local_start, |end| end.max(log.local_start)));
+    let left = u128::from(bytes) * lacks / records_from(log.local_start).max(1);
     Backlog {
         partitions: 1,
         bytes,

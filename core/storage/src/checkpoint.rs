@@ -64,7 +64,7 @@ pub struct LogCheckpoint {
     pub cuts: Vec<CutCheckpoint>,
     /// Why the log can not be used, if so; it stays unusable until it is deleted.
     pub failed: Option<String>,
-    /// First offset that can be read; may be above the recovery point.
+    /// The local start of the log; may be above the recovery point.
     pub log_start: Offset,
     /// What lies below was compacted.
     pub clean_end: Offset,
@@ -101,7 +101,7 @@ impl LogCheckpoint {
             generation: log.journaled_generation(),
             cuts: pending_cuts(log),
             failed: log.failed.clone(),
-            log_start: log.log_start,
+            log_start: log.local_start,
             clean_end: log.compaction.clean_end,
             recovery_point,
             segments: segments.collect(),

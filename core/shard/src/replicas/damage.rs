@@ -113,7 +113,7 @@ impl Replicas {
         let (log, own) = (self.held_log(slot), self.view.as_ref()?.node_id);
         let has_successor = state.isr.iter().any(|node| *node != own);
         let bad_batch = self.damage.findings.get(&log.partition);
-        let bad_batch = bad_batch.filter(|it| has_successor && it.offset >= log.log_start);
+        let bad_batch = bad_batch.filter(|it| has_successor && it.offset >= log.local_start);
         let reason = bad_batch.map(|it| &it.reason);
         log.failed.as_ref().or(reason)
     }

@@ -2,7 +2,7 @@
 //! (KIP-534).
 //!
 //! ```text
-//!  log_start          clean_end                 active segment
+//!  local_start        clean_end                 active segment
 //!     |---- compacted ----|------ dirty ------|-- appends --|
 //!     |                   1. learn the newest offset of each key, as many as fit the map
 //!     |-- 2. copy, in groups of small segments, what is the newest of its key --|

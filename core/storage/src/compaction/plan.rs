@@ -81,9 +81,9 @@ impl Dirt {
 impl PartitionLog {
     /// First offset whose key compaction does not know.
     fn first_dirty(&self) -> Offset {
-        let first = self.compaction.clean_end.max(self.log_start);
+        let first = self.compaction.clean_end.max(self.local_start);
         if first > self.log_end {
-            self.log_start
+            self.local_start
         } else {
             first
         }

@@ -19,7 +19,7 @@ impl PartitionLog {
     #[must_use]
     pub fn newest(&self) -> Newest {
         // Of a segment that the log start lies in, the newest record may have been deleted, and others not.
-        let keeps_newest = |segment: &&Segment| segment.max_timestamp_offset >= self.log_start;
+        let keeps_newest = |segment: &&Segment| segment.max_timestamp_offset >= self.local_start;
         let kept = self.segments.iter().filter(keeps_newest);
         let times = kept.map(|segment| segment.max_timestamp_ms);
         Newest {
@@ -46,7 +46,7 @@ impl PartitionLog {
     /// `None` at the end of the log, and where no batch has a timestamp.
     #[must_use]
     pub fn time_bound(&self, offset: Offset) -> Option<i64> {
-        let offset = offset.max(self.log_start);
+        let offset = offset.max(self.local_start);
         if offset >= self.log_end {
             return None;
         }
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn what_was_deleted_counts_as_the_first_record_kept() {
         let mut log = log(20, 10);
-        log.log_start = Offset(4);
+        log.local_start = Offset(4);
         assert_eq!(log.time_bound(Offset(0)), log.time_bound(Offset(4)));
         assert_eq!(log.time_bound(Offset(0)), Some(2_400));
     }

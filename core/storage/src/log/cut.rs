@@ -50,7 +50,7 @@ impl PartitionLog {
         if end >= self.log_end {
             return self.log_end;
         }
-        if end <= self.log_start {
+        if end <= self.local_start {
             return end;
         }
         let segment = self.segment_of(end).expect("a log has a segment");
@@ -70,7 +70,7 @@ impl PartitionLog {
     pub(crate) fn is_as_restored(&self, epoch: LeaderEpoch, end: Offset) -> bool {
         let is_whole = |segment: &Segment| !segment.id().is_compacted();
         self.transactions.is_restored(epoch)
-            && self.log_start < end
+            && self.local_start < end
             && end < self.log_end
             && self.segment_of(end - 1).is_some_and(is_whole)
     }
@@ -95,11 +95,11 @@ impl PartitionLog {
             .collect()
     }
 
-    /// Forgets everything at and behind `end`, which is a batch boundary above the log start.
+    /// Forgets everything at and behind `end`, which is a batch boundary above the local start.
     pub(crate) fn truncate_to(&mut self, end: Offset) {
         self.generation += 1;
         assert!(
-            self.log_start < end && end < self.log_end,
+            self.local_start < end && end < self.log_end,
             "a truncation lies inside the log"
         );
         if !mutant!(TruncationKeepsProducers) {
@@ -156,7 +156,7 @@ impl PartitionLog {
         self.segments = VecDeque::from([Segment::new(start)]);
         self.tail = Tail::default();
         self.progress = Progress::at(start);
-        (self.log_start, self.log_end) = (start, start);
+        (self.log_start, self.local_start, self.log_end) = (start, start, start);
     }
 
     /// A cut at `end` is done, and all that an earlier generation still had in flight has arrived:

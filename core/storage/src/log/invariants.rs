@@ -21,8 +21,8 @@ impl PartitionLog {
     pub(crate) fn rules_of_ends(&self) -> [(&'static str, bool); 4] {
         [
             (
-                "the log start is below the end",
-                self.log_start <= self.log_end,
+                "the log start is below the local start, and that below the end",
+                self.log_start <= self.local_start && self.local_start <= self.log_end,
             ),
             (
                 "synced is below written",

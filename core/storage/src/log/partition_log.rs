@@ -1,7 +1,7 @@
 //! The state of one partition's log.
 //!
 //! ```text
-//!  log_start                     tail front      written_end      stable_end     log_end
+//!  local_start                   tail front      written_end      stable_end     log_end
 //!     |-------- segment files ------|---- in both ---|-- memory only --|-- in flight --|
 //!     |------------------ synced_end somewhere here --------------------|
 //! ```
@@ -54,8 +54,11 @@ pub struct PartitionLog {
     pub config: LogConfig,
     /// Whether a start would know the log id.
     pub(super) naming: Naming,
-    /// First offset that can be read.
+    /// First offset that clients can read, and that they are told. Leader epochs are kept from here on.
     pub log_start: Offset,
+    /// First offset that can be read from this disk. Checkpoints and the journal have this one. It equals the log start
+    /// while no other tier has records.
+    pub local_start: Offset,
     /// Offset of the next record.
     pub log_end: Offset,
     /// How far the records are committed, written and synced.
@@ -112,6 +115,7 @@ impl PartitionLog {
             config,
             naming: Naming::Unopened,
             log_start: start,
+            local_start: start,
             log_end: start,
             progress: Progress::at(start),
             switch: None,
@@ -425,16 +429,17 @@ impl PartitionLog {
         self.tail.all()
     }
 
-    /// Moves the log start up and lets go of what lies wholly before it. Returns the segments whose
+    /// Moves both starts up and lets go of what lies wholly before it. Returns the segments whose
     /// files can go; the active segment stays.
     pub(crate) fn advance_start(&mut self, start: Offset) -> Vec<SegmentId> {
         self.log_start = self.log_start.max(start.min(self.log_end));
+        self.local_start = self.local_start.max(self.log_start);
         self.epochs.truncate_start(self.log_start);
         let mut gone = Vec::new();
         while self
             .segments
             .get(1)
-            .is_some_and(|next| next.base_offset <= self.log_start)
+            .is_some_and(|next| next.base_offset <= self.local_start)
         {
             let whole = self
                 .segments
@@ -448,7 +453,7 @@ impl PartitionLog {
         let kept = self
             .segments
             .front()
-            .map_or(self.log_start, |segment| segment.base_offset);
+            .map_or(self.local_start, |segment| segment.base_offset);
         self.tail.evict_below(kept);
         self.drop_transactions_of_removed();
         gone

@@ -5,12 +5,12 @@ use chronik_model::Offset;
 use super::{PartitionLog, SegmentId};
 
 impl PartitionLog {
-    /// The last high watermark that was set or checkpointed, between the log start and the stable end. It is a hint: after
-    /// a crash it may be lower than it was. The log start if none was ever set.
+    /// The last high watermark that was set or checkpointed, between the local start and the stable end. It is a hint: after
+    /// a crash it may be lower than it was. The local start if none was ever set.
     #[must_use]
     pub fn high_watermark(&self) -> Offset {
-        let known = self.high_watermark.unwrap_or(self.log_start);
-        known.min(self.stable_end()).max(self.log_start)
+        let known = self.high_watermark.unwrap_or(self.local_start);
+        known.min(self.stable_end()).max(self.local_start)
     }
 
     /// End of the batches that a follower may read; at least the stable end. A crash may lose those behind the stable end.

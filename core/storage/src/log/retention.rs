@@ -76,15 +76,15 @@ impl Retention {
             let bytes = expired.map_or(0, |it| it.bytes) + segment.bytes;
             let excess = self.bytes.is_some_and(|most| total - bytes >= most);
             // One that was not closed or written yet when its records were deleted.
-            let is_left_over = end <= log.log_start;
+            let is_left_over = end <= log.local_start;
             if !(old || excess || is_left_over) || end > stable {
                 break;
             }
-            let start = end.max(log.log_start);
+            let start = end.max(log.local_start);
             let stated_ms = Some(segment.max_timestamp_ms).filter(|ms| *ms >= 0);
             expired = Some(Expired {
                 start,
-                offsets: start.since(log.log_start).unsigned_abs(),
+                offsets: start.since(log.local_start).unsigned_abs(),
                 bytes,
                 newest_ms: expired.and_then(|it| it.newest_ms).max(stated_ms),
             });

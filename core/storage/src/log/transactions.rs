@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  |-- segments with a list each --|-- aborted ones in memory --|-- open, or marker not committed --|
-//!  log_start                   filed_end                last stable offset                      log_end
+//!  local_start                 filed_end                last stable offset                      log_end
 //! ```
 //!
 //! A truncation above the high watermark takes back what is in memory. One below it may reopen transactions that are
@@ -69,7 +69,7 @@ impl Transactions {
 
 impl PartitionLog {
     /// End of what `read_committed` consumers may read, if `high_watermark` is that end for the others (rule X1). It is never
-    /// below the log start.
+    /// below the local start.
     #[must_use]
     #[inline]
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
@@ -86,7 +86,7 @@ impl PartitionLog {
         if let Some(reread) = &transactions.reread {
             end = end.min(reread.at);
         }
-        end.max(self.log_start)
+        end.max(self.local_start)
     }
 
     /// False while the store rereads the log. Until then the last stable offset is lower than it has to be, and no transaction

@@ -104,7 +104,8 @@ fn scan(
     let mut files = in_place(segment_files(disk, &directory)?, plan);
     files.drain(..removed(&files, plan));
     if let Some((id, _)) = files.first() {
-        (log.log_start, log.log_end) = (id.base_offset, id.base_offset);
+        (log.log_start, log.local_start) = (id.base_offset, id.base_offset);
+        log.log_end = id.base_offset;
         let mut first = Segment::new(id.base_offset);
         first.generation = id.generation;
         log.segments = [first].into();

@@ -71,7 +71,7 @@ impl Recovering {
         let mut log = PartitionLog::new(from.log_id, partition, directory, LogConfig::UNKNOWN);
         log.note_recovered();
         log.failed.clone_from(&from.failed);
-        log.log_start = from.log_start;
+        (log.log_start, log.local_start) = (from.log_start, from.log_start);
         log.epochs = from.epochs.clone();
         log.producers = from.producers.clone();
         log.transactions = Transactions::recovering(&from.transactions);
@@ -489,7 +489,7 @@ impl Recovering {
     ) -> Result<(), DiskError> {
         if self.log.failed.is_some() {
             // The start may be one that only the journal reaches.
-            self.set_end(self.log.log_end.max(self.log.log_start));
+            self.set_end(self.log.log_end.max(self.log.local_start));
             // A checkpoint may name no segment, but every log has one.
             self.log.active();
             // Nothing more is written of this log.
@@ -542,7 +542,7 @@ impl Recovering {
         }
         self.log.lower_high_watermark(self.log.log_end);
         self.log.forget_newest_from(self.log.log_end);
-        let open = self.plan.open_at(self.log.log_start);
+        let open = self.plan.open_at(self.log.local_start);
         self.log.resume_transactions(self.lowest_cut, open);
         reread(disk, &mut self.log, self.has_high_watermark)?;
         if self.has_high_watermark {

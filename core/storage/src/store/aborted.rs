@@ -132,7 +132,7 @@ impl LogStore {
             return Some(completion);
         };
         let is_same = |log: &&PartitionLog| {
-            log.generation == read.generation && log.log_start <= read.request.from
+            log.generation == read.generation && log.local_start <= read.request.from
         };
         let Some(log) = self.log_in(read.view).filter(is_same) else {
             return self.read_anew(&read, ticket);
@@ -151,7 +151,7 @@ impl LogStore {
     fn read_anew(&mut self, read: &CommittedRead, ticket: u64) -> Option<Completion> {
         let (View { slot, log_id, .. }, from) = (read.view, read.request.from);
         let log = self.same_log(slot, log_id);
-        let Some(log) = log.filter(|log| log.log_start <= from) else {
+        let Some(log) = log.filter(|log| log.local_start <= from) else {
             return Some(read_completion(from, &[], from, ticket));
         };
         let request = ReadRequest {

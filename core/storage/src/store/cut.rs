@@ -37,7 +37,7 @@ impl LogStore {
 
     fn truncate_at(&mut self, slot: LogSlot, end_offset: Offset, token: Option<u64>) {
         let log = self.held_mut(slot);
-        if end_offset <= log.log_start {
+        if end_offset <= log.local_start {
             return self.truncate_all(slot, end_offset, token);
         }
         let removes_records = end_offset < log.log_end;

@@ -51,11 +51,11 @@ impl LogStore {
         let query = TimestampQuery {
             timestamp_ms,
             newest,
-            from: log.log_start,
+            from: log.local_start,
             bound,
             start: Boundary {
                 position: 0,
-                offset: log.log_start,
+                offset: log.local_start,
             },
             end_position: 0,
             offsets: Offsets::Dense,

@@ -32,7 +32,7 @@ fn outline(log: &PartitionLog) -> String {
     let segments: Vec<_> = segments
         .map(|segment| format!("{} ({} bytes)", segment.base_offset.0, segment.bytes))
         .collect();
-    let (start, end) = (log.log_start.0, log.log_end.0);
+    let (start, end) = (log.local_start.0, log.log_end.0);
     format!("{start} to {end}, segments {}", segments.join(", "))
 }
 
@@ -60,7 +60,7 @@ fn check(log: &PartitionLog) -> Result<(), String> {
             "what is not in the tail is written",
             log.tail.newest().is_none()
                 || cutting
-                || log.tail_start() <= log.written_end().max(log.log_start),
+                || log.tail_start() <= log.written_end().max(log.local_start),
         ),
         (
             "only batches past the journal are held",
@@ -70,8 +70,8 @@ fn check(log: &PartitionLog) -> Result<(), String> {
         ("segments are in order", segments_in_order),
         ("a log has a segment", first.is_some()),
         (
-            "the log start has a segment",
-            first.is_none_or(|first| first.base_offset <= log.log_start),
+            "the local start has a segment",
+            first.is_none_or(|first| first.base_offset <= log.local_start),
         ),
         ("sizes of segments nest", sizes),
         (

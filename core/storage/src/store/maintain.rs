@@ -155,7 +155,7 @@ impl LogStore {
         let kept = log
             .segments
             .front()
-            .map_or(log.log_start, |segment| segment.base_offset);
+            .map_or(log.local_start, |segment| segment.base_offset);
         // Segments go only when written whole, and what is removed needs no sync.
         log.progress.sync(kept.min(log.written_end()));
         log.invariants();
@@ -177,7 +177,7 @@ impl LogStore {
     pub fn remove_emptied(&mut self, slot: LogSlot) {
         let Some(log) = self.log(slot) else { return };
         let next = log.segments.get(1).map(|segment| segment.base_offset);
-        let start = log.log_start;
+        let start = log.local_start;
         if next.unwrap_or(log.log_end) > start {
             return;
         }
@@ -202,7 +202,7 @@ impl LogStore {
     fn journal_producers_below(&mut self, slot: LogSlot, start_offset: Offset) {
         let log = self.held(slot);
         let open = log.transactions_open_at(start_offset);
-        for (producer_id, entry) in log.producers.entries_in(log.log_start..start_offset) {
+        for (producer_id, entry) in log.producers.entries_in(log.local_start..start_offset) {
             self.journal_control(slot, &Operation::Producer { producer_id, entry }, None);
         }
         for transaction in open {

@@ -70,7 +70,9 @@ impl LogStore {
         if mutant!(RetentionHidesSegment)
             && log.config.cleanup_delete
             && log.config.retention_ms.is_some()
-            && let Some(from) = log.next_base(log.log_start).filter(|it| *it > request.from)
+            && let Some(from) = log
+                .next_base(log.local_start)
+                .filter(|it| *it > request.from)
         {
             return self.read(slot, &ReadRequest { from, ..*request }, ticket);
         }
@@ -239,8 +241,8 @@ impl LogStore {
         ticket: u64,
     ) -> Option<Completion> {
         let log = self.same_log(slot, log_id);
-        let replaced =
-            log.is_some_and(|log| log.segment(segment).is_none() && request.from >= log.log_start);
+        let replaced = log
+            .is_some_and(|log| log.segment(segment).is_none() && request.from >= log.local_start);
         let next = self.same_log(slot, log_id).and_then(|log| {
             if replaced {
                 // Compaction has put another segment in its place, which may reach further.

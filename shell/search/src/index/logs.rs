@@ -75,7 +75,7 @@ impl HeldLog<'_> {
 
 impl Log for HeldLog<'_> {
     fn committed(&self) -> Range<Offset> {
-        self.log.log_start..self.high_watermark
+        self.log.local_start..self.high_watermark
     }
 
     fn end(&self) -> Offset {

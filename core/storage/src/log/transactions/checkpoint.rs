@@ -33,7 +33,7 @@ impl TransactionsCheckpoint {
     pub(crate) fn unread(log: &PartitionLog) -> Self {
         Self {
             is_behind: log.transactions.newest_seen.is_some(),
-            ..Self::none(log.log_start)
+            ..Self::none(log.local_start)
         }
     }
 

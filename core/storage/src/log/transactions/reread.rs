@@ -146,7 +146,7 @@ impl PartitionLog {
     ///
     /// `cut` is the lowest end that the log had since the checkpoint. `open_at_start` is from the journal.
     pub(crate) fn resume_transactions(&mut self, cut: Offset, open_at_start: &[OpenTransaction]) {
-        let (start, end) = (self.log_start, self.log_end);
+        let (start, end) = (self.local_start, self.log_end);
         let reread = self.transactions.reread.as_ref();
         let was_behind = reread.is_some_and(|it| it.is_needed);
         let known_end = reread.map_or(end, |it| it.at).min(cut).min(end);
@@ -202,7 +202,7 @@ impl PartitionLog {
     /// Base of the segment that holds `offset`, or of the first one.
     pub(super) fn base_of(&self, offset: Offset) -> Offset {
         let segment = self.segment_of(offset);
-        segment.map_or(self.log_start, |it| it.base_offset)
+        segment.map_or(self.local_start, |it| it.base_offset)
     }
 
     /// End of the segments that compaction wrote.
