@@ -112,16 +112,12 @@ impl TopicConfig {
             min_cleanable_dirty_ratio: topic.fraction("min.cleanable.dirty.ratio"),
             min_compaction_lag_ms: topic.number("min.compaction.lag.ms"),
             min_insync_replicas: topic.number("min.insync.replicas"),
-            unclean_leader_election: topic
-                .text("unclean.leader.election.enable")
-                .eq_ignore_ascii_case("true"),
+            unclean_leader_election: topic.is_on("unclean.leader.election.enable"),
             retention_bytes: topic
                 .limit("retention.bytes")
                 .and_then(|limit| u64::try_from(limit).ok()),
             retention_ms: topic.limit("retention.ms"),
-            search_index: topic
-                .text("chronik.search.enable")
-                .eq_ignore_ascii_case("true"),
+            search_index: topic.is_on("chronik.search.enable"),
             segment_bytes: topic.number("segment.bytes"),
             segment_ms: topic.number("segment.ms"),
             throttled_leaders: topic.items("leader.replication.throttled.replicas"),
@@ -160,29 +156,33 @@ pub(super) fn effective<'a>(
     }
 }
 
-struct Topic<'a> {
-    overrides: &'a BTreeMap<String, String>,
-    layers: &'a Layers<'a>,
+pub(super) struct Topic<'a> {
+    pub(super) overrides: &'a BTreeMap<String, String>,
+    pub(super) layers: &'a Layers<'a>,
 }
 
 impl Topic<'_> {
-    fn text(&self, name: &str) -> Cow<'_, str> {
+    pub(super) fn text(&self, name: &str) -> Cow<'_, str> {
         topic_key(name).map_or_else(Cow::default, |key| {
             effective(key, self.overrides, self.layers)
         })
     }
 
-    fn number<T: TryFrom<i64> + Default>(&self, name: &str) -> T {
+    pub(super) fn number<T: TryFrom<i64> + Default>(&self, name: &str) -> T {
         number(&self.text(name))
     }
 
     /// A bound whose negative values mean that there is none.
-    fn limit(&self, name: &str) -> Option<i64> {
+    pub(super) fn limit(&self, name: &str) -> Option<i64> {
         Some(self.number(name)).filter(|limit| *limit >= 0)
     }
 
-    fn items(&self, name: &str) -> BTreeSet<String> {
+    pub(super) fn items(&self, name: &str) -> BTreeSet<String> {
         list_items(&self.text(name)).map(str::to_owned).collect()
+    }
+
+    pub(super) fn is_on(&self, name: &str) -> bool {
+        self.text(name).eq_ignore_ascii_case("true")
     }
 
     fn fraction(&self, name: &str) -> f64 {

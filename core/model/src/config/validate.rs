@@ -126,7 +126,7 @@ pub fn validate_topic(
             high_value: config.max_compaction_lag_ms,
         });
     }
-    Ok(())
+    super::TopicTiering::check(overrides, layers)
 }
 
 /// Checks that the broker key `name` can be set to `value` while the broker runs (KIP-226). A key that may be that of a
