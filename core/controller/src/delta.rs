@@ -21,6 +21,10 @@ pub struct MetadataDelta {
     pub acls_changed: bool,
     /// A mirror changed, or what a topic keeps of one, or a fence.
     pub mirrors_changed: bool,
+    /// Tiered partitions with another head, committed or published.
+    pub heads_changed: BTreeSet<TopicPartition>,
+    /// The catalogs of tiered storage changed, or the deleted topics that still have objects.
+    pub catalogs_changed: bool,
     /// New topics.
     pub topics_created: BTreeSet<TopicId>,
     /// Topics that are gone, as they last were.

@@ -23,6 +23,7 @@ use crate::mirrors::{LogCuts, Mirrors};
 use crate::moves::Move;
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 use crate::restore::Restore;
+use crate::tiers::Tiers;
 use crate::turn::Turn;
 
 /// In a cluster the metadata always sets this key for all brokers, so that leaders and controller agree on it.
@@ -63,6 +64,7 @@ pub struct MetadataImage {
     /// The last one, also if it is over.
     pub(crate) turn: Option<Turn>,
     pub(crate) mirrors: Mirrors,
+    pub(crate) tiers: Tiers,
 }
 
 /// A registered broker.
@@ -235,6 +237,7 @@ impl Default for MetadataImage {
             retired_epoch: LeaderEpoch(0),
             turn: None,
             mirrors: Mirrors::default(),
+            tiers: Tiers::default(),
         }
     }
 }

@@ -44,6 +44,7 @@ mod request_codec;
 mod restore;
 mod snapshot;
 mod succession;
+mod tiers;
 mod topics;
 mod topics_create;
 mod turn;
@@ -102,5 +103,6 @@ pub use snapshot::{
     METADATA_SNAPSHOT_FORMAT_VERSION, SnapshotError, decode_snapshot, encode_snapshot,
     members_of_snapshot,
 };
+pub use tiers::{TierRecord, TierRequest};
 pub use topics_create::{MAX_PARTITIONS_PER_REQUEST, MAX_PARTITIONS_PER_TOPIC};
 pub use turn::{Turn, TurnRequest, TurnStage};

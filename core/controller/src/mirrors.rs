@@ -253,6 +253,7 @@ impl MetadataImage {
 
     fn has_had_topic_id(&self, topic_id: TopicId) -> bool {
         self.topic(topic_id).is_some()
+            || self.tiers.is_buried(topic_id)
             || (self.mirrors.retired_ids.contains(&topic_id) && !mutant!(DeletedIdReturns))
     }
 }
@@ -271,10 +272,10 @@ impl Mirrors {
     }
 }
 
-/// The rest of a record or request, which has the bytes of API 10008.
+/// The rest of a record or request, which has big-endian fields as API 10008 has.
 pub(crate) fn decode_rest<T: Field>(reader: &mut Reader<'_>) -> Result<T, DecodeError> {
     let rest = Bytes::copy_from_slice(reader.bytes(reader.rest().len())?);
     // As all metadata, it has one form only.
     let value = T::decode(&rest).ok().filter(|it| it.encode() == rest);
-    value.ok_or(DecodeError::Invalid("mirror"))
+    value.ok_or(DecodeError::Invalid("body"))
 }

@@ -32,6 +32,7 @@ use crate::logins::codec::{FIRST_LOGIN_RECORD, LAST_LOGIN_RECORD};
 use crate::members::Members;
 use crate::mirrors::{MirrorRecord, decode_rest};
 use crate::restore::Restore;
+use crate::tiers::TierRecord;
 use crate::turn::Turn;
 use partition::{decode_partition, encode_partition, has_failover_fields, has_move_fields};
 
@@ -100,6 +101,8 @@ pub enum MetadataRecord {
     Turn(Turn),
     /// A change of what is kept for mirrors, of several sorts. Level 1.
     Mirror(MirrorRecord),
+    /// A change of what is kept for tiered storage, of several sorts. Level 1.
+    Tier(TierRecord),
     /// The whole new list of members. It is the first record of its entry or snapshot, where consensus looks for it.
     Members(Members),
     /// A broker without replicas is gone for good.
@@ -296,6 +299,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
         | BROKER_SET_ASIDE
         | TURN
         | MIRROR
+        | TIER
         | GROUP_CONFIG_SET
         | CONFIG_CHANGED
         | FIRST_LOGIN_RECORD..=LAST_LOGIN_RECORD
@@ -331,6 +335,7 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::BrokerSetAside { .. } => BROKER_SET_ASIDE,
         MetadataRecord::Turn(_) => TURN,
         MetadataRecord::Mirror(_) => MIRROR,
+        MetadataRecord::Tier(_) => TIER,
         MetadataRecord::Login(record) => record.kind(),
         MetadataRecord::EpochRetired(_) => EPOCH_RETIRED,
         MetadataRecord::TransactionVersion(_) => TRANSACTION_VERSION,
@@ -345,6 +350,7 @@ fn encode_body(record: &MetadataRecord, out: &mut Writer) {
         MetadataRecord::Members(members) => members.encode(out),
         MetadataRecord::Turn(turn) => turn.encode(out),
         MetadataRecord::Mirror(record) => out.raw(&record.encode()),
+        MetadataRecord::Tier(record) => out.raw(&record.encode()),
         MetadataRecord::BrokerUnregistered { node_id } => out.i32(node_id.0),
         MetadataRecord::BrokerSetAside { node_id, aside } => {
             out.i32(node_id.0);
@@ -460,6 +466,7 @@ fn decode_body(
         MEMBERS => MetadataRecord::Members(Members::decode(body)?),
         TURN => MetadataRecord::Turn(Turn::decode(body)?),
         MIRROR => MetadataRecord::Mirror(decode_rest(body)?),
+        TIER => MetadataRecord::Tier(decode_rest(body)?),
         BROKER_UNREGISTERED => MetadataRecord::BrokerUnregistered {
             node_id: NodeId(body.i32()?),
         },
@@ -588,6 +595,7 @@ const ACL_DELETED: u8 = 14;
 const LEVEL_RAISED: u8 = 32;
 const TURN: u8 = 33;
 const MIRROR: u8 = 34;
+const TIER: u8 = 35;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
 const CONFIG_CHANGED: u8 = IGNORABLE | 3;

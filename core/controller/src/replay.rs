@@ -33,7 +33,7 @@ pub enum ReplayError {
     #[error("partition {} does not fit a topic with {} partitions", .0.0, .1)]
     NoPartition(PartitionIndex, usize),
     /// A record that the cluster's level does not have.
-    #[error("a record of mirrors stands before level 1")]
+    #[error("a record of mirrors or of tiered storage stands before level 1")]
     BeforeLevel,
     /// Producer ids that would be handed out twice.
     #[error("producer ids from {} on were already free at {}", .next.0, .was.0)]
@@ -111,7 +111,9 @@ impl MetadataImage {
                 self.config_history.replay(changed);
                 Ok(())
             }
-            MetadataRecord::TopicDeleted { topic_id } => self.delete_topic(*topic_id, delta),
+            MetadataRecord::TopicDeleted { topic_id } => {
+                self.delete_topic(*topic_id, offset, delta)
+            }
             MetadataRecord::TopicRestored { topic_id, restore } => {
                 self.topic_mut(*topic_id)?.restore = Some(*restore);
                 delta.topic_configs_changed.insert(*topic_id);
@@ -134,6 +136,7 @@ impl MetadataImage {
                 Ok(())
             }
             MetadataRecord::Mirror(record) => self.replay_mirror(record, delta),
+            MetadataRecord::Tier(record) => self.replay_tier(record, delta),
             MetadataRecord::Login(record) => {
                 self.logins.replay(record);
                 Ok(())
@@ -312,6 +315,7 @@ impl MetadataImage {
     fn delete_topic(
         &mut self,
         topic_id: TopicId,
+        offset: Offset,
         delta: &mut MetadataDelta,
     ) -> Result<(), ReplayError> {
         let topic = self
@@ -325,6 +329,7 @@ impl MetadataImage {
         let epochs = topic.partitions.iter().map(|state| state.leader_epoch);
         self.retired_epoch = epochs.fold(self.retired_epoch, LeaderEpoch::max);
         self.retire_topic_id(topic_id);
+        self.tiers.bury(&topic, offset, delta);
         delta.topic_deleted(topic);
         Ok(())
     }

@@ -49,6 +49,8 @@ pub enum ControllerRequest {
     Turn(TurnRequest),
     /// Changes a mirror and its topics; the reply is `Partitions`, with a result for the mirror and one per change. Level 1.
     Mirror(chronik_model::mirror::MirrorChange),
+    /// Changes a head or the catalogs of tiered storage; the reply is `Partitions`, with one result. Level 1.
+    Tier(crate::tiers::TierRequest),
     /// AlterPartitionReassignments.
     Reassign(Reassign),
     /// ElectLeaders.

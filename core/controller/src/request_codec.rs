@@ -97,6 +97,7 @@ impl ControllerRequest {
                 out.u8(MIRROR);
                 out.raw(&chronik_model::codec::field::Field::encode(change));
             }
+            Self::Tier(request) => request.encode_with_kind(&mut out),
             Self::Reassign(request) => {
                 out.u8(REASSIGN);
                 request.encode(&mut out);
@@ -162,6 +163,7 @@ fn decode_request(reader: &mut Reader<'_>) -> Result<ControllerRequest, DecodeEr
         RAISE_LEVEL => ControllerRequest::RaiseLevel(RaiseLevel::decode(reader)?),
         TURN => ControllerRequest::Turn(TurnRequest::decode(reader)?),
         MIRROR => ControllerRequest::Mirror(crate::mirrors::decode_rest(reader)?),
+        TIER => ControllerRequest::Tier(crate::mirrors::decode_rest(reader)?),
         REASSIGN => ControllerRequest::Reassign(Reassign::decode(reader)?),
         ELECT_LEADERS => ControllerRequest::ElectLeaders(ElectLeaders::decode(reader)?),
         kind @ FIRST_LOGIN_REQUEST..=LAST_LOGIN_REQUEST => {
@@ -409,6 +411,7 @@ const SET_TRANSACTION_VERSION: u8 = 57;
 pub(crate) const RAISE_LEVEL: u8 = 58;
 pub(crate) const TURN: u8 = 59;
 pub(crate) const MIRROR: u8 = 60;
+pub(crate) const TIER: u8 = 61;
 const REASSIGN: u8 = 15;
 const ELECT_LEADERS: u8 = 16;
 const BEGIN_RESTORE: u8 = 20;

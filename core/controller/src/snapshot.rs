@@ -127,6 +127,7 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
         write_topic(topic, &mut write);
     }
     (image.mirrors.records().map(MetadataRecord::Mirror)).for_each(&mut write);
+    (image.tiers.records().map(MetadataRecord::Tier)).for_each(&mut write);
     let acls = image.acls().iter();
     for acl in acls.filter(|_| !mutant!(SnapshotForgetsAcls)) {
         write(MetadataRecord::AclCreated(acl.clone()));

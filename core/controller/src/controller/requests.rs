@@ -128,10 +128,7 @@ impl Controller {
                 offset: applied,
             });
         } else {
-            let is_own = matches!(
-                request,
-                ControllerRequest::RegisterBroker(_) | ControllerRequest::AllocateProducerIds(_)
-            );
+            let is_own = is_of_a_node(request);
             assert!(active.waiting.back().is_none_or(|it| it.offset <= offset));
             active.waiting.push_back(Waiting {
                 offset,
@@ -219,6 +216,16 @@ impl Controller {
     }
 }
 
+/// Whether a node asks for itself. No client can then go on at a broker that lacks the change.
+const fn is_of_a_node(request: &ControllerRequest) -> bool {
+    matches!(
+        request,
+        ControllerRequest::RegisterBroker(_)
+            | ControllerRequest::AllocateProducerIds(_)
+            | ControllerRequest::Tier(_)
+    )
+}
+
 /// Whether a request gets an entry even if it changes nothing. A deposed controller may have missed the very ACL, quota or
 /// user that the request takes back, and only a commit shows that it is not deposed.
 const fn changes_access(request: &ControllerRequest) -> bool {
@@ -257,6 +264,7 @@ fn handle(
         ControllerRequest::Mirror(request) => {
             crate::mirrors::changes::decide(context, rng, request, next_offset)
         }
+        ControllerRequest::Tier(request) => crate::tiers::decide(context, request, next_offset),
         ControllerRequest::Reassign(request) => reassign(context, request),
         ControllerRequest::Login(request) => crate::logins::requests::decide(context, request),
         ControllerRequest::ElectLeaders(request) => elect_leaders(context, request),

@@ -48,6 +48,7 @@ impl Form<'_> {
             // Level 1.
             Self::Record(24 | 32 | 33, 0) => ONE,
             Self::Record(34, 0) | Self::Question(60) | Self::Request(10_008, 0) => ONE,
+            Self::Record(35, 0) | Self::Question(61) => ONE,
             Self::JournalOperation(14) | Self::File("checkpoint", 5) => ONE,
             Self::Cause(14 | 15) => ONE,
             Self::Field("readings") => ONE,

@@ -1,0 +1,309 @@
+//! What the metadata keeps for tiered storage: the heads of partitions, the catalogs, and deleted topics that still have objects.
+//!
+//! The rules are those of [`Heads::after`] and [`Catalogs::apply`].
+
+use bytes::Bytes;
+use chronik_model::codec::field::Field;
+use chronik_model::config::broker_key;
+use chronik_model::tier::{CatalogChange, Catalogs, Commit, HeadChange, Heads, Refusal};
+use chronik_model::{ErrorCode, Form, Level, NodeId, Offset, TopicId, TopicPartition, fields};
+use imbl::OrdMap;
+
+use crate::codec::Writer;
+use crate::controller::{Context, Outcome};
+use crate::delta::MetadataDelta;
+use crate::image::{MetadataImage, TopicImage};
+use crate::record::{ConfigSet, ConfigTarget, MetadataRecord, encode_batch};
+use crate::replay::ReplayError;
+use crate::request::{ControllerReply, RequestError};
+use crate::request_codec::TIER;
+
+/// The code that each refusal travels as.
+const REFUSALS: [(Refusal, ErrorCode); 6] = [
+    (Refusal::NotLeader, ErrorCode::FencedLeaderEpoch),
+    (Refusal::Overtaken, ErrorCode::InvalidUpdateVersion),
+    (Refusal::Unpublished, ErrorCode::OperationNotAttempted),
+    (Refusal::Backwards, ErrorCode::InvalidRequest),
+    (Refusal::Foreign, ErrorCode::InconsistentClusterId),
+    (Refusal::Unknown, ErrorCode::CorruptMessage),
+];
+
+/// What a leader or the publisher of catalogs asks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TierRequest {
+    /// A leader changes the head of its partition.
+    Commit {
+        /// The partition.
+        partition: TopicPartition,
+        /// Who asks for what.
+        commit: Box<Commit>,
+    },
+    /// The controller's node takes a step towards the next catalog.
+    Catalog {
+        /// The node that takes itself for the controller.
+        node_id: NodeId,
+        /// The step.
+        change: CatalogChange,
+    },
+    /// A deleted topic has no objects any more.
+    Purged(TopicId),
+}
+
+/// One change of what is kept for tiered storage. Level 1.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TierRecord {
+    /// The whole new state of a partition.
+    Heads {
+        /// The partition.
+        partition: TopicPartition,
+        /// Its heads.
+        heads: Box<Heads>,
+    },
+    /// The whole new state of the catalogs.
+    Catalogs(Catalogs),
+    /// A catalog has all heads and deletions of the entries below this offset.
+    Published(Offset),
+    /// A topic with heads was deleted. In the log its deletion says so, and this record only takes that back.
+    Deleted {
+        /// The topic.
+        topic_id: TopicId,
+        /// The offset of its deletion; `None` once its objects are gone.
+        at: Option<Offset>,
+    },
+}
+
+fields!(enum TierRequest {
+    0 => Commit { partition, commit },
+    1 => Catalog { node_id, change },
+    2 => Purged(topic_id),
+});
+fields!(enum TierRecord {
+    0 => Heads { partition, heads },
+    1 => Catalogs(catalogs),
+    2 => Published(as_of),
+    3 => Deleted { topic_id, at },
+});
+
+/// The part of an image for tiered storage. It lies beside the topics, so that a commit copies no list of partitions.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Tiers {
+    heads: OrdMap<TopicPartition, Box<Heads>>,
+    catalogs: Catalogs,
+    published_below: Offset,
+    deleted: OrdMap<TopicId, Offset>,
+}
+
+impl MetadataImage {
+    /// The heads of a partition, if it is or was tiered.
+    #[must_use]
+    pub fn heads(&self, partition: TopicPartition) -> Option<&Heads> {
+        self.tiers.heads.get(&partition).map(|it| &**it)
+    }
+
+    /// Which catalogs are this cluster's.
+    #[must_use]
+    pub const fn catalogs(&self) -> &Catalogs {
+        &self.tiers.catalogs
+    }
+
+    /// The deleted topics that may still have objects, each with whether a published catalog says that it is deleted.
+    pub fn deleted_tiered_topics(&self) -> impl Iterator<Item = (TopicId, bool)> {
+        let deleted = self.tiers.deleted.iter();
+        deleted.map(|(topic_id, at)| (*topic_id, *at < self.tiers.published_below))
+    }
+
+    /// What a catalog has beside the topics, as one entry each: settings of the cluster and of groups, ACLs and quotas.
+    /// A key that is secret, or that may be because only a plug-in knows it, is left out.
+    pub fn catalog_entries(&self) -> impl Iterator<Item = Bytes> {
+        let set = |target, (key, value): (&String, &String)| {
+            let (key, value) = (key.clone(), Some(value.clone()));
+            MetadataRecord::ConfigSet(ConfigSet { target, key, value })
+        };
+        let of_cluster = (self.broker_configs(None).into_iter().flatten())
+            .filter(|(key, _)| broker_key(key).is_some_and(|it| !it.sensitive()))
+            .map(move |pair| set(ConfigTarget::Broker(None), pair));
+        let of_groups = self.groups_with_configs().flat_map(move |(id, configs)| {
+            (configs.iter()).map(move |pair| set(ConfigTarget::Group(id.clone()), pair))
+        });
+        let acls = (self.acls().iter()).map(|acl| MetadataRecord::AclCreated(acl.clone()));
+        let all = of_cluster.chain(of_groups).chain(acls);
+        all.chain(crate::quotas::records(self.quotas()))
+            .map(|record| encode_batch(&[record]))
+    }
+
+    pub(crate) fn replay_tier(
+        &mut self,
+        record: &TierRecord,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ReplayError> {
+        if self.level < Level::ONE {
+            return Err(ReplayError::BeforeLevel);
+        }
+        match record {
+            TierRecord::Heads { partition, heads } => {
+                let topic = self.topic(partition.topic_id);
+                let topic = topic.ok_or(ReplayError::NoTopic(partition.topic_id))?;
+                if topic.partition(partition.partition).is_none() {
+                    return Err(ReplayError::NoPartition(
+                        partition.partition,
+                        topic.partitions.len(),
+                    ));
+                }
+                self.tiers.heads.insert(*partition, heads.clone());
+                delta.heads_changed.insert(*partition);
+                return Ok(());
+            }
+            TierRecord::Catalogs(catalogs) => self.tiers.catalogs = catalogs.clone(),
+            TierRecord::Published(as_of) => self.tiers.publish(*as_of, delta),
+            TierRecord::Deleted { topic_id, at } => {
+                match at {
+                    Some(at) => self.tiers.deleted.insert(*topic_id, *at),
+                    None => self.tiers.deleted.remove(topic_id),
+                };
+            }
+        }
+        delta.catalogs_changed = true;
+        Ok(())
+    }
+}
+
+impl Tiers {
+    /// The records that give an image with its topics this state.
+    pub(crate) fn records(&self) -> impl Iterator<Item = TierRecord> {
+        let catalogs = (self.catalogs != Catalogs::default()).then(|| self.catalogs.clone());
+        let published = Some(self.published_below).filter(|it| *it != Offset::ZERO);
+        let heads = self
+            .heads
+            .iter()
+            .map(|(partition, heads)| TierRecord::Heads {
+                partition: *partition,
+                heads: heads.clone(),
+            });
+        let deleted = self
+            .deleted
+            .iter()
+            .map(|(topic_id, at)| TierRecord::Deleted {
+                topic_id: *topic_id,
+                at: Some(*at),
+            });
+        // The heads come after the publication, which would change them.
+        (catalogs.map(TierRecord::Catalogs).into_iter())
+            .chain(published.map(TierRecord::Published))
+            .chain(heads)
+            .chain(deleted)
+    }
+
+    /// The topic is deleted by the entry at `at`.
+    pub(crate) fn bury(&mut self, topic: &TopicImage, at: Offset, delta: &mut MetadataDelta) {
+        for partition in topic.identities() {
+            if self.heads.remove(&partition).is_some() {
+                self.deleted.insert(topic.id, at);
+                delta.heads_changed.remove(&partition);
+                delta.catalogs_changed = true;
+            }
+        }
+    }
+
+    /// Whether the folder of this id is still being emptied.
+    pub(crate) fn is_buried(&self, topic_id: TopicId) -> bool {
+        self.deleted.contains_key(&topic_id)
+    }
+
+    fn publish(&mut self, as_of: Offset, delta: &mut MetadataDelta) {
+        self.published_below = as_of;
+        for (partition, before) in &self.heads.clone() {
+            let mut heads = **before;
+            heads.publish(as_of);
+            if heads != **before {
+                self.heads.insert(*partition, Box::new(heads));
+                delta.heads_changed.insert(*partition);
+            }
+        }
+    }
+}
+
+impl TierRequest {
+    pub(crate) fn encode_with_kind(&self, out: &mut Writer) {
+        out.u8(TIER);
+        out.raw(&self.encode());
+    }
+}
+
+impl RequestError {
+    /// The refusal that the answer to a [`TierRequest`] stands for, if it is one.
+    #[must_use]
+    pub fn tier_refusal(&self) -> Option<Refusal> {
+        let found = REFUSALS.iter().find(|(_, code)| *code == self.code);
+        found.map(|(refusal, _)| *refusal)
+    }
+}
+
+/// `at` is where the records will be. Every yes has a record: only its commit shows that this controller is not deposed.
+pub(crate) fn decide(context: &Context<'_>, request: &TierRequest, at: Offset) -> Outcome {
+    let allowed = (context.image.level()).allows("tiered storage", Form::Question(TIER).level());
+    let allowed = allowed.map_err(|why| RequestError::new(ErrorCode::UnsupportedVersion, why));
+    let decided = allowed.and_then(|()| {
+        records_of(context, request, at).map_err(|refusal| {
+            let known = REFUSALS.iter().find(|(known, _)| *known == refusal);
+            RequestError::new(
+                known.expect("each refusal has a code").1,
+                refusal.to_string(),
+            )
+        })
+    });
+    let (records, result) = match decided {
+        Ok(records) => (records, Ok(())),
+        Err(error) => (Vec::new(), Err(error)),
+    };
+    Outcome {
+        records: records.into_iter().map(MetadataRecord::Tier).collect(),
+        reply: ControllerReply::Partitions(vec![result]),
+    }
+}
+
+fn records_of(
+    context: &Context<'_>,
+    request: &TierRequest,
+    at: Offset,
+) -> Result<Vec<TierRecord>, Refusal> {
+    let image = context.image;
+    match *request {
+        TierRequest::Commit {
+            partition,
+            ref commit,
+        } => {
+            let state = image.partition(partition).ok_or(Refusal::NotLeader)?;
+            let leadership = (state.leader.ok_or(Refusal::NotLeader)?, state.leader_epoch);
+            if image.catalogs().is_stopped && matches!(commit.change, HeadChange::Next(_)) {
+                return Err(Refusal::Foreign);
+            }
+            let heads = Box::new(Heads::after(
+                image.heads(partition),
+                leadership,
+                commit,
+                at,
+            )?);
+            Ok(vec![TierRecord::Heads { partition, heads }])
+        }
+        TierRequest::Catalog { node_id, .. } if node_id != context.node_id => {
+            Err(Refusal::Overtaken)
+        }
+        TierRequest::Catalog { change, .. } => {
+            let mut catalogs = image.catalogs().clone();
+            let published = catalogs.apply(change, at)?.map(TierRecord::Published);
+            Ok([TierRecord::Catalogs(catalogs)]
+                .into_iter()
+                .chain(published)
+                .collect())
+        }
+        TierRequest::Purged(topic_id) => {
+            if image
+                .deleted_tiered_topics()
+                .any(|it| it == (topic_id, false))
+            {
+                return Err(Refusal::Unpublished);
+            }
+            Ok(vec![TierRecord::Deleted { topic_id, at: None }])
+        }
+    }
+}
