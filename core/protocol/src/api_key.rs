@@ -145,7 +145,7 @@ api_keys! {
     Turn = 10_007 flexible NEVER,
     Mirror = 10_008 flexible NEVER,
     Handover = 10_009 flexible NEVER,
-    Registry = 10_010 flexible NEVER,
+    Registry = 10_011 flexible NEVER,
 }
 
 impl ApiKey {

@@ -1,4 +1,4 @@
-//! Registry (API 10010, Chronik's own), v0: calls of the schema registry, and the steps by which nodes keep its topic.
+//! Registry (API 10011, Chronik's own), v0: calls of the schema registry, and the steps by which nodes keep its topic.
 //!
 //! - `Call` goes to the host's registry, which checks the client's rights on the subjects.
 //! - `End` and `Append` go to the leader of the topic, from level 1 on. They need ClusterAction.

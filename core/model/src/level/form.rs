@@ -55,7 +55,7 @@ impl Form<'_> {
             Self::Question(58 | 59) => ONE,
             Self::Request(10_007, 0) => ONE,
             Self::Request(10_009, 0) => ONE,
-            Self::Request(10_010, 0) => ONE,
+            Self::Request(10_011, 0) => ONE,
             Self::Key("chronik.slow.node.detection.enable") => ONE,
             Self::Key("chronik.version.initial") => ONE,
 
@@ -185,6 +185,14 @@ mod tests {
             changed.is_empty(),
             "these need a row of the newest level: {changed:?}"
         );
+    }
+
+    #[test]
+    fn no_request_has_the_key_of_an_envelope() {
+        for key in 0..=i16::MAX {
+            let forms = [Form::Request(key, 0), Form::Envelope(key, 0)];
+            assert!(forms.iter().any(|it| it.since().is_none()), "{key}");
+        }
     }
 
     #[test]

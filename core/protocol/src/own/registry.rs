@@ -1,4 +1,4 @@
-//! Registry (API 10010): calls of the schema registry, and the steps by which nodes keep its topic.
+//! Registry (API 10011): calls of the schema registry, and the steps by which nodes keep its topic.
 //!
 //! A request is a [`RegistryRequest`]. A call is answered with a [`CallAnswer`], and the other steps with an [`EndAnswer`].
 
