@@ -243,6 +243,8 @@ mod chosen {
         BusyGroupOpened: "a mirror opens a group that has members at the source",
         OpenTransactionImported: "a producer whose transaction is open at the source goes on with it at the target",
         RestoreAnsweredEarly: "restored batches are acknowledged before the high watermark has passed them",
+        UncheckedBatchOvertaken: "a connection is read on while one of its batches waits for the schema registry",
+        DeletedVersionPasses: "an event loop trusts for ever what it has heard of a schema id",
         ClosedTopicServed: "consumers can read a topic while it is being restored",
     }
 

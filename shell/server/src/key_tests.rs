@@ -33,6 +33,8 @@ const VALUES: &[&str] = &[
     "range",
     "*",
     "other",
+    "payload",
+    "RecordNameStrategy",
 ];
 
 #[test]

@@ -48,7 +48,7 @@ pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, NO_TIMESTAMP, Ti
 pub use partitioner::{murmur2, partition_for_group, partition_for_key};
 pub use patch::BatchMut;
 pub use recompress::recompress;
-pub use record::{Header, Headers, OwnedRecord, RecordView, Records, records};
+pub use record::{Header, Headers, OwnedRecord, RecordView, Records, each_record, records};
 pub use refused::{Refusal, RefusedRecord, RefusedRecords};
 pub use times::record_times;
 pub use validate::{

@@ -11,7 +11,7 @@ use super::header::BatchHeader;
 use super::varint;
 use super::view::BatchView;
 use crate::Offset;
-use crate::compression::{Codec, DecompressLimits, Decompressor};
+use crate::compression::{Codec, CompressionError, DecompressLimits, Decompressor};
 
 /// One record in place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -165,6 +165,57 @@ pub fn records<'a>(
         index: 0,
         failed: false,
     })
+}
+
+/// Calls `look` with the index of each record and the record, until it returns false. Unlike with [`records`], only one
+/// piece of a compressed batch is in memory at a time, and the record that reaches into it.
+///
+/// # Errors
+/// Those of [`records`] and its items. A compressed record of more than `most_record_bytes` exceeds a limit.
+#[inline]
+pub fn each_record(
+    batch: &BatchView<'_>,
+    scratch: &mut Decompressor,
+    (limits, most_record_bytes): (DecompressLimits, usize),
+    mut look: impl FnMut(i32, &RecordView<'_>) -> bool,
+) -> Result<(), BatchError> {
+    let (header, payload) = (batch.header(), batch.payload());
+    let codec = header.compression()?;
+    let mut pieces = scratch.pieces(codec, payload, limits.for_input(payload.len()))?;
+    let (mut index, mut carried) = (0, Vec::new());
+    while index < header.record_count() {
+        if !pieces.advance()? {
+            let error = RecordError::CutOff;
+            return Err(BatchError::Record { index, error });
+        }
+        let is_joined = !carried.is_empty();
+        let mut rest = pieces.bytes();
+        if is_joined {
+            carried.extend_from_slice(rest);
+            rest = &carried;
+        }
+        while index < header.record_count() {
+            let mut after = rest;
+            match take_record(header, &mut after) {
+                Ok((_, record)) if look(index, &record) => (index, rest) = (index + 1, after),
+                Ok(_) => return Ok(()),
+                // The next piece has its end.
+                Err(RecordError::CutOff) if after.len() == rest.len() => break,
+                Err(error) => return Err(BatchError::Record { index, error }),
+            }
+        }
+        let left = rest.len();
+        if left > most_record_bytes {
+            let limit_bytes = most_record_bytes;
+            return Err(CompressionError::LimitExceeded { codec, limit_bytes }.into());
+        }
+        if is_joined {
+            carried.drain(..carried.len() - left);
+        } else {
+            carried = rest.to_vec();
+        }
+    }
+    Ok(())
 }
 
 /// Iterator of [`records`]; an error is its last item.

@@ -8,6 +8,8 @@ use crate::ErrorCode;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusedRecords {
     named: Vec<RefusedRecord>,
+    /// What [`Refusal::Schema`] points at.
+    reasons: Vec<String>,
     count: usize,
     is_untimely: bool,
     earliest_ms: i64,
@@ -30,16 +32,48 @@ pub enum Refusal {
     KeyMissing,
     /// This timestamp, milliseconds since the Unix epoch, is too far from the leader's clock.
     Timestamp(i64),
+    /// It fails schema validation, for the reason with this number.
+    Schema(usize),
 }
 
 impl RefusedRecords {
     /// Most records that one answer names: a small batch can hold any number of them.
     pub const MOST_NAMED: usize = 10_000;
 
+    /// Most reasons that are spelled out for one batch.
+    const MOST_REASONS: usize = 100;
+
+    /// None yet, of schema validation.
+    #[must_use]
+    pub const fn of_schemas() -> Self {
+        Self::new(i64::MIN, i64::MAX)
+    }
+
+    /// Adds a record that fails schema validation. `reason` is called for the first ones only.
+    pub fn add_schema(&mut self, index: i32, reason: &dyn Fn() -> String) {
+        let mut number = self.reasons.len();
+        if number < Self::MOST_REASONS && self.named.len() < Self::MOST_NAMED {
+            let reason = reason();
+            if self.reasons.last() == Some(&reason) {
+                number -= 1;
+            } else {
+                self.reasons.push(reason);
+            }
+        }
+        self.add(index, Refusal::Schema(number));
+    }
+
+    /// Why the first record fails schema validation, if one does.
+    #[must_use]
+    pub fn first_reason(&self) -> Option<&str> {
+        self.reasons.first().map(String::as_str)
+    }
+
     /// None yet, in a topic that takes these timestamps.
     pub(super) const fn new(earliest_ms: i64, latest_ms: i64) -> Self {
         Self {
             named: Vec::new(),
+            reasons: Vec::new(),
             count: 0,
             is_untimely: false,
             earliest_ms,
@@ -72,6 +106,7 @@ impl RefusedRecords {
         if self.named.len() > most {
             self.named.truncate(most);
             self.named.shrink_to_fit();
+            self.reasons.truncate(most.max(1));
         }
     }
 
@@ -92,6 +127,10 @@ impl RefusedRecords {
                 "Timestamp {timestamp_ms} of message with offset {index} is out of range. \
                  The timestamp should be within [{earliest_ms}, {latest_ms}]"
             ),
+            Refusal::Schema(number) => match self.reasons.get(number) {
+                Some(reason) => format!("Schema validation failed in {partition}: {reason}"),
+                None => format!("Schema validation failed in {partition}"),
+            },
         }
     }
 
@@ -108,6 +147,13 @@ impl RefusedRecords {
 impl fmt::Display for RefusedRecords {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("One or more records have been rejected due to ")?;
+        if let Some(reason) = self.first_reason() {
+            let count = self.count;
+            return write!(
+                f,
+                "schema validation, {count} in total. The first: {reason}"
+            );
+        }
         match self.count {
             _ if self.is_untimely => f.write_str("invalid timestamp"),
             count => write!(f, "{count} record errors in total"),

@@ -19,7 +19,7 @@ pub struct ConfigKey {
     pub effect: Effect,
     /// When a change counts.
     pub counts: Counts,
-    /// A key for Kafka's own developers, shown only where it is set.
+    /// A key for Kafka's own developers, or another name of a key. It is shown only where it is set.
     pub internal: bool,
     /// Broker keys that stand in for this key, the winning one first. For a topic key these are its
     /// broker-wide defaults; for a broker key, the keys of the same setting in other units.

@@ -13,6 +13,7 @@ mod key;
 mod layers;
 mod live;
 mod process_keys;
+mod schemas;
 mod topic_config;
 mod topic_keys;
 mod validate;
@@ -39,6 +40,7 @@ pub use live::{
     overruled,
 };
 pub use process_keys::{process_key, process_keys};
+pub use schemas::{SchemaDecode, SchemaValidation, SubjectStrategy, ValidationLevel};
 pub use topic_config::{TimestampType, TopicCompression, TopicConfig};
 pub use topic_keys::{topic_key, topic_keys};
 pub use validate::{

@@ -34,9 +34,9 @@ config_keys! { PROCESS:
     "console.enable" Boolean ["true"] ANY, ReadOnly Honoured
         "Serves the console and its API on the metrics port.";
     "console.hosts" List [""] ANY, ReadOnly Honoured
-        "More host names under which callers may reach the console, the search port and the registry port, such as that of a load balancer.";
+        "More host names under which callers may reach the console and the ports for search, registry and REST, such as that of a load balancer.";
     "console.localhost.trust.enable" Boolean ["true"] ANY, ReadOnly Honoured
-        "Trusts callers of the console, the search port and the registry port on localhost. Set it to false behind a proxy or sidecar on the same machine.";
+        "Trusts callers of the console and of the ports for search, registry and REST on localhost. Set it to false behind a proxy or sidecar on the same machine.";
     "formation.timeout.ms" Long ["10000"] between(-1, MOST_MS), ReadOnly Honoured
         "Milliseconds that a majority of the listed nodes waits for the rest before it forms a new cluster. -1 waits for all, and is the default under Kubernetes.";
     "log.format" String ["auto"] Validator::OneOf(LOG_FORMATS), ReadOnly Honoured
@@ -51,10 +51,44 @@ config_keys! { PROCESS:
         "Exports metrics of single partitions.";
     "org.apache.kafka.sasl.oauthbearer.allowed.urls" Password [] ANY, ReadOnly Honoured
         "URLs that sasl.oauthbearer.jwks.endpoint.url may name, separated by commas. The value is hidden, as a URL can hold a password.";
+    "registry.basic.auth.credentials.source" String ["USER_INFO"] Validator::OneOf(&["USER_INFO", "URL"]), ReadOnly Honoured
+        "Where the login for registry.url stands. A user in the address comes first in either case.";
+    "registry.basic.auth.user.info" Password [] ANY, ReadOnly Honoured
+        "Login for registry.url, as user:password.";
+    "registry.bearer.auth.credentials.source" String ["STATIC_TOKEN"] Validator::OneOf(&["STATIC_TOKEN"]), ReadOnly Honoured
+        "Where the token for registry.url comes from.";
+    "registry.bearer.auth.token" Password [] ANY, ReadOnly Honoured
+        "Fixed token for registry.url.";
     "registry.listener" String [] ANY, ReadOnly Honoured
         "Address for the schema registry's REST API, as host:port. If it is unset, there is no registry port.";
+    "registry.ssl.endpoint.identification.algorithm" String ["https"] ANY, ReadOnly Honoured
+        "With https the certificate of registry.url must name its host. An empty value switches that check off.";
+    "registry.ssl.key.password" Password [] ANY, ReadOnly Honoured
+        "Password of the private key for registry.url.";
+    "registry.ssl.keystore.certificate.chain" Password [] ANY, ReadOnly Honoured
+        "Certificate chain that the node shows to registry.url, as PEM.";
+    "registry.ssl.keystore.key" Password [] ANY, ReadOnly Honoured
+        "Private key for registry.url, as PEM.";
+    "registry.ssl.keystore.location" String [] ANY, ReadOnly Honoured
+        "File with the key and certificate that the node shows to registry.url.";
+    "registry.ssl.keystore.password" Password [] ANY, ReadOnly Honoured
+        "Password of registry.ssl.keystore.location.";
+    "registry.ssl.keystore.type" String ["JKS"] ANY, ReadOnly Honoured
+        "Format of registry.ssl.keystore.location: JKS, PKCS12 or PEM.";
+    "registry.ssl.truststore.certificates" Password [] ANY, ReadOnly Honoured
+        "Certificates that are trusted for registry.url, as PEM.";
+    "registry.ssl.truststore.location" String [] ANY, ReadOnly Honoured
+        "File with the certificates that are trusted for registry.url. If none are named, those of the system are.";
+    "registry.ssl.truststore.password" Password [] ANY, ReadOnly Honoured
+        "Password of registry.ssl.truststore.location.";
+    "registry.ssl.truststore.type" String ["JKS"] ANY, ReadOnly Honoured
+        "Format of registry.ssl.truststore.location: JKS, PKCS12 or PEM.";
     "registry.topic" String ["_schemas"] ANY, ReadOnly Honoured
         "Topic in which the schema registry is kept. It must be the same on all nodes.";
+    "registry.url" Password [] ANY, ReadOnly Honoured
+        "Addresses of an outside schema registry, separated by commas. It replaces the built-in one as the source of schemas. The value is hidden, as a URL can hold a password.";
+    "rest.listener" String [] ANY, ReadOnly Honoured
+        "Address for producing and consuming over HTTP, as host:port. If it is unset, there is no REST port.";
     "search.listener" String [] ANY, ReadOnly Honoured
         "Address for search over HTTP, as host:port. If it is unset, there is no search port.";
     "shutdown.timeout.ms" Long ["30000"] between(0, MOST_MS), ReadOnly Honoured

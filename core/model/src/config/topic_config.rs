@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::validate::{list_items, validate};
-use super::{ConfigKey, Layers, topic_key};
+use super::{ConfigKey, Layers, SchemaDecode, SchemaValidation, topic_key};
 
 /// The effective values of one topic. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq)]
@@ -49,6 +49,10 @@ pub struct TopicConfig {
     pub retention_bytes: Option<u64>,
     /// Time that records are kept; `None` for no limit.
     pub retention_ms: Option<i64>,
+    /// Whether readers decode its records (`chronik.schema.decode`).
+    pub schema_decode: SchemaDecode,
+    /// What the leader checks of the schemas of produced records.
+    pub schema_validation: SchemaValidation,
     /// Each replica keeps a search index (`chronik.search.enable`).
     pub search_index: bool,
     /// Size at which a segment closes.
@@ -119,6 +123,8 @@ impl TopicConfig {
                 .limit("retention.bytes")
                 .and_then(|limit| u64::try_from(limit).ok()),
             retention_ms: topic.limit("retention.ms"),
+            schema_decode: SchemaDecode::of(&topic.text(SchemaDecode::KEY)),
+            schema_validation: SchemaValidation::of(&|name| Some(overrides.get(name)?.trim())),
             search_index: topic
                 .text("chronik.search.enable")
                 .eq_ignore_ascii_case("true"),
@@ -250,6 +256,8 @@ mod tests {
             unclean_leader_election: false,
             retention_bytes: None,
             retention_ms: Some(week),
+            schema_decode: SchemaDecode::Auto,
+            schema_validation: SchemaValidation::default(),
             search_index: false,
             segment_bytes: 1 << 30,
             segment_ms: week,

@@ -8,6 +8,7 @@ use super::key::{
     ANY, CLEANUP_POLICIES, COMPRESSION_TYPES, GZIP_LEVELS, LZ4_LEVELS, MIN_SEGMENT_BYTES,
     TIMESTAMP_TYPES, Validator, ZSTD_LEVELS, at_least, config_keys,
 };
+use super::schemas::STRATEGIES;
 
 /// The topic key with this name.
 #[must_use]
@@ -24,6 +25,10 @@ static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> =
     LazyLock::new(|| TOPIC.iter().map(|key| (key.name, key)).collect());
 
 config_keys! { TOPIC:
+    "chronik.schema.decode" String ["auto"] Validator::OneOfIgnoreCase(&["auto", "true", "false"]), PerTopic Honoured
+        "Whether consume, search and the console decode records with their schemas; auto decodes values if the subject TOPIC-value exists, and keys if TOPIC-key does.";
+    "chronik.schema.validation" String ["id"] Validator::OneOf(&["id", "payload", "audit"]), PerTopic Honoured(NewRecords)
+        "How deep schema validation goes: id checks the schema id, payload also decodes the record, and audit checks as payload does but only counts and logs.";
     "chronik.search.enable" Boolean ["false"] ANY, PerTopic Honoured
         "Keeps an index of the topic's words, keys and headers, so that a search reads little; without it a search scans."
         <- "chronik.search.enable" Same;
@@ -42,6 +47,14 @@ config_keys! { TOPIC:
     "compression.zstd.level" Int ["3"] ZSTD_LEVELS, PerTopic Honoured(NewRecords)
         "Compression level where compression.type is zstd."
         <- "compression.zstd.level" Same;
+    "confluent.key.schema.validation" Boolean ["false"] ANY, PerTopic Honoured(NewRecords)
+        "Refuses records whose key has no registered schema of the right subject.";
+    "confluent.key.subject.name.strategy" String ["io.confluent.kafka.serializers.subject.TopicNameStrategy"] Validator::OneOf(STRATEGIES), PerTopic Honoured(NewRecords)
+        "How schema validation finds the subject of a key.";
+    "confluent.value.schema.validation" Boolean ["false"] ANY, PerTopic Honoured(NewRecords)
+        "Refuses records whose value has no registered schema of the right subject.";
+    "confluent.value.subject.name.strategy" String ["io.confluent.kafka.serializers.subject.TopicNameStrategy"] Validator::OneOf(STRATEGIES), PerTopic Honoured(NewRecords)
+        "How schema validation finds the subject of a value.";
     "delete.retention.ms" Long ["86400000"] at_least(0), PerTopic Honoured(NextCompaction)
         "Milliseconds that a compacted topic keeps tombstones, so that slow readers still see them."
         <- "log.cleaner.delete.retention.ms" Same;
@@ -96,6 +109,14 @@ config_keys! { TOPIC:
     "preallocate" Boolean ["false"] ANY, PerTopic AcceptedNoEffect
         "Reserves the disk space of a segment when it is created."
         <- "log.preallocate" Same;
+    "redpanda.key.schema.id.validation" Boolean ["false"] ANY, PerTopic Honoured(NewRecords) Internal
+        "Another name of confluent.key.schema.validation; either one switches the check on.";
+    "redpanda.key.subject.name.strategy" String ["TopicNameStrategy"] Validator::OneOf(STRATEGIES), PerTopic Honoured(NewRecords) Internal
+        "Another name of confluent.key.subject.name.strategy, which wins if both are set.";
+    "redpanda.value.schema.id.validation" Boolean ["false"] ANY, PerTopic Honoured(NewRecords) Internal
+        "Another name of confluent.value.schema.validation; either one switches the check on.";
+    "redpanda.value.subject.name.strategy" String ["TopicNameStrategy"] Validator::OneOf(STRATEGIES), PerTopic Honoured(NewRecords) Internal
+        "Another name of confluent.value.subject.name.strategy, which wins if both are set.";
     "remote.log.copy.disable" Boolean ["false"] ANY, PerTopic AcceptedNoEffect
         "Stops copying segments to remote storage; there is no tiered storage here.";
     "remote.log.delete.on.disable" Boolean ["false"] ANY, PerTopic AcceptedNoEffect

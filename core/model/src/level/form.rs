@@ -58,6 +58,11 @@ impl Form<'_> {
             Self::Request(10_011, 0) => ONE,
             Self::Key("chronik.slow.node.detection.enable") => ONE,
             Self::Key("chronik.version.initial") => ONE,
+            Self::Key("chronik.schema.decode" | "chronik.schema.validation") => ONE,
+            Self::Key("confluent.key.schema.validation" | "confluent.key.subject.name.strategy") => ONE,
+            Self::Key("confluent.value.schema.validation" | "confluent.value.subject.name.strategy") => ONE,
+            Self::Key("redpanda.key.schema.id.validation" | "redpanda.key.subject.name.strategy") => ONE,
+            Self::Key("redpanda.value.schema.id.validation" | "redpanda.value.subject.name.strategy") => ONE,
 
             // Level 0, which is released.
             Self::Record(1..=18 | 0x81..=0x83 | 0x93 | 0x94 | 0x99, 0) => ZERO,

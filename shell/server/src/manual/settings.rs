@@ -119,7 +119,7 @@ const SUBJECTS: [(&str, &str); 16] = [
     ("ACLs and quotas", "allow. authorizer. client.quota. controller.quota. quota. super."),
     ("Logging, metrics and console", "console. log.format log.level metrics."),
     ("Search", "chronik.search. search."),
-    ("Schema registry", "registry."),
+    ("Schema registry and REST", "registry. rest."),
     ("Mirrors", "chronik.mirror."),
 ];
 
