@@ -246,6 +246,13 @@ mod chosen {
         UncheckedBatchOvertaken: "a connection is read on while one of its batches waits for the schema registry",
         DeletedVersionPasses: "an event loop trusts for ever what it has heard of a schema id",
         ClosedTopicServed: "consumers can read a topic while it is being restored",
+        SchemaAppendedAnywhere: "the leader of the registry's topic appends without checking where its log ends",
+        SchemaAnsweredEarly: "a write of the registry is answered before it is committed",
+        LaggingEndTold: "a new leader tells the registry a high watermark that may lag",
+        DeposedEndTold: "a leader that may have a successor tells the registry its high watermark",
+        AbsenceNotConfirmed: "a node that lacks the registry's topic does not ask the controller",
+        DoubtForgotten: "after an append without an answer the registry decides anew",
+        DoubtTrusted: "after an append without an answer the registry takes any record at that offset for its own",
     }
 
     thread_local! {

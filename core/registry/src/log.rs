@@ -4,9 +4,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use chronik_model::Offset;
 use chronik_model::batch::{BatchBuilder, BatchSpec, BatchView, RecordView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
+use chronik_model::{Offset, mutant};
 use chronik_protocol::own::registry::End;
 
 use crate::{Decision, Image, Record, Refusal};
@@ -77,7 +77,7 @@ pub struct Replica {
 }
 
 /// One request on its way into the log.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Write {
     /// An append without an answer. To decide anew without looking for it could delete two versions in place of one.
     in_doubt: Option<(End, Decision)>,
@@ -162,7 +162,7 @@ impl Write {
                 Ok(Some(Refusal::new(42209, why).into()))
             }
             Err(why) => {
-                self.in_doubt = Some((at, decision));
+                self.in_doubt = Some((at, decision)).filter(|_| !mutant!(DoubtForgotten));
                 Err(why)
             }
         }
@@ -193,7 +193,7 @@ impl Write {
                 value: record.value.map(Bytes::copy_from_slice),
             });
         })?;
-        let is_there = found == decision.records;
+        let is_there = found == decision.records || mutant!(DoubtTrusted);
         Ok(self.in_doubt.take().map(|it| it.1).filter(|_| is_there))
     }
 }

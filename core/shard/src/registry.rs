@@ -1,8 +1,8 @@
 //! The leader of the schema registry's topic. Its log elects the writer: of all nodes that decided on one end, the first appends.
 
 use chronik_messages::{Asker, PartitionAnswer, error_code};
-use chronik_model::ErrorCode;
 use chronik_model::batch::BatchHeader;
+use chronik_model::{ErrorCode, mutant};
 use chronik_protocol::own::registry::{Append, End};
 use chronik_storage::{LogSlot, store};
 
@@ -19,7 +19,7 @@ impl Replicas {
         append: Option<&Append>,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
         let led = self.led(slot);
-        if !led.is_open() {
+        if !led.is_open() && !(mutant!(DeposedEndTold) && append.is_none()) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let mut end = End {
@@ -29,7 +29,7 @@ impl Replicas {
         };
         let Some(append) = append else {
             // Until then the high watermark may lie before an append that the last leader has answered.
-            if !led.replica.is_caught_up() {
+            if !led.replica.is_caught_up() && !mutant!(LaggingEndTold) {
                 return Err(ErrorCode::OffsetNotAvailable);
             }
             end.offset = led.replica.high_watermark();
@@ -39,6 +39,9 @@ impl Replicas {
             return Err(ErrorCode::NotEnoughReplicas);
         }
         // The loser hears of it when it can read what has won.
+        if mutant!(SchemaAppendedAnywhere) {
+            end.offset = append.at.offset;
+        }
         let answer = if append.at == end {
             self.append_decided(slot, append)?;
             end.offset = self.held_log(slot).log_end;
@@ -47,7 +50,7 @@ impl Replicas {
             PartitionAnswer::Failed(ErrorCode::OffsetOutOfRange)
         };
         let led = self.led_mut(slot);
-        if end.offset <= led.replica.high_watermark() {
+        if end.offset <= led.replica.high_watermark() || mutant!(SchemaAnsweredEarly) {
             return Ok(Some(answer));
         }
         led.parked.park(Parked::Answer(ParkedAnswer {

@@ -15,7 +15,7 @@ use chronik_messages::{ClusterView, PartitionAnswer, PartitionOp, RegistryQuesti
 use chronik_model::batch::{ProduceRules, TimestampRule, check_records, validate_produced};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::rights::Operation::ClusterAction;
-use chronik_model::{ErrorCode, Form, NodeId, PartitionIndex, TopicPartition};
+use chronik_model::{ErrorCode, Form, NodeId, PartitionIndex, TopicPartition, mutant};
 use chronik_protocol::own::registry::{
     Append, Call, CallAnswer, EndAnswer, Field, RegistryRequest,
 };
@@ -39,7 +39,9 @@ pub(super) fn handle(
     };
     let operation = match operation(context, append) {
         Ok(operation) => operation,
-        Err(ErrorCode::UnknownTopicOrPartition) => return Ok(confirm_absence(context, reply)),
+        Err(ErrorCode::UnknownTopicOrPartition) if !mutant!(AbsenceNotConfirmed) => {
+            return Ok(confirm_absence(context, reply));
+        }
         Err(code) => return answer(reply, Err(code)).map(Outcome::Reply),
     };
     let finish = move |_: &Context<'_>, mut answers: Vec<PartitionAnswer>| match answers.pop() {
