@@ -21,6 +21,7 @@ pub struct JsonWriter<'a> {
     most_bytes: usize,
     /// Whether a value has just ended, so that a comma comes before the next.
     after_value: bool,
+    pub(crate) is_native: bool,
 }
 
 impl<'a> JsonWriter<'a> {
@@ -30,6 +31,7 @@ impl<'a> JsonWriter<'a> {
             most_bytes: out.len().saturating_add(most_bytes),
             out,
             after_value: false,
+            is_native: false,
         }
     }
 
@@ -72,6 +74,10 @@ impl<'a> JsonWriter<'a> {
 }
 
 impl Visitor for JsonWriter<'_> {
+    fn is_native(&self) -> bool {
+        self.is_native
+    }
+
     fn leaf(&mut self, leaf: Leaf<'_>) -> Result<(), PayloadError> {
         self.begin();
         let out = &mut *self.out;
@@ -94,10 +100,11 @@ impl Visitor for JsonWriter<'_> {
             Leaf::Date(days) => self.time(time::format_date(days), days.into()),
             Leaf::Time(count, unit) => self.time(time::format_time(count, unit), count.into()),
             Leaf::Timestamp(count, unit) => {
-                self.time(
-                    time::format_timestamp(count, unit).map(|it| it + "Z"),
-                    count,
-                );
+                let text = time::format_timestamp(count, unit).map(|it| match self.is_native {
+                    true => it.trim_end_matches(".000").to_owned() + "Z",
+                    false => it + "Z",
+                });
+                self.time(text, count);
             }
             Leaf::LocalTimestamp(count, unit) => {
                 self.time(time::format_timestamp(count.into(), unit), count.into());

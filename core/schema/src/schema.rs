@@ -242,6 +242,25 @@ impl Schema {
             .inspect_err(|_| out.truncate(start))
     }
 
+    /// As [`Self::decode`], in the format's own JSON. Avro's wraps unions, has a character for each byte, and no logical types.
+    /// Protobuf's has names in camel case, and 64-bit integers in strings.
+    ///
+    /// # Errors
+    /// As [`Self::decode`].
+    pub fn decode_native(
+        &self,
+        message: &[u32],
+        payload: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), PayloadError> {
+        let start = out.len();
+        let budget = &mut Budget::for_payload(payload.len());
+        let mut writer = JsonWriter::new(out, budget.output_bytes());
+        writer.is_native = true;
+        self.walk(message, payload, budget, &mut writer)
+            .inspect_err(|_| out.truncate(start))
+    }
+
     /// Appends the payload for `json` to `out`, without framing. It takes what [`Self::decode`] gives, and Avro's own JSON.
     ///
     /// # Errors

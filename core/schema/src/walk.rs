@@ -18,6 +18,10 @@ const MAX_OUTPUT_BYTES: usize = 64 << 20;
 ///
 /// Records, messages and maps are objects. A union shows only the value of its branch.
 pub trait Visitor {
+    /// Whether it wants the parts of the format's own JSON instead: see [`Schema::decode_native`](crate::Schema::decode_native).
+    fn is_native(&self) -> bool {
+        false
+    }
     /// A value without parts.
     fn leaf(&mut self, _leaf: Leaf<'_>) -> Result<(), PayloadError> {
         Ok(())

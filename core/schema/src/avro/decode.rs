@@ -44,10 +44,17 @@ impl<V: Visitor> Walk<'_, V> {
     #[inline]
     fn node(&mut self, node: &Node, depth: usize) -> Walked {
         match &node.kind {
+            Kind::Primitive(it) if self.visitor.is_native() => self.primitive(*it, None),
             Kind::Primitive(it) => self.primitive(*it, node.logical),
             Kind::Union(branches) => {
                 let branch = self.one_of(branches, "the union has no branch")?;
-                self.node(branch, depth)
+                if !self.visitor.is_native() || branch.kind == Kind::Primitive(Primitive::Null) {
+                    return self.node(branch, depth);
+                }
+                self.visitor.begin_object()?;
+                self.visitor.key(self.schema.tag(branch))?;
+                self.node(branch, depth)?;
+                self.visitor.end_object()
             }
             Kind::Named(index) => self.named(self.schema.definition(*index), depth),
             Kind::Array(item) => self.array(item, deeper(depth)?),
@@ -87,6 +94,10 @@ impl<V: Visitor> Walk<'_, V> {
     }
 
     fn bytes(&mut self, bytes: &[u8], logical: Option<Logical>) -> Walked {
+        if self.visitor.is_native() {
+            let text: String = bytes.iter().copied().map(char::from).collect();
+            return self.visitor.leaf(Leaf::Text(&text));
+        }
         let leaf = match logical {
             Some(Logical::Decimal { scale, .. }) => Some(Leaf::Decimal {
                 unscaled: bytes,

@@ -71,6 +71,7 @@ impl<'a, V: Visitor> Walker<'a, V> {
             (Form::Bare, Some(field)) => self.field(field, run.clone(), depth).map(|()| true),
             (Form::Value, _) => self.any_json(message, run.clone(), depth).map(|()| true),
             (Form::Timestamp | Form::Duration, _) => self.time(message.form, &run),
+            (Form::Decimal, _) if self.visitor.is_native() => Ok(false),
             (Form::Decimal, _) => self.decimal(&run),
             (Form::Object | Form::Entry | Form::Bare, _) => Ok(false),
         }?;
@@ -167,7 +168,13 @@ impl<'a, V: Visitor> Walker<'a, V> {
                 return self.visitor.end_object();
             };
             let own = self.take(&mut run, place);
-            self.visitor.key(&field.name)?;
+            let is_native = self.visitor.is_native() && !field.is_extension();
+            let name = if is_native {
+                &field.json_name
+            } else {
+                &field.name
+            };
+            self.visitor.key(name)?;
             self.field(field, own, depth)
                 .map_err(|it| it.in_field(&field.name))?;
         }
@@ -194,7 +201,18 @@ impl<'a, V: Visitor> Walker<'a, V> {
             return self.message(&self.types[id], run, depth);
         }
         let leaf = self.last(field, run)?;
-        self.visitor.leaf(leaf)
+        self.show(field, leaf)
+    }
+
+    #[inline]
+    fn show(&mut self, field: &Field, leaf: Leaf<'_>) -> Walked {
+        use Scalar::{Fixed64, Int64, Sfixed64, Sint64, Uint64};
+        let digits = match (self.visitor.is_native(), field.kind, leaf) {
+            (true, Kind::Scalar(Int64 | Sint64 | Sfixed64), Leaf::Int(it)) => it.to_string(),
+            (true, Kind::Scalar(Uint64 | Fixed64), Leaf::Unsigned(it)) => it.to_string(),
+            _ => return self.visitor.leaf(leaf),
+        };
+        self.visitor.leaf(Leaf::Text(&digits))
     }
 
     /// The value that counts, of a field that is no message.
@@ -242,7 +260,7 @@ impl<'a, V: Visitor> Walker<'a, V> {
             let mut items = Reader(wire.bytes());
             while !items.0.is_empty() {
                 let leaf = items.value(wire_type).and_then(|it| self.leaf(field, it));
-                leaf.and_then(|it| self.visitor.leaf(it))
+                leaf.and_then(|it| self.show(field, it))
                     .map_err(|it| it.in_item(index))?;
                 index += 1;
             }
