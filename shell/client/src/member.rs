@@ -26,11 +26,13 @@ use crate::coordinator::{assignment, find_coordinator, wire_group};
 use crate::error::{ClientError, ClientResult, is_transient};
 use crate::retry::Retry;
 
-/// A member of a group that reads one topic.
+/// A member of a group. Calls that name partitions without a topic mean the first of its topics.
 #[derive(Debug)]
 pub struct Member {
     group: String,
-    topic: TopicName,
+    topics: Vec<TopicName>,
+    /// How long the group waits for it to join again.
+    rebalance_timeout: Duration,
     coordinator: Option<NodeId>,
     member_id: StrBytes,
     generation: i32,
@@ -38,6 +40,8 @@ pub struct Member {
     /// What the coordinator said last.
     standing: Standing,
 }
+
+type Assigned = Vec<(TopicName, PartitionIndex)>;
 
 /// What the coordinator says to a member that is in the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,8 +56,17 @@ impl Member {
     /// Nobody yet; [`Member::join`] comes first.
     pub fn new(group: &str, topic: &TopicName) -> Self {
         Self {
+            topics: vec![topic.clone()],
+            ..Self::without_topics(group, REBALANCE_TIMEOUT)
+        }
+    }
+
+    /// The same for [`Member::join_for`]. The group waits up to `rebalance_timeout` for it, which is less than a minute.
+    pub fn without_topics(group: &str, rebalance_timeout: Duration) -> Self {
+        Self {
             group: group.to_owned(),
-            topic: topic.clone(),
+            topics: Vec::new(),
+            rebalance_timeout,
             coordinator: None,
             member_id: StrBytes::default(),
             generation: NO_GENERATION,
@@ -64,6 +77,17 @@ impl Member {
 
     /// Joins, again after a rebalance, and returns the partitions that are this member's now.
     pub fn join(&mut self, client: &mut Client) -> ClientResult<Vec<PartitionIndex>> {
+        let assigned = self.join_for(client, self.topics.clone())?;
+        Ok(assigned.into_iter().map(|(_, index)| index).collect())
+    }
+
+    /// The same with another subscription.
+    pub fn join_for(
+        &mut self,
+        client: &mut Client,
+        topics: Vec<TopicName>,
+    ) -> ClientResult<Assigned> {
+        self.topics = topics;
         // A rebalance may be followed by another: each round is bounded, and so is the sum of short ones.
         let mut retry = Retry::within(REBALANCE_TIMEOUT * 4);
         loop {
@@ -97,11 +121,11 @@ impl Member {
         is_transient(code) || REJOIN.iter().any(|known| known.code() == code)
     }
 
-    fn join_once(&mut self, client: &mut Client) -> ClientResult<Result<Vec<PartitionIndex>, i16>> {
+    fn join_once(&mut self, client: &mut Client) -> ClientResult<Result<Assigned, i16>> {
         let mut request = JoinGroupRequest::default();
         request.group_id = wire_group(&self.group);
         request.session_timeout_ms = millis(SESSION_TIMEOUT);
-        request.rebalance_timeout_ms = millis(REBALANCE_TIMEOUT);
+        request.rebalance_timeout_ms = millis(self.rebalance_timeout);
         request.member_id = self.member_id.clone();
         request.protocol_type = StrBytes::from_static_str("consumer");
         let mut protocol = JoinGroupRequestProtocol::default();
@@ -125,7 +149,7 @@ impl Member {
         &mut self,
         client: &mut Client,
         joined: JoinGroupResponse,
-    ) -> ClientResult<Result<Vec<PartitionIndex>, i16>> {
+    ) -> ClientResult<Result<Assigned, i16>> {
         let mut request = SyncGroupRequest::default();
         request.group_id = wire_group(&self.group);
         request.generation_id = self.generation;
@@ -147,15 +171,16 @@ impl Member {
         self.next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
         self.standing = Standing::Member;
         let assigned = assignment(&synced.assignment).unwrap_or_default();
-        let own = assigned
-            .into_iter()
-            .filter(|(topic, _)| *topic == *self.topic.as_str());
-        Ok(Ok(own.map(|(_, index)| PartitionIndex(index)).collect()))
+        let own = assigned.into_iter().filter_map(|(name, index)| {
+            let topic = self.topics.iter().find(|it| it.as_str() == name)?;
+            Some((topic.clone(), PartitionIndex(index)))
+        });
+        Ok(Ok(own.collect()))
     }
 
     fn subscription(&self) -> Bytes {
         let mut subscription = ConsumerProtocolSubscription::default();
-        subscription.topics = vec![StrBytes::from_string(self.topic.to_string())];
+        subscription.topics = self.topics.iter().map(|it| wire_name(it).0).collect();
         let mut bytes = BytesMut::new();
         bytes.put_i16(SUBSCRIPTION_VERSION);
         // Names that the command line has checked always fit.
@@ -174,12 +199,26 @@ impl Member {
             return Ok(self.standing);
         }
         self.next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
+        let code = self.beat(client)?;
+        self.standing("stay in", code)
+    }
+
+    /// Sends a heartbeat now, also during a rebalance, and returns the coordinator's error code.
+    pub fn beat(&mut self, client: &mut Client) -> ClientResult<i16> {
         let mut request = HeartbeatRequest::default();
         request.group_id = wire_group(&self.group);
         request.generation_id = self.generation;
         request.member_id = self.member_id.clone();
         let code = self.ask(client, &request)?.error_code;
-        self.standing("stay in", code)
+        if is_transient(code) {
+            self.coordinator = None;
+        }
+        Ok(code)
+    }
+
+    /// Its id and generation, which a commit names.
+    pub fn identity(&self) -> (String, i32) {
+        (self.member_id.to_string(), self.generation)
     }
 
     fn standing(&mut self, what: &str, code: i16) -> ClientResult<Standing> {
@@ -201,7 +240,7 @@ impl Member {
         partitions: &[PartitionIndex],
     ) -> ClientResult<BTreeMap<PartitionIndex, Offset>> {
         let mut topic = OffsetFetchRequestTopic::default();
-        topic.name = wire_name(&self.topic);
+        topic.name = self.topics.first().map(wire_name).unwrap_or_default();
         topic.partition_indexes = partitions.iter().map(|index| index.0).collect();
         let mut request = OffsetFetchRequest::default();
         request.group_id = wire_group(&self.group);
@@ -229,7 +268,7 @@ impl Member {
         offsets: &BTreeMap<PartitionIndex, Offset>,
     ) -> ClientResult<Standing> {
         let mut topic = OffsetCommitRequestTopic::default();
-        topic.name = wire_name(&self.topic);
+        topic.name = self.topics.first().map(wire_name).unwrap_or_default();
         for (index, offset) in offsets {
             let mut partition = OffsetCommitRequestPartition::default();
             partition.partition_index = index.0;

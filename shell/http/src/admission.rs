@@ -171,6 +171,11 @@ impl Visit {
         &self.caller
     }
 
+    /// Whether the caller has closed the connection, and gets no answer.
+    pub fn has_gone(&self) -> bool {
+        self.answer.is_closed()
+    }
+
     /// The time since the request got its turn.
     pub fn elapsed(&self) -> Duration {
         self.began.elapsed()

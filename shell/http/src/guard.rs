@@ -67,6 +67,14 @@ impl Guard {
         guard
     }
 
+    /// This port is opened to take records and to give them out. [`Inside`] says where a caller needs a name for that.
+    pub fn of_rest(config: &ServerConfig) -> Self {
+        let mut guard = Self::of_logins(config, Place::Rest, "REST");
+        guard.rules.has_no_pages = true;
+        guard.rules.for_strangers = Some(Need::Change);
+        guard
+    }
+
     /// Why the port `name` at `address` serves fewer callers than that suggests, if it does.
     pub fn warning(&self, name: &str, address: &HostPort) -> Option<String> {
         if let Some(why) = &self.rules.closed {
@@ -160,6 +168,7 @@ fn host_names(config: &ServerConfig) -> Vec<String> {
         .chain([&config.metrics.address])
         .chain(&config.search)
         .chain(&config.registry)
+        .chain(&config.rest)
         .chain(config.cluster.iter().map(|it| &it.advertised));
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let names = addresses.map(|it| &it.host).chain(&config.console.hosts);

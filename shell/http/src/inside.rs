@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use chronik_client::Login;
 use chronik_model::Principal;
 use chronik_node::Client;
@@ -67,6 +67,8 @@ pub struct Inside {
     /// The same for one that is local.
     no_local_strangers: Option<&'static str>,
     is_cluster: bool,
+    /// Where a token has the name of its user.
+    subject_claim: String,
 }
 
 impl Inside {
@@ -102,7 +104,9 @@ impl Inside {
                 None
             }
         };
+        let logins = config.logins.listeners.get(&listener);
         Self {
+            subject_claim: logins.map_or_else(String::new, |it| it.0.jwt.subject_claim.clone()),
             node: Arc::clone(node),
             listener,
             mechanisms: config.mechanisms(listener),
@@ -135,6 +139,25 @@ impl Inside {
         };
         let node = Arc::clone(&self.node);
         Ok(Login::new(None, credentials).through(move || node.connect(client.clone())))
+    }
+
+    /// Who the caller says it is. That is true only once the node has accepted its [`Self::login`].
+    pub fn claimed_principal(&self, caller: &HttpCaller) -> Option<Principal> {
+        if self.mechanisms.is_empty() {
+            return Some(caller.principal.clone());
+        }
+        let header = caller.authorization.as_ref()?;
+        let (scheme, rest) = header.to_str().ok()?.split_once(' ')?;
+        if scheme.eq_ignore_ascii_case("basic") {
+            let text = String::from_utf8(STANDARD.decode(rest.trim()).ok()?).ok()?;
+            return Some(Principal::user(text.split_once(':')?.0));
+        }
+        let claims = rest.split('.').nth(1)?.trim_end_matches('=');
+        let claims = URL_SAFE_NO_PAD.decode(claims).ok()?;
+        let claims: serde_json::Value = serde_json::from_slice(&claims).ok()?;
+        Some(Principal::user(
+            claims[&self.subject_claim].as_str()?.trim(),
+        ))
     }
 
     fn credentials(&self, header: Option<&HeaderValue>) -> Result<Credentials, String> {

@@ -42,6 +42,8 @@ struct Table {
 impl Port {
     /// Each producer and consumer keeps one. With one more, the one that was idle longest is closed.
     pub const REGISTRY_CONNECTIONS: usize = 256;
+    /// The same for the REST port.
+    pub const REST_CONNECTIONS: usize = 256;
 
     /// Whoever finds the broker finds its metrics too, and a node that waits for its cluster says so.
     pub fn for_metrics(config: &ServerConfig, services: Vec<Arc<dyn Service>>) -> Self {
@@ -82,6 +84,19 @@ impl Port {
         }
     }
 
+    /// As that of the registry.
+    pub fn for_rest(config: &ServerConfig, services: Vec<Arc<dyn Service>>) -> Self {
+        Self {
+            name: "rest",
+            thread: "rest-http",
+            place: Place::Rest,
+            address: config.rest.clone(),
+            is_early: false,
+            guard: Guard::of_rest(config),
+            services,
+        }
+    }
+
     /// Starts to serve, and returns the address that was bound. The thread lives as long as the process.
     ///
     /// # Errors
@@ -95,6 +110,7 @@ impl Port {
         let app = Router::new().fallback(answer).with_state(Arc::new(table));
         let connections = match self.place == Place::Registry {
             true => Self::REGISTRY_CONNECTIONS,
+            false if self.place == Place::Rest => Self::REST_CONNECTIONS,
             false => CONNECTIONS,
         };
         server::start(address, tls, app, self.thread, connections)
@@ -112,6 +128,10 @@ async fn answer(
         Ok(Begun::Answered(response)) => Ok(response),
         Ok(Begun::Later(response)) => Ok(response.await),
         Ok(Begun::Work(work)) => work.run(caller, body).await,
+        Ok(Begun::Pieces(pieces)) => match pieces.run(Arc::clone(service), caller, body).await {
+            Ok(response) => return response,
+            Err(problem) => Err(problem),
+        },
         Err(problem) => Err(problem),
     };
     let response = answered.unwrap_or_else(|mut problem| {

@@ -10,12 +10,12 @@ use chronik_client::Login;
 use chronik_metrics::{Sources, StoreSample};
 use chronik_model::NodeId;
 use chronik_node::{
-    Client, ClusterView, Identity, PartitionAnswer, RegistryQuestion, Shard, Ticket,
+    Client, ClusterView, Identity, PartitionAnswer, RegistryQuestion, SchemaQuestion, Shard, Ticket,
 };
 use chronik_runtime::clock::Clock;
 use chronik_status::{Report, Wish};
 
-use crate::{MirrorStatus, Problem, Request, Response, Route, Work};
+use crate::{MirrorStatus, Pieces, Problem, Request, Response, Route, Work};
 
 /// A feature beside the broker. It implements the calls that it needs. None may block: the broker's own threads make them.
 pub trait Service: Debug + Send + Sync {
@@ -161,6 +161,8 @@ pub enum ClientQuestion<'a> {
     Search(&'a [u8]),
     /// A call of the schema registry.
     Registry(&'a RegistryQuestion),
+    /// Batches of a Produce request that wait for schema validation.
+    Schemas(&'a SchemaQuestion),
 }
 
 /// What a service makes of a request.
@@ -172,4 +174,6 @@ pub enum Begun {
     Later(Pin<Box<dyn Future<Output = Response> + Send>>),
     /// The answer needs a thread.
     Work(Work),
+    /// It needs one for each piece of the body.
+    Pieces(Pieces),
 }

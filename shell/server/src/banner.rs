@@ -40,6 +40,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) search: Option<SocketAddr>,
     /// Address that the schema registry is served on.
     pub(crate) registry: Option<SocketAddr>,
+    /// Address of the REST port.
+    pub(crate) rest: Option<SocketAddr>,
     /// The ports that speak TLS.
     pub(crate) tls: &'a [TlsPort],
     /// ACLs decide who may read and write.
@@ -67,6 +69,7 @@ pub(crate) fn announce(ready: &Ready<'_>) {
         has_console: config.console.is_on,
         search: bound(Place::Search),
         registry: bound(Place::Registry),
+        rest: bound(Place::Rest),
         tls: &config.tls,
         has_authorizer: Authorizer::of(&config.static_broker).is_some(),
         // The stdout of an ephemeral server has one line.
@@ -97,6 +100,7 @@ impl Banner<'_> {
                 http = self.http.map(tracing::field::display),
                 search = self.search.map(tracing::field::display),
                 registry = self.registry.map(tracing::field::display),
+                rest = self.rest.map(tracing::field::display),
                 ready_ms = u64::try_from(self.ready_after.as_millis()).unwrap_or(u64::MAX),
                 "ready"
             );
@@ -121,14 +125,15 @@ impl Banner<'_> {
         }
     }
 
-    /// Where this machine reaches the ports of metrics, search and the registry.
-    pub(crate) fn urls(&self) -> (Option<String>, Option<String>, Option<String>) {
+    /// Where this machine reaches the ports of metrics, search, the registry and REST.
+    pub(crate) fn urls(&self) -> [Option<String>; 4] {
         let url = |place, address| format!("{}://{}", self.scheme(place), Reachable(address));
-        (
+        [
             self.http.map(|it| url(Place::Metrics, it)),
             self.search.map(|it| url(Place::Search, it)),
             self.registry.map(|it| url(Place::Registry, it)),
-        )
+            self.rest.map(|it| url(Place::Rest, it)),
+        ]
     }
 
     fn has_tls(&self, place: Place) -> bool {
@@ -203,7 +208,7 @@ impl fmt::Display for Banner<'_> {
                 "  kafka   {bound}  ({name}advertised {advertised}{hint})"
             )?;
         }
-        let (http, search, registry) = self.urls();
+        let [http, search, registry, rest] = self.urls();
         if let Some(http) = http {
             writeln!(
                 f,
@@ -216,6 +221,9 @@ impl fmt::Display for Banner<'_> {
         }
         if let Some(registry) = registry {
             writeln!(f, "  schemas {registry}   /subjects")?;
+        }
+        if let Some(rest) = rest {
+            writeln!(f, "  rest    {rest}   /topics")?;
         }
         write!(f, "  ready in {} ms.", self.ready_after.as_millis())?;
         self.suggest_commands(f)
@@ -392,6 +400,7 @@ mod tests {
             has_console: true,
             search: None,
             registry: None,
+            rest: None,
             tls: &[],
             has_authorizer: false,
             in_container: false,

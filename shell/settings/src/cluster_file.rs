@@ -76,6 +76,7 @@ pub(super) struct Addresses {
     metrics: Option<String>,
     search: Option<String>,
     registry: Option<String>,
+    rest: Option<String>,
 }
 
 /// One of `[[peers]]`.
@@ -124,6 +125,7 @@ fn translate(
     set("metrics.listener", parsed.bind.metrics.clone());
     set("search.listener", parsed.bind.search.clone());
     set("registry.listener", parsed.bind.registry.clone());
+    set("rest.listener", parsed.bind.rest.clone());
     set("listeners", parsed.bind.kafka.as_deref().map(plaintext));
     let listed = match &cluster {
         Some(cluster) => cluster.kafka.as_deref(),
@@ -194,6 +196,7 @@ impl Addresses {
             ("metrics", &self.metrics),
             ("search", &self.search),
             ("registry", &self.registry),
+            ("rest", &self.rest),
         ];
         all.into_iter()
             .filter_map(|(name, address)| Some((name, address.as_deref()?)))
@@ -338,7 +341,9 @@ const TOP_NAMES: &[&str] = &[
     "peers",
     "config",
 ];
-const ADDRESS_NAMES: &[&str] = &["kafka", "wal", "raft", "metrics", "search", "registry"];
+const ADDRESS_NAMES: &[&str] = &[
+    "kafka", "wal", "raft", "metrics", "search", "registry", "rest",
+];
 const PEER_NAMES: &[&str] = &["id", "kafka", "wal", "raft"];
 
 #[cfg(test)]

@@ -32,6 +32,8 @@ pub(super) struct Environment {
     pub(super) search_port: Option<u16>,
     /// Stands in for `--registry-port`.
     pub(super) registry_port: Option<u16>,
+    /// Stands in for `--rest-port`.
+    pub(super) rest_port: Option<u16>,
     /// Stands in for `--advertise`.
     pub(super) advertise: Option<Advertise>,
     /// Whether this process is in a container, whose ports others publish as they see fit.
@@ -166,6 +168,7 @@ fn special(environment: &mut Environment, name: &str, value: &str) -> Option<Res
         "CHRONIK_METRICS_PORT" => port(value).map(|port| environment.metrics_port = Some(port)),
         "CHRONIK_SEARCH_PORT" => port(value).map(|port| environment.search_port = Some(port)),
         "CHRONIK_REGISTRY_PORT" => port(value).map(|port| environment.registry_port = Some(port)),
+        "CHRONIK_REST_PORT" => port(value).map(|port| environment.rest_port = Some(port)),
         "CHRONIK_ADVERTISE" => value
             .parse()
             .map(|advertise| environment.advertise = Some(advertise)),

@@ -26,6 +26,9 @@ pub struct ServerFlags {
     /// Port for the schema registry, with Confluent's REST API; 0 for any free one [default: none].
     #[arg(long, value_name = "PORT")]
     pub registry_port: Option<u16>,
+    /// Port to produce and consume over HTTP, with the API of Confluent's REST Proxy; 0 for any free one [default: none].
+    #[arg(long, value_name = "PORT")]
+    pub rest_port: Option<u16>,
     /// Where everything is stored [default: ./chronik-data].
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
@@ -64,6 +67,7 @@ impl ServerFlags {
             metrics_port: self.metrics_port.or(earlier.metrics_port),
             search_port: self.search_port.or(earlier.search_port),
             registry_port: self.registry_port.or(earlier.registry_port),
+            rest_port: self.rest_port.or(earlier.rest_port),
             data_dir: self.data_dir.or(earlier.data_dir),
             node_id: self.node_id.or(earlier.node_id),
             advertise: self.advertise.or(earlier.advertise),

@@ -40,7 +40,7 @@ pub(crate) fn default_address(
     HostPort::new(host, if flags.ephemeral { 0 } else { usual })
 }
 
-/// That of search or of the registry, which `key` names. With only a port, it is open to those who reach the first listener.
+/// That of search, the registry or REST, which `key` names. With only a port, it is open to those who reach the first listener.
 pub(crate) fn optional_address(
     settings: &Settings,
     key: &str,

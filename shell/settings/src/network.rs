@@ -52,6 +52,11 @@ impl Network {
                     "a node that is only a controller has no schema registry: open the registry port on a broker",
                 ));
             }
+            if given.rest.is_some() {
+                return Err(ConfigFailure::invalid(
+                    "a node that is only a controller has no records: open the REST port on a broker",
+                ));
+            }
             listeners.clear();
             cluster.broker_listener = None;
         }

@@ -34,6 +34,8 @@ pub struct ServerConfig {
     pub search: Option<HostPort>,
     /// Where the schema registry is served over HTTP, if at all.
     pub registry: Option<HostPort>,
+    /// Where records are produced and consumed over HTTP, if at all.
+    pub rest: Option<HostPort>,
     /// The listeners that speak TLS.
     pub tls: Vec<TlsPort>,
     /// The listeners that have SASL, and this node's own logins.
@@ -105,6 +107,7 @@ impl ServerConfig {
             ("metrics.listener", Some(&self.metrics.address)),
             ("search.listener", self.search.as_ref()),
             ("registry.listener", self.registry.as_ref()),
+            ("rest.listener", self.rest.as_ref()),
         ] {
             let shown = address.map(|it| (name.to_owned(), it.to_string()));
             self.static_broker.extend(shown);

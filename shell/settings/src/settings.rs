@@ -268,7 +268,7 @@ fn check_form(name: &str, value: &str) -> Result<(), String> {
         "cluster.id" => check_cluster_id(value),
         super::console::HOSTS => super::console::check_hosts(value),
         "log.level" => crate::parse_level(value).map(drop),
-        "metrics.listener" | "registry.listener" | "search.listener" => {
+        "metrics.listener" | "registry.listener" | "rest.listener" | "search.listener" => {
             parsed::<super::HostPort>(value)
         }
         "registry.topic" => match chronik_model::TopicName::new(value) {

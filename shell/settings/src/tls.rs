@@ -18,6 +18,7 @@ use super::{Given, ServerConfig, listeners};
 const METRICS: &str = "METRICS";
 const SEARCH: &str = "SEARCH";
 const REGISTRY: &str = "REGISTRY";
+const REST: &str = "REST";
 
 /// A listener name with TLS.
 #[derive(Debug, Clone)]
@@ -49,6 +50,8 @@ pub enum Place {
     Search,
     /// The registry port.
     Registry,
+    /// The REST port.
+    Rest,
 }
 
 impl TlsPort {
@@ -176,7 +179,7 @@ fn check_builders(settings: &Settings, failure: &mut ConfigFailure) {
     }
 }
 
-/// Unless the map names them, search and the registry are as well protected as the first listener: they give out its records.
+/// Unless the map names them, search, the registry and REST are as well protected as the first listener: they give out its records.
 fn add_http(
     given: &Given<'_>,
     network: &Network,
@@ -186,8 +189,9 @@ fn add_http(
 ) {
     let search = given.search.as_ref().map(|_| (SEARCH, Place::Search));
     let registry = given.registry.as_ref().map(|_| (REGISTRY, Place::Registry));
+    let rest = given.rest.as_ref().map(|_| (REST, Place::Rest));
     let metrics = Some((METRICS, Place::Metrics));
-    for (name, place) in [search, registry, metrics].into_iter().flatten() {
+    for (name, place) in [search, registry, rest, metrics].into_iter().flatten() {
         let is_taken = network.listeners.iter().any(|it| it.name == name);
         match protocols.get(name).filter(|_| !is_taken).map(String::as_str) {
             Some("PLAINTEXT") => {}

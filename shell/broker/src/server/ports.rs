@@ -62,13 +62,14 @@ pub(super) fn seat(
     ports
 }
 
-/// Open files beyond the usual reserve: those of the journal, the registry's callers, and their ways into the node.
+/// Open files beyond the usual reserve: those of the journal, the callers of the registry and of REST, and their ways into the node.
 pub(super) fn own_files(config: &ServerConfig, meta: &MetaProperties) -> usize {
     let of_registry = config
         .registry
         .as_ref()
         .map(|_| Port::REGISTRY_CONNECTIONS + 64);
-    meta.journal_files + of_registry.unwrap_or(0)
+    let of_rest = config.rest.as_ref().map(|_| 2 * Port::REST_CONNECTIONS);
+    meta.journal_files + of_registry.unwrap_or(0) + of_rest.unwrap_or(0)
 }
 
 /// Returns the addresses that were bound.
