@@ -16,6 +16,7 @@ PASSED = FOLDER / "passed.json"
 NEW_SEEDS = 2_000
 NEW_DRILLS = 300
 NEW_MIRRORS = 600
+NEW_REGISTRIES = 600
 NEW_FLAPPING_DISKS = 8
 HOSTILE_FRAMES = "1000000"
 # Most tests wait for a broker or a client most of the time: three at once take half as long.
@@ -64,7 +65,8 @@ def seeds(shell: Shell) -> None:
     drills = (simulator, "drill", "--seeds", f"{first}..{first + NEW_DRILLS}")
     flapping = (simulator, "drill", "--seeds", f"{first}..{first + NEW_FLAPPING_DISKS}", "--case", "flapping-disk")
     mirrors = (simulator, "mirror", "--seeds", f"{first}..{first + NEW_MIRRORS}")
-    _run_all(shell, [simulate, (*simulate, "--brokers", "3..5"), drills, flapping, mirrors, hostile])
+    registries = (simulator, "registry", "--seeds", f"{first}..{first + NEW_REGISTRIES}")
+    _run_all(shell, [simulate, (*simulate, "--brokers", "3..5"), drills, flapping, mirrors, registries, hostile])
 
 
 def month(shell: Shell) -> None:

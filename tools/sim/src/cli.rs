@@ -10,6 +10,7 @@ mod hunt;
 mod mirror;
 mod one;
 mod range;
+mod registry;
 mod scenarios;
 mod soak;
 mod tally;
@@ -53,6 +54,8 @@ enum Command {
     Drill(drill::DrillArgs),
     /// Runs two clusters with a mirror between them, and moves their clients
     Mirror(mirror::MirrorArgs),
+    /// Runs the schema registries of a cluster, which register, read and delete at once
+    Registry(registry::RegistryArgs),
     /// Runs a cluster for 30 days, and checks that memory, files, sockets and latency are flat
     Soak(soak::SoakArgs),
     /// Prints the trace hash of a seed
@@ -283,6 +286,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Scenario(args) => scenarios::run(&args),
         Command::Drill(args) => Ok(drill::run(&args)),
         Command::Mirror(args) => Ok(mirror::run(&args)),
+        Command::Registry(args) => Ok(registry::run(&args)),
         Command::Soak(args) => Ok(soak::run(&args)),
         Command::Hash { seed } => {
             seed.draw.arm();

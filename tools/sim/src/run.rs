@@ -4,6 +4,7 @@
 mod drill;
 mod mirror;
 mod panics;
+mod registry;
 mod replicas;
 mod script;
 mod setup;
@@ -24,6 +25,7 @@ use crate::world::{Trace, Tracer, Watch, World};
 
 pub use drill::{Case, Drilled, drill};
 pub use mirror::{MirrorCase, mirror};
+pub use registry::registry;
 pub use script::{Options, Script, Share};
 pub use setup::{Joining, Pace, Setup, TransactionSetup};
 pub use soak::{GAUGES, Sample, Soaked, soak};

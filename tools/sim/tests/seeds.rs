@@ -5,7 +5,7 @@ use std::path::Path;
 
 use chronik_sim::launch::Launch;
 use chronik_sim::random::Seed;
-use chronik_sim::run::{MirrorCase, Options, mirror};
+use chronik_sim::run::{MirrorCase, Options, mirror, registry};
 use chronik_sim::scenario::Scenario;
 
 const SEEDS: u64 = 20;
@@ -61,6 +61,15 @@ fn clients_move_between_two_clusters_and_the_seed_decides_how() {
             "chronik-sim mirror --seed {seed} --case {case}"
         );
         assert_eq!(first.hash, second.hash, "seed {seed}");
+    }
+}
+
+#[test]
+fn the_registries_of_a_cluster_keep_what_they_have_answered() {
+    for seed in 0..3 {
+        let report = registry(Seed(seed), true, None);
+        assert_eq!(report.violation, None, "chronik-sim registry --seed {seed}");
+        assert!(report.counters["ids-answered"] > 0, "seed {seed}");
     }
 }
 

@@ -179,7 +179,7 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "sim",
         &[
-            "model", "protocol", "storage", "security", "mirror", "node", "sim-disk",
+            "model", "protocol", "storage", "security", "mirror", "registry", "node", "sim-disk",
         ],
     ),
     (

@@ -69,6 +69,10 @@ pub enum Rule {
     Restore,
     /// A mirrored partition is its source.
     Copy,
+    /// An id of the registry names one schema for ever.
+    TwoSchemas,
+    /// The registry knows on every node what it has answered on one.
+    StaleSchema,
     /// Replies are well formed and belong to their requests.
     Protocol,
     /// The replica's own numbers fit together.
@@ -113,7 +117,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 51] = [
+    pub const ALL: [Self; 53] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -145,6 +149,8 @@ impl Rule {
         Self::Quota,
         Self::Restore,
         Self::Copy,
+        Self::TwoSchemas,
+        Self::StaleSchema,
         Self::Protocol,
         Self::Replica,
         Self::Controllers,
@@ -323,6 +329,14 @@ impl Rule {
                 "restore differs",
                 "What a leader has acknowledged to a restore stays. Consumers find nothing before the \
                  topic is opened, and then the records of the backup at their offsets.",
+            ),
+            Self::TwoSchemas => (
+                "id of two schemas",
+                "Records name their schema by its id. Those of one schema would be read with another.",
+            ),
+            Self::StaleSchema => (
+                "stale registry",
+                "A consumer asks any node for an id that a producer has just got. It takes a 404 as final.",
             ),
             Self::Copy => (
                 "copy differs",

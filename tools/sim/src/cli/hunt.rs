@@ -5,7 +5,7 @@ use std::ops::Range;
 use chronik_model::mutant::{self, Mutant};
 use chronik_sim::launch::Launch;
 use chronik_sim::random::Seed;
-use chronik_sim::run::{MirrorCase, Options, Report, Share, mirror};
+use chronik_sim::run::{MirrorCase, Options, Report, Share, mirror, registry};
 use clap::Args;
 
 use super::{Outcome, parse_range};
@@ -57,6 +57,9 @@ const FIRST_OF_ACCESS: Mutant = Mutant::ServedAfterFailedLogin;
 /// Among those, these need two clusters.
 const OF_MIRRORS: Range<Mutant> = Mutant::RefusalOrphans..Mutant::RestoreAnsweredEarly;
 
+/// The mutants from this one on need the schema registry.
+const FIRST_OF_REGISTRY: Mutant = Mutant::SchemaAppendedAnywhere;
+
 /// Mutants of mirrors with the case that finds them. For the others the cases take turns.
 const CASES: &[(Mutant, MirrorCase)] = &[
     (Mutant::RefusalOrphans, MirrorCase::Refused),
@@ -88,7 +91,11 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
         name => Some(name.parse::<Mutant>()?),
     };
     let has_mirrors = chosen.is_none_or(|it| OF_MIRRORS.contains(&it));
+    let has_registry = chosen.is_none_or(|it| it >= FIRST_OF_REGISTRY);
     let mut worlds: Vec<World> = Vec::new();
+    if has_registry {
+        worlds.push(Box::new(|seed| registry(Seed(seed), true, None)));
+    }
     if has_mirrors {
         let case = CASES.iter().find(|it| Some(it.0) == chosen).map(|it| it.1);
         worlds.push(Box::new(move |seed| {
@@ -100,7 +107,7 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
             )
         }));
     }
-    if chosen.is_none() || !has_mirrors {
+    if chosen.is_none() || !(has_mirrors || has_registry) {
         let launch =
             |options: Options| Box::new(move |seed| Launch::draw(seed, &options).run()) as World;
         worlds.extend(options(chosen).into_iter().map(launch));

@@ -42,8 +42,13 @@ pub(super) fn run(args: &MirrorArgs) -> bool {
     let Some(seed) = args.seed else {
         return range::run(&args.range, args, args.seeds.clone().unwrap_or_default());
     };
+    tell_story(args.trace, |tracer| args.tell(seed, tracer))
+}
+
+/// Plays one seed and prints its story, or every event too. Whether every promise was kept.
+pub(super) fn tell_story(is_traced: bool, play: impl FnOnce(Option<Tracer>) -> Report) -> bool {
     let print = |at: Mono, what: &dyn std::fmt::Display| println!("{}  {what}", Clock(at));
-    let mut report = args.tell(seed, args.trace.then(|| Box::new(print) as Tracer));
+    let mut report = play(is_traced.then(|| Box::new(print) as Tracer));
     report.last.sort_by_key(|(at, _)| *at);
     let told = report.last.iter();
     for (at, line) in told.filter(|(at, _)| at.0 <= report.simulated_ns) {

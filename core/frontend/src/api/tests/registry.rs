@@ -108,6 +108,11 @@ fn only_a_sound_batch_reaches_the_log() {
     assert_eq!(refusal(&vec![0; 2 << 20]), Some(ErrorCode::MessageTooLarge));
 }
 
+chronik_model::killed_by!(
+    AbsenceNotConfirmed,
+    a_node_whose_metadata_lags_does_not_say_that_there_is_no_topic
+);
+
 #[test]
 fn a_node_whose_metadata_lags_does_not_say_that_there_is_no_topic() {
     let mut cluster = Cluster::new(&[]);
