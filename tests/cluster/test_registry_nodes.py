@@ -70,11 +70,12 @@ def test_serializers_go_on_when_the_leader_of_the_registry_dies(cluster: Cluster
     assert one.get("GET /subjects/before-prefix-value/versions") == [1]
 
 
-def test_an_answered_id_is_known_everywhere_at_once_and_for_good(cluster: Cluster, record_property):
-    """Each node has a writer. What one node has answered, the next is asked at once."""
+@pytest.mark.parametrize("reads", [180, pytest.param(10_000, marks=pytest.mark.alone)])
+def test_an_answered_id_is_known_everywhere_at_once_and_for_good(cluster: Cluster, record_property, reads: int):
+    """Each node has a writer. What one node has answered, the next is asked at once. A 404 fails the test."""
     registries = [Registry(node) for node in cluster.nodes]
     cluster.start()
-    answered, pauses, sizes, done = {}, [], count(1), threading.Event()
+    answered, read, pauses, sizes, done = {}, set(), [], count(1), threading.Event()
 
     def attempt(registry: Registry, line: str, body: dict | None = None) -> dict | None:
         try:
@@ -93,16 +94,19 @@ def test_an_answered_id_is_known_everywhere_at_once_and_for_good(cluster: Cluste
                 for path in (f"schemas/ids/{registered['id']}", f"subjects/s{size}/versions/latest"):
                     found = attempt(following, f"GET /{path}")
                     assert found is None or found["schema"] == fixed(size)["schema"]
+                    read.update([size] if found else [])
 
     def wait_for_more(writers: list) -> None:
-        wanted = len(answered) + 30
-        wait_until("more ids", PATIENCE_S, lambda: len(answered) >= wanted or any(it.done() for it in writers))
+        wanted = len(read) + 30
+        wait_until("more ids", PATIENCE_S, lambda: len(read) >= wanted or any(it.done() for it in writers))
 
     with ThreadPoolExecutor(3) as pool:
         writers = [pool.submit(write, registries[at - 1], registries[at]) for at in range(3)]
         try:
-            for _ in range(KILLS):
+            for kill in range(1, KILLS + 1):
                 wait_for_more(writers)
+                while len(read) < reads * kill / KILLS and not any(it.done() for it in writers):
+                    wait_for_more(writers)
                 cluster.wait_in_sync("_schemas")
                 cluster.leader("_schemas").kill9()
                 began = time.monotonic()
@@ -121,6 +125,7 @@ def test_an_answered_id_is_known_everywhere_at_once_and_for_good(cluster: Cluste
         assert len(stored) == len(listed)
         assert all(stored[number] == fixed(size)["schema"] for number, size in answered.items())
     record_property("ids answered", len(answered))
+    record_property("ids read at once on another node, without a 404", len(read))
     record_property("seconds from a kill to 30 more ids", pauses)
 
 
