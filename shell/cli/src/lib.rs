@@ -16,6 +16,7 @@ mod run;
 mod schema;
 mod search;
 mod terminal;
+mod text;
 mod time;
 mod topic;
 mod user;

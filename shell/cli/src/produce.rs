@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::args::{GlobalArgs, OutputFormat, ProduceArgs};
 use crate::schema::Encoder;
+use crate::text;
 
 /// Runs `produce`; `input` is read when there are no values among the arguments.
 pub(crate) fn run(
@@ -57,6 +58,11 @@ fn feed(
     if !args.values.is_empty() {
         return Ok(());
     }
+    // Lines without a schema are bytes, and are written as they come.
+    let input = match source.value_encoder {
+        Some(_) => text::unmarked(input).map_err(ClientError::Input)?,
+        None => Box::new(input),
+    };
     let mut input = BufReader::with_capacity(INPUT_BUFFER_BYTES, input);
     for number in 1_u64.. {
         // Whatever was read is sent before more is waited for: a person sees each line arrive, a

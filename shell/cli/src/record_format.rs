@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use chronik_client::registry::{Decoded, Part};
-use chronik_client::{plain, record_json};
+use chronik_client::{plain, plain_json, record_json};
 use chronik_model::batch::RecordView;
 use chronik_model::{PartitionIndex, TopicName, calendar};
 
@@ -20,11 +20,12 @@ pub(crate) fn write_record(
 ) -> io::Result<()> {
     let json = |part| {
         let (_, found) = decoded.iter().find(|it| it.0 == part)?;
-        found.json.as_ref().ok().map(String::as_bytes)
+        found.json.as_ref().ok().map(|it| plain_json(it))
     };
+    let (key, value) = (json(Part::Key), json(Part::Value));
     let (key, value) = (
-        json(Part::Key).or(record.key),
-        json(Part::Value).or(record.value),
+        key.as_deref().map(str::as_bytes).or(record.key),
+        value.as_deref().map(str::as_bytes).or(record.value),
     );
     match format {
         RecordFormat::Simple => {

@@ -42,7 +42,7 @@ pub use member::{Member, Standing};
 pub use offsets::{
     EARLIEST, LATEST, ListedOffsets, LogMark, list_offset, list_offset_as, offsets_at_once,
 };
-pub use output::{plain, record_json};
+pub use output::{plain, plain_json, record_json};
 pub use reader::{Fetched, Reader, aborted_in};
 pub use retry::Retry;
 pub use status::{ask_status, ask_turn};

@@ -8,10 +8,11 @@ mod tests;
 mod tls;
 mod token;
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use chronik_security::sasl::{Credentials, LoginModule, Mechanism};
 use chronik_tls::client_config;
@@ -292,12 +293,21 @@ fn user_of_jaas_file(java: &JavaOptions, mechanism: Mechanism) -> Result<Credent
 /// The bytes of a file of settings, keys or tokens, or the system's reason.
 fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     use std::io::Read;
+    /// A pipe gives its bytes once, and both the login and the client of a registry read the properties.
+    static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
+    let pipes = || PIPES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(bytes) = pipes().get(path) {
+        return Ok(bytes.clone());
+    }
     let mut bytes = Vec::new();
     std::fs::File::open(path)
         .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
         .map_err(|error| error.to_string())?;
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(format!("it has more than {MAX_FILE_BYTES} bytes"));
+    }
+    if std::fs::metadata(path).is_ok_and(|it| !it.is_file()) {
+        pipes().insert(path.to_owned(), bytes.clone());
     }
     Ok(bytes)
 }

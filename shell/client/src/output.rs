@@ -22,6 +22,18 @@ pub fn plain(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
+/// The same for a line of JSON, which stays JSON.
+pub fn plain_json(line: &str) -> Cow<'_, str> {
+    if !line.contains(char::is_control) {
+        return Cow::Borrowed(line);
+    }
+    let escaped = |it: char| match it.is_control() {
+        true => format!("\\u{:04x}", u32::from(it)),
+        false => it.to_string(),
+    };
+    Cow::Owned(line.chars().map(escaped).collect())
+}
+
 /// A record as JSON. Its key and its value are each cut after `most_bytes`, and so are its headers together. What was cut
 /// has its whole size under `NAME_bytes`; `headers_left_out` counts the headers that had no room.
 #[must_use]

@@ -1,10 +1,14 @@
 //! A client of a schema registry: the cluster's own over the Kafka connection, or an outside one over HTTP.
 
 mod decoder;
+mod difference;
+mod encoder;
 mod outside;
+mod subjects;
 mod versions;
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,9 +24,15 @@ use crate::error::{ClientError, ClientResult};
 use crate::login::RegistryLogin;
 use crate::output::plain;
 use crate::retry::Retry;
-pub use decoder::{Decode, Decoded, Decoder, Part};
-use outside::Outside;
-pub use versions::{Definition, Reference, Version, context_of};
+pub use chronik_search::{Decoded, Part};
+pub use decoder::{Decode, Decoder};
+pub use difference::Difference;
+pub use encoder::{Encoder, Wanted, parse_id};
+pub use outside::Outside;
+pub use subjects::{Created, Setting, Verdict};
+pub use versions::{
+    Definition, Reference, Version, context_of, parse_version, parse_version_or_latest,
+};
 
 /// What a part of a path or a query has without an escape.
 const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
@@ -31,14 +41,16 @@ const MAX_PATH_BYTES: usize = i16::MAX as usize;
 const REGISTRY: i16 = ApiKey::Registry.code();
 
 /// Where schemas are kept. The default is the cluster.
-#[derive(Debug, Default)]
-pub struct Registry(Option<Outside>);
+#[derive(Debug, Default, Clone)]
+pub struct Registry(Option<Arc<Outside>>);
 
 /// A registry and the way to it, for a series of calls.
 #[derive(Debug)]
 pub struct Session<'a> {
     registry: &'a Registry,
     client: &'a mut Client,
+    /// See [`Self::last_status`].
+    last_status: Option<u16>,
 }
 
 /// What a registry has answered.
@@ -72,7 +84,7 @@ impl Registry {
             .map(|it| String::from_utf8_lossy(it.expose()));
         let outside = urls
             .or(configured.as_deref())
-            .map(|it| Outside::new(it, &login, timeout));
+            .map(|it| Outside::new(it, &login, timeout).map(Arc::new));
         Ok(Self(outside.transpose().map_err(ClientError::Usage)?))
     }
 
@@ -86,6 +98,7 @@ impl Registry {
         Session {
             registry: self,
             client,
+            last_status: None,
         }
     }
 }
@@ -115,13 +128,21 @@ impl Session<'_> {
         };
         let is_unavailable = |answer: &ClientResult<_>| matches!(answer, Ok((503, _)));
         let attempts = Retry::within(self.client.timeout());
+        self.last_status = None;
         let (status, body) = attempts.repeat(is_unavailable, |_| match &self.registry.0 {
             Some(outside) => outside
                 .send(&call)
                 .map_err(|why| ClientError::cannot(&what, why)),
             None => self.ask_cluster(&call, &what),
         })?;
+        self.last_status = Some(status);
         Ok(Answer { status, body, what })
+    }
+
+    /// The status of HTTP with which the last call was answered, if it was. It tells the kind of a refusal.
+    #[must_use]
+    pub const fn last_status(&self) -> Option<u16> {
+        self.last_status
     }
 
     /// The same for GET.

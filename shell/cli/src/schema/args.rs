@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 
 use chronik_client::ClientResult;
-use chronik_client::registry::{Reference, Registry};
-use chronik_schema::{Guid, Level, SchemaId};
+use chronik_client::registry::{
+    Reference, Registry, parse_id, parse_version, parse_version_or_latest,
+};
+use chronik_schema::{Level, SchemaId};
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::args::{GlobalArgs, parse_non_empty};
@@ -46,7 +48,7 @@ pub(super) enum SchemaCommand {
         #[arg(required_unless_present = "id", value_parser = parse_non_empty)]
         subject: Option<String>,
         /// Version [default: the latest].
-        #[arg(long, value_name = "NUMBER", value_parser = parse_version)]
+        #[arg(long, value_name = "NUMBER", value_parser = parse_version_or_latest)]
         version: Option<i32>,
         /// The schema with this id or guid, as a record names it.
         #[arg(long, conflicts_with = "version", value_parser = parse_id)]
@@ -63,7 +65,7 @@ pub(super) enum SchemaCommand {
         #[arg(value_parser = parse_version)]
         old: Option<i32>,
         /// The new version [default: the latest].
-        #[arg(value_parser = parse_version)]
+        #[arg(value_parser = parse_version_or_latest)]
         new: Option<i32>,
     },
     /// Soft-delete a subject or one version. Its records can still be decoded.
@@ -123,7 +125,7 @@ pub(super) struct FileArgs {
     #[arg(long = "type", value_enum, ignore_case = true, value_name = "TYPE")]
     pub(super) language: Option<Language>,
     /// A type, file or URI that the schema names, and the version that has it (without one, the latest), repeatable.
-    #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]", value_parser = parse_reference)]
+    #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]")]
     pub(super) references: Vec<Reference>,
     /// Sort what has no order, so that other spellings of the schema are the same version.
     #[arg(long)]
@@ -161,37 +163,9 @@ impl RegistryArgs {
     }
 }
 
-pub(super) fn parse_version(text: &str) -> Result<i32, String> {
-    let number = text.parse().ok().filter(|it| *it > 0);
-    number.ok_or_else(|| "expected a number from 1".to_owned())
-}
-
-pub(super) fn parse_id(text: &str) -> Result<SchemaId, String> {
-    let id = text.parse().ok().map(SchemaId::Id);
-    let id = id.or_else(|| Guid::parse(text).map(SchemaId::Guid));
-    id.ok_or_else(|| "expected a number or a guid".to_owned())
-}
-
 fn parse_level(text: &str) -> Result<String, String> {
     let level = Level::from_name(&text.replace('-', "_")).map(|it| it.name().to_owned());
     level.ok_or_else(|| format!("expected one of {}", Level::ALL.map(Level::name).join(", ")))
-}
-
-fn parse_reference(text: &str) -> Result<Reference, String> {
-    let parts = text
-        .rsplit_once('=')
-        .filter(|it| !it.0.is_empty() && !it.1.is_empty());
-    let (name, rest) = parts.ok_or("expected NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
-    let numbered = rest
-        .rsplit_once(':')
-        .and_then(|it| Some((it.0, parse_version(it.1).ok()?)));
-    let (subject, version) = numbered.unwrap_or((rest, -1));
-    let (name, subject) = (name.to_owned(), subject.to_owned());
-    Ok(Reference {
-        name,
-        subject,
-        version,
-    })
 }
 
 fn parse_context(text: &str) -> Result<String, String> {

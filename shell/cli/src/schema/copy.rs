@@ -8,14 +8,15 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::time::Duration;
 
-use chronik_client::registry::{Registry, Session, Version, context_of, escaped};
+use chronik_client::registry::{Registry, Session, Setting, Version, context_of, escaped};
 use chronik_client::{Client, ClientError, ClientResult, plain};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::args::ImportArgs;
-use super::{Run, file, setting_path};
+use super::{Run, file};
 use crate::output::{Table, warn};
+use crate::text;
 
 /// A schema of the largest size, with an escape for every byte, fits in a line of an export.
 const MAX_LINE_BYTES: u64 = 8 << 20;
@@ -31,6 +32,11 @@ enum Line {
     Config {
         subject: String,
         config: Map<String, Value>,
+    },
+    /// Of the same.
+    Mode {
+        subject: String,
+        mode: String,
     },
 }
 
@@ -50,11 +56,12 @@ impl Run<'_> {
         } else {
             read_file(Path::new(&args.source))?
         };
-        let (mut versions, mut configs) = (Vec::new(), Vec::new());
-        for line in lines {
+        let (mut versions, mut configs, mut modes) = (Vec::new(), Vec::new(), BTreeMap::new());
+        for line in lines.into_iter().filter(Line::is_taken) {
             match line.within(args.context.as_deref()) {
                 Line::Version(version) => versions.push(*version),
                 Line::Config { subject, config } => configs.push((subject, config)),
+                Line::Mode { subject, mode } => drop(modes.insert(subject, mode)),
             }
         }
         let versions = in_order(versions)?;
@@ -64,15 +71,21 @@ impl Run<'_> {
             .subjects(true)?
             .iter()
             .any(|it| !subjects.contains(it.as_str()));
-        let mut modes = Vec::new();
-        let copied = (subjects
-            .iter()
-            .try_for_each(|it| self.open_subject(it, &mut modes)))
-        .and_then(|()| self.put_versions(&versions))
-        .and_then(|()| self.put_configs(configs, has_others));
-        let closed = modes
-            .into_iter()
-            .try_for_each(|(subject, mode)| self.set_mode(&subject, mode.as_deref()));
+        // A context that an earlier run has made read-only would refuse this one.
+        let contexts = modes.keys().filter(|it| !subjects.contains(it.as_str()));
+        let mut scopes = (contexts.map(|it| (it.as_str(), "READWRITE")))
+            .chain(subjects.iter().map(|it| (*it, "IMPORT")));
+        let mut before = Vec::new();
+        let copied = (scopes.try_for_each(|(scope, mode)| self.open(scope, mode, &mut before)))
+            .and_then(|()| self.put_versions(&versions))
+            .and_then(|()| self.put_configs(configs, has_others));
+        let closed = before.into_iter().try_for_each(|(scope, own)| {
+            let mode = modes
+                .get(&scope)
+                .filter(|_| copied.is_ok())
+                .or(own.as_ref());
+            (self.session).set(Setting::Mode, &scope, mode.map(String::as_str), false)
+        });
         copied.and(closed)?;
         let mut table = Table::new(["subjects", "versions", "result"]);
         table.push(vec![
@@ -83,44 +96,18 @@ impl Run<'_> {
         Ok(table.write(self.format, self.out)?)
     }
 
-    /// Sets IMPORT, and notes the mode to return to.
-    fn open_subject(
+    /// Sets a mode for the time of the import, and notes the one to return to.
+    fn open(
         &mut self,
-        subject: &str,
-        modes: &mut Vec<(String, Option<String>)>,
+        scope: &str,
+        mode: &str,
+        before: &mut Vec<(String, Option<String>)>,
     ) -> ClientResult<()> {
-        let what = format!("read the mode of {subject}");
-        let own: Option<Value> = self
-            .session
-            .get(&setting_path("mode", subject), &what)?
-            .found()?;
         // An import that was killed has left IMPORT.
-        let own = own
-            .as_ref()
-            .and_then(|it| it["mode"].as_str())
-            .filter(|it| *it != "IMPORT");
-        self.set_mode(subject, Some("IMPORT"))?;
-        modes.push((subject.to_owned(), own.map(str::to_owned)));
+        let own = own_mode(&mut self.session, scope)?.filter(|it| it != "IMPORT");
+        self.session.set(Setting::Mode, scope, Some(mode), true)?;
+        before.push((scope.to_owned(), own));
         Ok(())
-    }
-
-    fn set_mode(&mut self, subject: &str, mode: Option<&str>) -> ClientResult<()> {
-        let (path, what) = (
-            setting_path("mode", subject),
-            format!("set the mode of {subject}"),
-        );
-        match mode.map(|it| json!({"mode": it})) {
-            Some(body) => self
-                .session
-                .call("PUT", &(path + "?force=true"), Some(&body), &what)?
-                .json::<Value>()
-                .map(drop),
-            None => self
-                .session
-                .call("DELETE", &path, None, &what)?
-                .found::<Value>()
-                .map(drop),
-        }
     }
 
     /// Deletions come last, as a registry may refuse a reference to a deleted version.
@@ -157,7 +144,7 @@ impl Run<'_> {
         has_others: bool,
     ) -> ClientResult<()> {
         for (scope, mut config) in configs {
-            let path = setting_path("config", &scope);
+            let path = Setting::Compatibility.path(&scope);
             let what = format!(
                 "set the config of {}",
                 if scope.is_empty() {
@@ -192,6 +179,19 @@ impl Run<'_> {
 }
 
 impl Line {
+    /// People make a registry read-only in order to move it, so the default mode stays behind. IMPORT is a passing state.
+    fn is_taken(&self) -> bool {
+        let Self::Mode { subject, mode } = self else {
+            return true;
+        };
+        if subject.is_empty() && mode.starts_with("READONLY") {
+            warn(&format!(
+                "the source's default mode is not taken. To take it: chronik schema mode --set {mode}"
+            ));
+        }
+        !subject.is_empty() && mode != "IMPORT"
+    }
+
     /// The default context becomes `context`, and the context `other` becomes `context.other`.
     fn within(mut self, context: Option<&str>) -> Self {
         let Some(context) = context else {
@@ -202,7 +202,7 @@ impl Line {
             (other, name) => format!(":.{context}.{other}:{name}"),
         };
         match &mut self {
-            Self::Config { subject, .. } => *subject = moved(subject),
+            Self::Config { subject, .. } | Self::Mode { subject, .. } => *subject = moved(subject),
             Self::Version(version) => {
                 version.subject = moved(&version.subject);
                 let references = version.definition.references.iter_mut().flatten();
@@ -233,17 +233,42 @@ fn read_registry(session: &mut Session<'_>) -> ClientResult<Vec<Line>> {
     }
     for subject in scopes {
         let config = session
-            .get(&setting_path("config", &subject), "read a config")?
+            .get(&Setting::Compatibility.path(&subject), "read a config")?
             .found()?;
-        lines.extend(config.map(|config| Line::Config { subject, config }));
+        lines.extend(config.map(|config| Line::Config {
+            subject: subject.clone(),
+            config,
+        }));
+        let mode = own_mode(session, &subject)?;
+        lines.extend(mode.map(|mode| Line::Mode { subject, mode }));
+    }
+    // Where nothing is read-only, READWRITE says nothing. Some registries report it of every subject.
+    let is_plain = |it: &Line| matches!(it, Line::Mode { mode, .. } if mode == "READWRITE");
+    if !(lines.iter()).any(|it| matches!(it, Line::Mode { .. }) && !is_plain(it)) {
+        lines.retain(|it| !is_plain(it));
     }
     Ok(lines)
+}
+
+/// `None` also from a registry that has no modes.
+fn own_mode(session: &mut Session<'_>, scope: &str) -> ClientResult<Option<String>> {
+    let answer = session.get(&Setting::Mode.path(scope), "read a mode")?;
+    if matches!(session.last_status(), Some(404 | 405 | 501)) {
+        return Ok(None);
+    }
+    Ok(answer.json::<Value>()?["mode"].as_str().map(str::to_owned))
 }
 
 fn read_file(path: &Path) -> ClientResult<Vec<Line>> {
     let wrong =
         |why: String| ClientError::Usage(format!("cannot import {}: {why}", path.display()));
-    let mut input = BufReader::new(file::open(path).map_err(|error| wrong(error.to_string()))?);
+    let input = file::open(path).map_err(|error| match path.to_string_lossy().contains(':') {
+        true => wrong(format!(
+            "{error}. The address of a registry begins with http:// or https://"
+        )),
+        false => wrong(error.to_string()),
+    });
+    let mut input = BufReader::new(input?);
     let mut lines = Vec::new();
     for number in 1_u64.. {
         let mut line = Vec::new();
@@ -253,14 +278,19 @@ fn read_file(path: &Path) -> ClientResult<Vec<Line>> {
         if read.map_err(|error| wrong(error.to_string()))? == 0 {
             break;
         }
-        if !line.trim_ascii().is_empty() {
+        let line = text::checked(&line).map_err(|it| wrong(format!("line {number}: {}", it.1)))?;
+        if !line.trim().is_empty() {
             let foreign = || {
                 wrong(format!(
                     "line {number} is no line of schema export. Nothing was imported"
                 ))
             };
-            lines.push(serde_json::from_slice(&line).ok().ok_or_else(foreign)?);
+            lines.push(serde_json::from_str(line).ok().ok_or_else(foreign)?);
         }
+    }
+    // The export of an empty registry has a line, so this one has failed.
+    if lines.is_empty() {
+        return Err(wrong("it is empty. Export again".to_owned()));
     }
     Ok(lines)
 }

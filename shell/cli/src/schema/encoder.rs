@@ -1,17 +1,20 @@
-//! `produce --schema`: from JSON to a key or value that names its schema.
+//! `produce --schema`: its options, and the lines that it takes.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use chronik_client::registry::{Part, Session};
+use chronik_client::registry::{self, Part, Session, Wanted};
 use chronik_client::{Client, ClientError, ClientResult, plain};
 use chronik_model::TopicName;
-use chronik_schema::{Format, Schema, SchemaId};
 use clap::Args;
 
-use super::args::{RegistryArgs, parse_id, parse_version};
+use super::args::RegistryArgs;
 use super::file;
 use crate::args::GlobalArgs;
+use crate::output::warn;
+use crate::text;
+
+const FIRST_SCHEMA: &str = ". Name a file with the first schema in place of latest";
 
 /// The options of `produce` that make records of JSON.
 #[derive(Debug, Clone, Args)]
@@ -39,18 +42,14 @@ pub struct EncodeArgs {
 
 #[derive(Debug, Clone)]
 enum Choice {
-    /// `None` is the latest.
-    Version(Option<i32>),
-    Id(SchemaId),
+    Registered(Wanted),
     File(PathBuf),
 }
 
 /// Writes keys or values with one schema.
 #[derive(Debug)]
 pub(crate) struct Encoder {
-    schema: Schema,
-    message: Vec<u32>,
-    framing: Vec<u8>,
+    encoder: registry::Encoder,
     avro_json: bool,
 }
 
@@ -68,7 +67,11 @@ impl EncodeArgs {
         globals: &GlobalArgs,
     ) -> ClientResult<[Option<Encoder>; 2]> {
         if self.schema.is_none() && self.key_schema.is_none() {
-            return Ok([None, None]);
+            let why = "--registry needs --schema or --key-schema: without them the JSON is written as text";
+            return match self.registry.registry {
+                Some(_) => Err(ClientError::Usage(why.to_owned())),
+                None => Ok([None, None]),
+            };
         }
         let registry = self.registry.open(globals)?;
         let mut session = registry.through(client);
@@ -76,85 +79,63 @@ impl EncodeArgs {
             let Some(choice) = choice else {
                 return Ok(None);
             };
-            let (id, schema) = choice.find(&mut session, &part.subject(topic))?;
-            Encoder::new(id, schema, message.as_deref(), self.avro_json).map(Some)
+            let (subject, message) = (part.subject(topic), message.as_deref());
+            let wanted = match choice {
+                Choice::Registered(wanted) => *wanted,
+                Choice::File(path) => register(&mut session, &subject, path, message)?,
+            };
+            let found = session.encoder(&subject, wanted, message);
+            let encoder = found.map_err(|error| match (session.last_status(), wanted) {
+                (Some(404), Wanted::Version(-1)) => error.advising(FIRST_SCHEMA),
+                _ => error,
+            })?;
+            let avro_json = self.avro_json;
+            ClientResult::Ok(Some(Encoder { encoder, avro_json }))
         };
         let key = encoder(Part::Key, &self.key_schema, &self.key_message)?;
         Ok([key, encoder(Part::Value, &self.schema, &self.message)?])
     }
 }
 
-impl Choice {
-    fn find(&self, session: &mut Session<'_>, subject: &str) -> ClientResult<(SchemaId, Schema)> {
-        let version = match self {
-            Self::Version(number) => session.version(subject, *number)?,
-            Self::File(path) => session.register(subject, &file::read(path, None, &[])?, false)?,
-            Self::Id(id) => {
-                let cannot =
-                    |why: &str| ClientError::cannot(format!("use schema {id}"), plain(why));
-                let found = session.definition(*id, subject)?;
-                let (definition, subject) =
-                    found.ok_or_else(|| cannot("the registry has none with this id"))?;
-                return Ok((
-                    *id,
-                    session
-                        .parse(&definition, &subject)?
-                        .map_err(|it| cannot(&it.0))?,
-                ));
+impl Encoder {
+    /// The error says where in the JSON the fault is.
+    pub(crate) fn encode(&self, json: &[u8]) -> Result<Bytes, String> {
+        let json = text::checked(json).map_err(|it| it.1)?;
+        self.encoder.encode(json, self.avro_json).map_err(|why| {
+            match json.trim_end().ends_with(['{', '[', ',']) {
+                true => format!("{why}. Put each value on one line, as jq -c does"),
+                false => why,
             }
-        };
-        Ok((SchemaId::Id(version.id), session.schema(&version)?))
+        })
     }
 }
 
-impl Encoder {
-    fn new(
-        id: SchemaId,
-        schema: Schema,
-        message: Option<&str>,
-        avro_json: bool,
-    ) -> ClientResult<Self> {
-        let unknown = |name| {
-            ClientError::Usage(format!(
-                "schema {id} has no Protobuf message {name}. See chronik schema get --id {id}"
-            ))
-        };
-        let message = message.map_or_else(
-            || Ok(vec![0]),
-            |it| schema.message(it).ok_or_else(|| unknown(it)),
-        )?;
-        let mut framing = Vec::new();
-        id.write(schema.format(), &message, &mut framing);
-        Ok(Self {
-            avro_json: avro_json && schema.format() == Format::Avro,
-            schema,
-            message,
-            framing,
-        })
+/// A file that can not be written with is not registered.
+fn register(
+    session: &mut Session<'_>,
+    subject: &str,
+    path: &Path,
+    message: Option<&str>,
+) -> ClientResult<Wanted> {
+    let advice = "Register it with chronik schema create, which takes --type and --reference, and then use --schema latest";
+    let definition = file::read(path, None, &[], advice)?;
+    let wrong = |why: String| ClientError::Usage(format!("cannot use {}: {why}", path.display()));
+    let schema = session.parse(&definition, subject)?;
+    let schema = schema.map_err(|it| wrong(format!("{}. {advice}", plain(&it.0))))?;
+    if let Some(name) = message.filter(|it| schema.message(it).is_none()) {
+        return Err(wrong(format!("it has no Protobuf message {name}")));
     }
-
-    /// The error says where in the JSON the fault is.
-    pub(crate) fn encode(&self, json: &[u8]) -> Result<Bytes, String> {
-        let json = str::from_utf8(json).map_err(|error| error.to_string())?;
-        let mut out = self.framing.clone();
-        let encoded = match self.avro_json {
-            true => self.schema.encode_avro_json(json, &mut out),
-            false => self.schema.encode(&self.message, json, &mut out),
-        };
-        encoded
-            .map(|()| out.into())
-            .map_err(|it| plain(&it.to_string()).into_owned())
-    }
+    let created = session.create(subject, &definition, false)?;
+    created.warnings.iter().for_each(|it| warn(it));
+    Ok(Wanted::Version(created.version.version))
 }
 
 fn parse_choice(text: &str) -> Result<Choice, String> {
-    match text.strip_prefix("id:") {
-        Some(id) => parse_id(id).map(Choice::Id),
-        None if text == "latest" => Ok(Choice::Version(None)),
-        None if text.bytes().all(|it| it.is_ascii_digit()) => {
-            parse_version(text).map(|it| Choice::Version(Some(it)))
-        }
-        None if text == "-" => Err("standard input has the records: name a file".to_owned()),
-        None => Ok(Choice::File(text.into())),
+    let is_no_file = text.starts_with("id:") || text.bytes().all(|it| it.is_ascii_digit());
+    match text.parse() {
+        Ok(wanted) => Ok(Choice::Registered(wanted)),
+        Err(why) if is_no_file => Err(why),
+        Err(_) if text == "-" => Err("standard input has the records: name a file".to_owned()),
+        Err(_) => Ok(Choice::File(text.into())),
     }
 }

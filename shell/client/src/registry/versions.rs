@@ -1,10 +1,13 @@
 //! Versions of subjects, and the schemas that they parse to.
 
 use std::collections::BTreeSet;
+use std::str::FromStr;
 
 use chronik_schema::{
-    Format, Import, MAX_DEPTH, MAX_IMPORTED_BYTES, Rules, Schema, SchemaError, SchemaId,
+    Format, Import, MAX_DEPTH, MAX_IMPORTED_BYTES, Picker, Rules, Schema, SchemaError, SchemaId,
 };
+use chronik_search::Known;
+use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -14,6 +17,8 @@ use crate::output::plain;
 
 /// The most schemas that one reaches through its references.
 const MAX_IMPORTS: usize = 1_000;
+/// The stack of the thread that parses a schema for decoding: as much as the registry has, whoever calls.
+const STACK_BYTES: usize = 8 << 20;
 
 /// A schema as a registry takes and gives it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -96,6 +101,18 @@ impl Session<'_> {
 
     /// All versions, oldest first, perhaps with the soft-deleted ones.
     pub fn versions(&mut self, subject: &str, deleted: bool) -> ClientResult<Vec<Version>> {
+        let numbers = self.numbers(subject, deleted)?;
+        let one = |(number, deleted)| {
+            Ok(Version {
+                deleted,
+                ..self.version(subject, Some(number))?
+            })
+        };
+        numbers.into_iter().map(one).collect()
+    }
+
+    /// Only their numbers, each with whether it is soft-deleted.
+    pub fn numbers(&mut self, subject: &str, deleted: bool) -> ClientResult<Vec<(i32, bool)>> {
         let (path, what) = (
             format!("/subjects/{}/versions", escaped(subject)),
             format!("list the versions of {subject}"),
@@ -107,14 +124,23 @@ impl Session<'_> {
             true => self.get(&path, &what)?.found()?.unwrap_or_default(),
             false => numbers.clone(),
         };
-        let one = |number| {
-            let deleted = !live.contains(&number);
-            Ok(Version {
-                deleted,
-                ..self.version(subject, Some(number))?
-            })
-        };
-        numbers.into_iter().map(one).collect()
+        Ok(numbers
+            .into_iter()
+            .map(|it| (it, !live.contains(&it)))
+            .collect())
+    }
+
+    /// The latest version. If there is none and `deleted` is set, the last that is soft-deleted.
+    pub fn newest(&mut self, subject: &str, deleted: bool) -> ClientResult<Option<Version>> {
+        let latest = self.latest(subject)?;
+        if latest.is_some() || !deleted {
+            return Ok(latest);
+        }
+        let last = self.numbers(subject, true)?.pop();
+        let version = last
+            .map(|it| self.version(subject, Some(it.0)))
+            .transpose()?;
+        Ok(version.map(|it| Version { deleted, ..it }))
     }
 
     /// The schema that a record names, if there is one, and its subject if the registry tells. `subject` chooses the context.
@@ -192,18 +218,30 @@ impl Session<'_> {
         if let Err(fault) = self.gather(definition, subject, 0, &mut gathered)? {
             return Ok(Err(fault));
         }
-        let imports: Vec<_> = gathered
-            .texts
-            .iter()
-            .map(|(name, text)| Import { name, text })
-            .collect();
-        let name = definition.schema_type.as_deref();
-        Ok(match name.map_or(Some(Format::Avro), Format::from_name) {
-            Some(format) => Schema::parse(format, &definition.schema, &imports, Rules::Stored),
-            None => Err(SchemaError(
-                "its type is none of AVRO, PROTOBUF and JSON".to_owned(),
-            )),
-        })
+        Ok(gathered.parse(definition))
+    }
+
+    /// The same for decoding records.
+    pub(super) fn known(
+        &mut self,
+        definition: &Definition,
+        subject: &str,
+    ) -> ClientResult<Result<Known, SchemaError>> {
+        let mut gathered = Gathered::default();
+        if let Err(fault) = self.gather(definition, subject, 0, &mut gathered)? {
+            return Ok(Err(fault));
+        }
+        let parsed = std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+            let thread = thread.spawn_scoped(scope, || gathered.parse(definition));
+            thread.map(|it| it.join().expect("a parser does not panic"))
+        });
+        let parsed = parsed.map_err(|error| ClientError::cannot("parse a schema", error))?;
+        Ok(parsed.map(|schema| Known {
+            picker: Picker::new(schema),
+            fingerprint: gathered.fingerprint(definition),
+            text_bytes: definition.schema.len() + gathered.bytes,
+        }))
     }
 
     /// The parsed schema of a version.
@@ -283,6 +321,42 @@ impl Session<'_> {
     }
 }
 
+impl Gathered {
+    fn parse(&self, definition: &Definition) -> Result<Schema, SchemaError> {
+        let imports = self.texts.iter().map(|(name, text)| Import { name, text });
+        let imports: Vec<_> = imports.collect();
+        match Format::from_name(definition.type_name()) {
+            Some(format) => Schema::parse(format, &definition.schema, &imports, Rules::Stored),
+            None => Err(SchemaError(
+                "its type is none of AVRO, PROTOBUF and JSON".to_owned(),
+            )),
+        }
+    }
+
+    /// Slices of the search index hold it. Were it made otherwise, searches would dispute them.
+    fn fingerprint(&self, definition: &Definition) -> u64 {
+        let imports = self
+            .texts
+            .iter()
+            .flat_map(|(name, text)| [name.as_str(), text]);
+        let mut hash = Context::new(&SHA256);
+        for text in [definition.type_name(), &definition.schema]
+            .into_iter()
+            .chain(imports)
+        {
+            hash.update(&(text.len() as u64).to_le_bytes());
+            hash.update(text.as_bytes());
+        }
+        u64::from_le_bytes(
+            *hash
+                .finish()
+                .as_ref()
+                .first_chunk()
+                .expect("a hash has 32 bytes"),
+        )
+    }
+}
+
 impl Definition {
     /// The versions that it names.
     #[must_use]
@@ -311,6 +385,50 @@ impl Reference {
             "" => name.to_owned(),
             _ => format!(":.{context}:{name}"),
         }
+    }
+}
+
+impl FromStr for Reference {
+    type Err = String;
+
+    /// `NAME=SUBJECT`, or with `:VERSION`.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parts = text
+            .rsplit_once('=')
+            .filter(|it| !it.0.is_empty() && !it.1.is_empty());
+        let (name, rest) = parts.ok_or("expected NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
+        // The colons of a context are no such separator.
+        let bare = context_of(rest).1;
+        let version = bare.rsplit_once(':').and_then(|(_, version)| {
+            let subject = rest.strip_suffix(version)?.strip_suffix(':')?;
+            Some((subject, parse_version_or_latest(version).ok()?))
+        });
+        let (subject, version) = version.unwrap_or((rest, -1));
+        Ok(Self {
+            name: name.to_owned(),
+            subject: subject.to_owned(),
+            version,
+        })
+    }
+}
+
+/// The number of a version.
+///
+/// # Errors
+/// What was expected.
+pub fn parse_version(text: &str) -> Result<i32, String> {
+    let number = text.parse().ok().filter(|it| *it > 0);
+    number.ok_or_else(|| "expected a number from 1".to_owned())
+}
+
+/// The same, or -1 for `latest`.
+///
+/// # Errors
+/// What was expected.
+pub fn parse_version_or_latest(text: &str) -> Result<i32, String> {
+    match text.eq_ignore_ascii_case("latest") {
+        true => Ok(-1),
+        false => parse_version(text).map_err(|why| why + ", or latest"),
     }
 }
 
