@@ -1,5 +1,7 @@
 //! The partitions of any Kafka cluster for a search, read as a `read_committed` consumer reads them.
 
+mod schemas;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -15,6 +17,7 @@ use crate::client::{Client, IfMissing, Target};
 use crate::error::{ClientError, ClientResult, is_transient};
 use crate::offsets::{EARLIEST, LATEST, LogMark};
 use crate::reader::{Fetched, Reader};
+use crate::registry::{Decode, Decoder, Registry};
 use crate::retry::Retry;
 
 /// How long a search waits for new leaders: a broker's session, and the election of a controller.
@@ -51,6 +54,11 @@ pub struct ClusterLogs<'a> {
     unindexed: BTreeSet<(NodeId, TopicName)>,
     /// See [`Self::after`].
     after: BTreeMap<PartitionIndex, Offset>,
+    /// See [`Self::decoding`].
+    registry: Registry,
+    decode: Decode,
+    decoders: BTreeMap<TopicName, Decoder>,
+    registry_failure: Option<String>,
 }
 
 /// Why a leader has not answered as it should.
@@ -65,7 +73,7 @@ enum Trouble {
 
 impl<'a> ClusterLogs<'a> {
     /// The logs of the client's cluster, for one search.
-    pub const fn new(client: &'a mut Client, route: Route) -> Self {
+    pub fn new(client: &'a mut Client, route: Route) -> Self {
         Self {
             client,
             route,
@@ -76,6 +84,10 @@ impl<'a> ClusterLogs<'a> {
             silent: BTreeMap::new(),
             unindexed: BTreeSet::new(),
             after: BTreeMap::new(),
+            registry: Registry::default(),
+            decode: Decode::Auto,
+            decoders: BTreeMap::new(),
+            registry_failure: None,
         }
     }
 
@@ -83,6 +95,11 @@ impl<'a> ClusterLogs<'a> {
     #[must_use]
     pub fn after(self, after: BTreeMap<PartitionIndex, Offset>) -> Self {
         Self { after, ..self }
+    }
+
+    /// Its client, for other requests between two steps of the search.
+    pub const fn client(&mut self) -> &mut Client {
+        self.client
     }
 
     /// Every topic; their leaders are noted.
@@ -338,7 +355,7 @@ impl Logs for ClusterLogs<'_> {
         match answer {
             Answer::Candidates(candidates) => return Some(candidates),
             Answer::Later => {}
-            Answer::NoIndex => drop(self.unindexed.insert(asked)),
+            Answer::NoIndex | Answer::Setting(_) => drop(self.unindexed.insert(asked)),
         }
         None
     }

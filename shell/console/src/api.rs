@@ -2,11 +2,13 @@
 
 pub(crate) mod acls;
 pub(crate) mod cluster;
+pub(crate) mod decoded;
 mod figures;
 pub(crate) mod groups;
 mod mirrored;
 pub(crate) mod quotas;
 pub(crate) mod records;
 pub(crate) mod settings;
+pub(crate) mod subjects;
 pub(crate) mod topics;
 pub(crate) mod users;

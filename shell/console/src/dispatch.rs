@@ -61,7 +61,7 @@ pub(crate) fn page(path: &str) -> Option<Response> {
     };
     match path {
         "/" => file().map(|it| it.with("vary", "accept")),
-        "/openapi.json" => Some(json(&openapi::document())),
+        "/openapi.json" => Some(json(openapi::document())),
         "/docs" => Some(ok(HTML, docs::page().into_bytes())),
         _ => file(),
     }

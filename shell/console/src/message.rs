@@ -6,6 +6,8 @@ use chronik_http::{Problem, Response};
 use chronik_model::ErrorCode;
 use serde_json::{Value, json};
 
+use crate::api::decoded;
+
 /// No page runs a script but the console's one, asks another host, or is shown in a frame.
 const POLICY: &str = concat!(
     "default-src 'none'; script-src ",
@@ -35,8 +37,11 @@ pub(crate) fn ok(content_type: &'static str, body: impl Into<Cow<'static, [u8]>>
     })
 }
 
-pub(crate) fn json(body: &Value) -> Response {
-    ok("application/json", format!("{body}\n").into_bytes())
+pub(crate) fn json(body: Value) -> Response {
+    ok(
+        "application/json",
+        (decoded::text(body) + "\n").into_bytes(),
+    )
 }
 
 /// As in RFC 9457. Where no header would get the caller in, it is not asked for one.

@@ -3,7 +3,7 @@
 use chronik_http::{Need, Problem};
 use serde_json::Value;
 
-use crate::api::{acls, cluster, groups, quotas, records, settings, topics, users};
+use crate::api::{acls, cluster, groups, quotas, records, settings, subjects, topics, users};
 use crate::call::Call;
 use crate::shape::Field;
 use crate::shape::Shape::Flag;
@@ -22,6 +22,16 @@ pub(crate) const ROUTES: &[Route] = &[
     records::WRITE,
     records::SEARCH,
     records::TAIL,
+    subjects::LIST,
+    subjects::SET_DEFAULT,
+    subjects::DESCRIBE,
+    subjects::DELETE,
+    subjects::SET_LEVEL,
+    subjects::GET,
+    subjects::DIFF,
+    subjects::CHECK,
+    subjects::CREATE,
+    subjects::FIND,
     groups::LIST,
     groups::DESCRIBE,
     groups::DELETE,
@@ -78,7 +88,9 @@ impl Route {
         match (self.handler, self.need) {
             (None, _) => "Needs no login.",
             (_, Need::Look) => "Needs a login where clients log in.",
-            (_, Need::Read) => "Gives records: needs a login, except on localhost.",
+            (_, Need::Read) => {
+                "Gives records or checks a schema: needs a login, except on localhost."
+            }
             (_, Need::Change) => "A change: needs a login, except on localhost.",
         }
     }

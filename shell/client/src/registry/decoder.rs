@@ -3,21 +3,28 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use chronik_model::TopicName;
 use chronik_model::batch::RecordView;
-use chronik_schema::framing::{KEY_HEADER, VALUE_HEADER};
-use chronik_schema::{Framed, Schema, SchemaId};
+use chronik_model::config::SchemaDecode;
+use chronik_protocol::ApiKey;
+use chronik_protocol::own::OwnRequest;
+use chronik_schema::SchemaId;
+use chronik_search::index::{Answer, SettingQuestion};
+use chronik_search::{Decoded, Known, Part};
 use clap::ValueEnum;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{Registry, escaped};
-use crate::client::Client;
+use crate::client::{Client, IfMissing, Target};
 use crate::error::ClientResult;
 
 /// After so long, a subject or schema that was missing is asked for again.
 const MISS_TIME: Duration = Duration::from_secs(1);
 /// Bytes that only look like framing name any number of schemas. At so many, all are forgotten.
 const MAX_SCHEMAS: usize = 1_000;
+/// So they are if their texts have so many bytes.
+const MAX_TEXT_BYTES: usize = 20 << 20;
 
 /// Whether keys and values that name a schema are decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -26,26 +33,8 @@ pub enum Decode {
     True,
     /// Never.
     False,
-    /// If the subject TOPIC-value or TOPIC-key exists, or the schema is named in a header.
+    /// As the topic's chronik.schema.decode says. By default, if the subject TOPIC-value or TOPIC-key exists, or the schema is named in a header.
     Auto,
-}
-
-/// One half of a record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
-    /// Its key.
-    Key,
-    /// Its value.
-    Value,
-}
-
-/// A key or value that names a schema.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Decoded {
-    /// Its `id` or `guid`. If the registry has it, also its `type`, and the `name` of the record or message.
-    pub schema: Value,
-    /// One line of JSON, or why the bytes stay bytes.
-    pub json: Result<String, String>,
 }
 
 /// Decodes the records of one topic, and keeps the schemas that it has met.
@@ -54,16 +43,19 @@ pub struct Decoder {
     registry: Registry,
     topic: TopicName,
     decode: Decode,
-    subjects: BTreeMap<Part, Known<()>>,
+    /// Whether `decode` has taken in the topic's setting, and whether there is a registry.
+    is_settled: bool,
+    /// See [`Self::up_to`].
+    most_bytes: usize,
+    subjects: BTreeMap<Part, Kept<bool>>,
     /// An id may have another schema in the context of the other part.
-    schemas: BTreeMap<(Part, SchemaId), Known<Result<Schema, String>>>,
+    schemas: BTreeMap<(Part, SchemaId), Kept<Result<Known, String>>>,
+    text_bytes: usize,
 }
 
+/// An answer of the registry, with the time at which a miss is asked for again.
 #[derive(Debug)]
-enum Known<T> {
-    Found(T),
-    MissingAt(Instant),
-}
+struct Kept<T>(T, Option<Instant>);
 
 impl Decoder {
     /// Nothing is asked yet.
@@ -73,74 +65,78 @@ impl Decoder {
             registry,
             topic,
             decode,
+            is_settled: false,
+            most_bytes: usize::MAX,
             subjects: BTreeMap::new(),
             schemas: BTreeMap::new(),
+            text_bytes: 0,
         }
+    }
+
+    /// The same, but a key or value stays bytes if its JSON is longer than this.
+    #[must_use]
+    pub fn up_to(self, most_bytes: usize) -> Self {
+        Self { most_bytes, ..self }
     }
 
     /// `None` for a null, and for bytes that are not meant to be decoded.
     ///
     /// # Errors
-    /// The registry does not answer, or refuses.
+    /// The registry does not answer, or refuses. A schema that the caller may not read is no error.
     pub fn decode(
         &mut self,
         client: &mut Client,
         record: &RecordView<'_>,
         part: Part,
     ) -> ClientResult<Option<Decoded>> {
-        let (data, header) = match part {
-            Part::Key => (record.key, KEY_HEADER),
-            Part::Value => (record.value, VALUE_HEADER),
-        };
-        let named = record
-            .headers
-            .into_iter()
-            .filter(|it| it.key == header.as_bytes());
-        let header = named.last().and_then(|it| it.value);
-        let Some(framed) = data.and_then(|it| Framed::find(header, it)) else {
+        let Some((framed, is_in_header)) = part.framed(record) else {
             return Ok(None);
         };
-        let is_wanted = match self.decode {
-            Decode::True => true,
-            Decode::False => false,
-            Decode::Auto => {
-                self.has_registry(client)?
-                    && (header.is_some() || self.has_subject(client, part)?)
-            }
-        };
-        if !is_wanted {
+        if !self.decodes(client, part, is_in_header)? {
             return Ok(None);
         }
-        let mut about = match framed.id() {
-            SchemaId::Id(id) => json!({"id": id}),
-            SchemaId::Guid(guid) => json!({"guid": guid.to_string()}),
-        };
-        let json = match self.schema(client, part, framed.id())? {
-            Known::Found(Ok(schema)) => decode(schema, &framed, &mut about),
-            Known::Found(Err(fault)) => {
-                Err(format!("schema {} can not be used: {fault}", framed.id()))
-            }
-            Known::MissingAt(_) => Err(format!("the registry has no schema {}", framed.id())),
-        };
-        Ok(Some(Decoded {
-            schema: about,
-            json,
-        }))
+        let most_bytes = self.most_bytes;
+        let known = self.schema(client, part, framed.id())?.as_ref();
+        let schema = known.map(|it| it.picker.schema()).map_err(String::clone);
+        Ok(Some(Decoded::new(&framed, schema, most_bytes)))
     }
 
-    /// To have none is no failure. It is asked only until the registry has answered something else.
-    fn has_registry(&mut self, client: &mut Client) -> ClientResult<bool> {
-        if self.subjects.is_empty()
-            && self.schemas.is_empty()
-            && !self.registry.through(client).exists()?
-        {
-            self.decode = Decode::False;
+    /// Whether a part that names a schema is meant to be decoded.
+    pub(crate) fn decodes(
+        &mut self,
+        client: &mut Client,
+        part: Part,
+        is_in_header: bool,
+    ) -> ClientResult<bool> {
+        if self.decode == Decode::Auto && !self.is_settled {
+            (self.decode, self.is_settled) = (self.settle(client)?, true);
         }
-        Ok(self.decode != Decode::False)
+        Ok(match self.decode {
+            Decode::True => true,
+            Decode::False => false,
+            Decode::Auto => is_in_header || self.has_subject(client, part)?,
+        })
+    }
+
+    /// Asks for a schema, and does not keep it. The inner error says why there is none for this caller.
+    pub(crate) fn fetch(
+        &self,
+        client: &mut Client,
+        part: Part,
+        id: SchemaId,
+    ) -> ClientResult<Result<Known, String>> {
+        Ok(self.look_up(client, part, id)?.0)
+    }
+
+    /// To have no registry is no failure, unless the topic asks for decoding.
+    fn settle(&self, client: &mut Client) -> ClientResult<Decode> {
+        let decode = setting(client, &self.topic)?.into();
+        let is_moot = decode == Decode::Auto && !self.registry.through(client).exists()?;
+        Ok(if is_moot { Decode::False } else { decode })
     }
 
     fn has_subject(&mut self, client: &mut Client, part: Part) -> ClientResult<bool> {
-        if self.subjects.get(&part).is_none_or(Known::is_stale) {
+        if self.subjects.get(&part).is_none_or(Kept::is_stale) {
             let subject = part.subject(&self.topic);
             let path = format!(
                 "/subjects/{}/versions/latest?deleted=true",
@@ -150,10 +146,13 @@ impl Decoder {
                 .registry
                 .through(client)
                 .get(&path, &format!("read the subject {subject}"))?;
-            self.subjects
-                .insert(part, Known::of(answer.found::<Value>()?.map(drop)));
+            let kept = match answer.found::<Value>()? {
+                Some(_) => Kept(true, None),
+                None => Kept::miss(false),
+            };
+            self.subjects.insert(part, kept);
         }
-        Ok(matches!(self.subjects.get(&part), Some(Known::Found(()))))
+        Ok(self.subjects[&part].0)
     }
 
     fn schema(
@@ -161,58 +160,73 @@ impl Decoder {
         client: &mut Client,
         part: Part,
         id: SchemaId,
-    ) -> ClientResult<&Known<Result<Schema, String>>> {
-        if self.schemas.get(&(part, id)).is_none_or(Known::is_stale) {
-            let mut session = self.registry.through(client);
-            let found = session.definition(id, &part.subject(&self.topic))?;
-            let parsed = found.map(|(definition, subject)| session.parse(&definition, &subject));
-            let parsed = parsed.transpose()?.map(|it| it.map_err(|fault| fault.0));
-            if self.schemas.len() >= MAX_SCHEMAS {
-                self.schemas.clear();
+    ) -> ClientResult<&Result<Known, String>> {
+        if self.schemas.get(&(part, id)).is_none_or(Kept::is_stale) {
+            let found = self.look_up(client, part, id)?;
+            if self.schemas.len() >= MAX_SCHEMAS || self.text_bytes > MAX_TEXT_BYTES {
+                (self.schemas, self.text_bytes) = Default::default();
             }
-            self.schemas.insert((part, id), Known::of(parsed));
+            self.text_bytes += found.0.as_ref().map_or(0, |it| it.text_bytes);
+            self.schemas.insert((part, id), found);
         }
-        Ok(&self.schemas[&(part, id)])
+        Ok(&self.schemas[&(part, id)].0)
+    }
+
+    fn look_up(
+        &self,
+        client: &mut Client,
+        part: Part,
+        id: SchemaId,
+    ) -> ClientResult<Kept<Result<Known, String>>> {
+        let mut session = self.registry.through(client);
+        let found = session.definition(id, &part.subject(&self.topic));
+        let parsed = found.and_then(|found| {
+            let parsed = found.map(|(definition, subject)| session.known(&definition, &subject));
+            parsed.transpose()
+        });
+        Ok(match parsed {
+            Ok(Some(parsed)) => {
+                let unusable = |fault| format!("schema {id} can not be used: {fault}");
+                Kept(parsed.map_err(unusable), None)
+            }
+            Ok(None) => Kept::miss(Err(format!("the registry has no schema {id}"))),
+            Err(refusal) if session.last_status() == Some(403) => {
+                Kept::miss(Err(refusal.to_string()))
+            }
+            Err(error) => return Err(error),
+        })
     }
 }
 
-impl Part {
-    /// `key` or `value`.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Key => "key",
-            Self::Value => "value",
+impl From<SchemaDecode> for Decode {
+    fn from(of_topic: SchemaDecode) -> Self {
+        match of_topic {
+            SchemaDecode::Auto => Self::Auto,
+            SchemaDecode::Always => Self::True,
+            SchemaDecode::Never => Self::False,
         }
-    }
-
-    /// The subject that serializers use for it, unless they are told otherwise.
-    #[must_use]
-    pub fn subject(self, topic: &TopicName) -> String {
-        format!("{topic}-{}", self.name())
     }
 }
 
-impl<T> Known<T> {
-    fn of(found: Option<T>) -> Self {
-        found.map_or_else(|| Self::MissingAt(Instant::now()), Self::Found)
+impl<T> Kept<T> {
+    fn miss(answer: T) -> Self {
+        Self(answer, Some(Instant::now() + MISS_TIME))
     }
 
     fn is_stale(&self) -> bool {
-        matches!(self, Self::MissingAt(time) if time.elapsed() >= MISS_TIME)
+        self.1.is_some_and(|it| it <= Instant::now())
     }
 }
 
-fn decode(schema: &Schema, framed: &Framed<'_>, about: &mut Value) -> Result<String, String> {
-    let misfit = |error| format!("it does not fit schema {}: {error}", framed.id());
-    about["type"] = schema.format().name().into();
-    let body = framed.body(schema.format()).map_err(misfit)?;
-    if let Some(name) = schema.record_name(&body.message) {
-        about["name"] = name.into();
+/// A topic's `chronik.schema.decode`. A broker that does not know the question does not know the key either.
+fn setting(client: &mut Client, topic: &TopicName) -> ClientResult<SchemaDecode> {
+    let mut request = OwnRequest::<{ ApiKey::Search.code() }>(Bytes::new());
+    if !client.serves(Target::Any, &request)? {
+        return Ok(SchemaDecode::Auto);
     }
-    let mut text = Vec::new();
-    schema
-        .decode(&body.message, body.payload, &mut text)
-        .map_err(misfit)?;
-    Ok(String::from_utf8(text).expect("the JSON form is UTF-8"))
+    request.0 = SettingQuestion::encode(client.topic(topic, IfMissing::Fail)?.id).into();
+    Ok(match Answer::decode(&client.ask_any(&request)?.0) {
+        Answer::Setting(value) => SchemaDecode::of(&value),
+        Answer::Candidates(_) | Answer::Later | Answer::NoIndex => SchemaDecode::Auto,
+    })
 }

@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use chronik_client::registry::Part;
 use chronik_client::{
-    ClusterLogs, NewRecord, WriteOptions, Writer, now_ms, parse_partition, record_json,
+    Client, ClusterLogs, NewRecord, WriteOptions, Writer, now_ms, parse_partition, record_json,
 };
 use chronik_http::{Need, Problem, Visit};
-use chronik_model::{Offset, PartitionIndex};
+use chronik_model::{Offset, PartitionIndex, TopicName};
 use chronik_search::{
-    Coverage, Covered, Cursor, Logs, Operator, Order, QueryError, Step, Syntax, Topic, Walk,
+    Coverage, Covered, Cursor, Operator, Order, QueryError, Step, Syntax, Topic, Walk,
 };
 use serde_json::{Value, json};
 
+use super::decoded::{DECODED, Decoding};
+use super::subjects::ask;
 use crate::call::{COMMAND, Call, Command, Input, merged, parsed};
 use crate::routes::Route;
 use crate::shape::Field;
@@ -51,7 +54,7 @@ const VALUE: &[Field] = fields! {
     may "value_bytes": Integer, "Its whole size, if it was cut after 16 KiB.";
 };
 const FOUND: &[Field] = fields! {
-    has "records": List(&Object(&[RECORD, VALUE])), "Committed records that match.";
+    has "records": List(&Object(&[RECORD, VALUE, DECODED])), "Committed records that match.";
     has "complete": Flag, "Whether the search has reached its end. Without notes, these and those of earlier pages are all.";
     may "reason": Word(&["page is full", "time limit", "partitions failed"]), "Why they are not.";
     has "partitions": Integer, "Of the topic.";
@@ -61,9 +64,11 @@ const FOUND: &[Field] = fields! {
     has "offsets_held_back": Integer, "Offsets from the first record of an open transaction on. They are not searched until it ends.";
     has "records_unparsed": Integer, "Records that were read, and have no JSON for a field of the query.";
     has "records_binary": Integer, "Records that were read, and whose binary key or value was searched as text.";
-    has "notes": List(&Text), "A sentence for each of these three numbers that is not 0.";
+    has "records_undecoded": Integer, "Records that were read, and whose key or value names a schema that is unknown, is not yours to read, or does not fit.";
+    has "notes": List(&Text), "A sentence for each of these four numbers that is not 0.";
     has "hints": List(&Text), "How to write the query if it was meant otherwise.";
     has "failures": List(&Text), "The first 10 partitions that could not be read, each with the reason.";
+    may "registry_failure": Text, "Why records are not decoded, if the schema registry has failed.";
 };
 
 pub(crate) const WRITE: Route = Route {
@@ -78,6 +83,10 @@ pub(crate) const WRITE: Route = Route {
         may "key": LongText, "Its key.";
         may "headers": Table(&LongText), "Its headers.";
         may "partition": Integer, "Without it the key's hash decides.";
+        may "schema": Text, "The value is JSON, to be written with this schema: latest or a version of the subject TOPIC-value, or id:NUMBER.";
+        may "message": Text, "Its Protobuf message, unless it is the first.";
+        may "key_schema": Text, "The same for the key, with the subject TOPIC-key.";
+        may "key_message": Text, "Its Protobuf message.";
     },
     answer: &[
         COMMAND,
@@ -144,6 +153,10 @@ fn write(call: &mut Call<'_>) -> Result<Value, Problem> {
         .option("key", input.word("key"))
         .option("partition", input.word("partition"))
         .option("header", input.assignments("headers")?)
+        .option("schema", input.word("schema"))
+        .option("message", input.word("message"))
+        .option("key-schema", input.word("key_schema"))
+        .option("key-message", input.word("key_message"))
         .on(&[topic.name.as_str(), input.text("value")]);
     let partition = input
         .word("partition")
@@ -153,16 +166,46 @@ fn write(call: &mut Call<'_>) -> Result<Value, Problem> {
         headers: input.pairs("headers", "--header <NAME=VALUE>")?,
         ..WriteOptions::default()
     };
+    let mut bytes = |part| encoded(&mut call.client, input, &topic.name, part);
+    let record = NewRecord {
+        key: bytes(Part::Key)?.map(Into::into),
+        value: bytes(Part::Value)?.unwrap_or_default().into(),
+    };
     let mut writer = Writer::new(&mut call.client, &topic.name, options)?;
-    writer.add(&NewRecord {
-        key: input.word("key").map(Into::into),
-        value: input.text("value").to_owned().into(),
-    })?;
+    writer.add(&record)?;
     Ok(merged([json!(writer.send_next()?), command.fields()]))
+}
+
+/// The key or the value of the input, with its schema if one is named.
+fn encoded(
+    client: &mut Client,
+    input: &Input,
+    topic: &TopicName,
+    part: Part,
+) -> Result<Option<Vec<u8>>, Problem> {
+    let (name, wrong) = (part.name(), |why| Problem::new(400, why));
+    let (schema, message, option) = match part {
+        Part::Key => ("key_schema", "key_message", "--key-schema <SCHEMA>"),
+        Part::Value => ("schema", "message", "--schema <SCHEMA>"),
+    };
+    let (wanted, text) = match (input.word(schema), input.word(name), input.word(message)) {
+        (Some(wanted), Some(text), _) => (parsed(&wanted, option, str::parse)?, text),
+        (Some(_), None, _) => return Err(wrong(format!("{schema} needs a {name}"))),
+        (None, _, Some(_)) => return Err(wrong(format!("{message} needs {schema}"))),
+        (None, text, None) => return Ok(text.map(Into::into)),
+    };
+    let (subject, message) = (part.subject(topic), input.word(message));
+    let encoder = ask(client, |it| {
+        it.encoder(&subject, wanted, message.as_deref())
+    })?;
+    let bytes = encoder.encode(&text, false);
+    let bytes = bytes.map_err(|why| wrong(format!("the {name} does not fit the schema: {why}")))?;
+    Ok(Some(bytes.into()))
 }
 
 fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?;
+    let decoding = Decoding::new(call.console, &topic.name);
     let (input, is_oldest_first) = (&call.input, call.input.flag("oldest_first"));
     let command = Command::new("search")
         .flag("oldest-first", is_oldest_first)
@@ -174,7 +217,7 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
         None if is_oldest_first => begin(input, Order::OldestFirst, &topics)?,
         None => begin(input, Order::NewestFirst, &topics)?,
     };
-    let (found, walk) = fill(cursor, input, &mut logs, call.visit)?;
+    let (found, walk) = fill(cursor, input, &mut logs, decoding, call.visit)?;
     let next = (!walk.coverage().is_complete()).then(|| walk.cursor().token());
     Ok(merged([
         found,
@@ -184,6 +227,7 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
 
 fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?;
+    let decoding = Decoding::new(call.console, &topic.name);
     let mut logs = ClusterLogs::new(&mut call.client, chronik_client::Route::Bootstrap);
     let topics = [logs.learn_topic(topic)];
     let cursor = begin(&call.input, Order::NewestFirst, &topics)?;
@@ -192,7 +236,7 @@ fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let known = known.filter_map(|(index, end)| Some((index, Offset(end.as_i64()?))));
     let known: BTreeMap<_, _> = known.collect();
     let mut logs = logs.after(known.clone());
-    let (found, walk) = fill(cursor, &call.input, &mut logs, call.visit)?;
+    let (found, walk) = fill(cursor, &call.input, &mut logs, decoding, call.visit)?;
     let end = |it: &Covered| {
         let end = it
             .log
@@ -235,7 +279,8 @@ fn begin(input: &Input, order: Order, topics: &[Topic]) -> Result<Cursor, Proble
 fn fill(
     cursor: Cursor,
     input: &Input,
-    logs: &mut dyn Logs,
+    logs: &mut ClusterLogs<'_>,
+    mut decoding: Decoding,
     visit: &mut Visit,
 ) -> Result<(Value, Walk), Problem> {
     let limit = input
@@ -247,8 +292,11 @@ fn fill(
     while records.len() < limit && bytes < PAGE_BYTES {
         match walk.step(logs) {
             Step::Hit(hit) => {
-                let record =
-                    record_json(&hit.topic, hit.partition, &hit.record.view(), SHOWN_BYTES);
+                let view = hit.record.view();
+                let record = merged([
+                    record_json(&hit.topic, hit.partition, &view, SHOWN_BYTES),
+                    decoding.fields(logs.client(), &view),
+                ]);
                 bytes += record.to_string().len();
                 records.push(record);
             }
@@ -262,7 +310,7 @@ fn fill(
         }
     }
     let found = merged([
-        json!({ "records": records }),
+        json!({ "records": records, "registry_failure": decoding.failure }),
         told(&walk.coverage(), is_late),
         walk.remarks_json(),
     ]);
