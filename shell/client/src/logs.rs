@@ -97,11 +97,6 @@ impl<'a> ClusterLogs<'a> {
         Self { after, ..self }
     }
 
-    /// Its client, for other requests between two steps of the search.
-    pub const fn client(&mut self) -> &mut Client {
-        self.client
-    }
-
     /// Every topic; their leaders are noted.
     pub fn learn_topics(&mut self) -> ClientResult<Vec<Topic>> {
         let topics = self.client.all_topics()?;

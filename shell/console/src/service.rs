@@ -8,7 +8,6 @@ use chronik_http::{
     Begun, Inside, Lane, LaneLimits, Need, Node, Problem, QUERY_BYTES, Request, Response, Route,
     Service, Visit,
 };
-use chronik_model::config::SchemaDecode;
 use chronik_model::mirror::Mirrored;
 use chronik_model::{NodeId, PartitionIndex, TopicName};
 use chronik_node::{Identity, PartitionImage};
@@ -121,15 +120,6 @@ impl Console {
         let view = self.node.view()?;
         let topic = view.image.topic_by_name(topic.as_str())?;
         topic.mirrored.clone().filter(|_| topic.is_mirrored())
-    }
-
-    /// The topic's `chronik.schema.decode`. A reader may lack the right to ask for it.
-    pub(crate) fn schema_decode(&self, topic: &TopicName) -> SchemaDecode {
-        let own = self.node.view().and_then(|view| {
-            let topic = view.image.topic_by_name(topic.as_str())?;
-            Some(SchemaDecode::of(topic.configs.get(SchemaDecode::KEY)?))
-        });
-        own.unwrap_or_default()
     }
 
     /// Where the partitions of a topic really are. Nobody's rights are checked.

@@ -45,8 +45,6 @@ pub struct Decoder {
     decode: Decode,
     /// Whether `decode` has taken in the topic's setting, and whether there is a registry.
     is_settled: bool,
-    /// See [`Self::up_to`].
-    most_bytes: usize,
     subjects: BTreeMap<Part, Kept<bool>>,
     /// An id may have another schema in the context of the other part.
     schemas: BTreeMap<(Part, SchemaId), Kept<Result<Known, String>>>,
@@ -66,17 +64,10 @@ impl Decoder {
             topic,
             decode,
             is_settled: false,
-            most_bytes: usize::MAX,
             subjects: BTreeMap::new(),
             schemas: BTreeMap::new(),
             text_bytes: 0,
         }
-    }
-
-    /// The same, but a key or value stays bytes if its JSON is longer than this.
-    #[must_use]
-    pub fn up_to(self, most_bytes: usize) -> Self {
-        Self { most_bytes, ..self }
     }
 
     /// `None` for a null, and for bytes that are not meant to be decoded.
@@ -95,10 +86,9 @@ impl Decoder {
         if !self.decodes(client, part, is_in_header)? {
             return Ok(None);
         }
-        let most_bytes = self.most_bytes;
         let known = self.schema(client, part, framed.id())?.as_ref();
         let schema = known.map(|it| it.picker.schema()).map_err(String::clone);
-        Ok(Some(Decoded::new(&framed, schema, most_bytes)))
+        Ok(Some(Decoded::new(&framed, schema, usize::MAX)))
     }
 
     /// Whether a part that names a schema is meant to be decoded.

@@ -1,13 +1,8 @@
 //! Keys and values that name a schema, as JSON.
 
-use chronik_client::Client;
-use chronik_client::registry::{Decoded, Decoder, Part, Registry};
-use chronik_http::Problem;
-use chronik_model::TopicName;
-use chronik_model::batch::RecordView;
+use chronik_search::{Decoded, Hit, Logs, Part, Walk};
 use serde_json::{Map, Value};
 
-use crate::Console;
 use crate::shape::Field;
 use crate::shape::Shape::{Any, Integer, Object, Text};
 
@@ -31,42 +26,16 @@ const SCHEMA: &[Field] = fields! {
     may "name": Text, "Of the record type or message.";
 };
 
-/// Decodes the records of one page, with the caller's rights.
-pub(super) struct Decoding {
-    decoder: Decoder,
-    /// Why the registry is no longer asked.
-    pub(super) failure: Option<String>,
-}
-
-impl Decoding {
-    pub(super) fn new(console: &Console, topic: &TopicName) -> Self {
-        let decode = console.schema_decode(topic).into();
-        Self {
-            decoder: Decoder::new(Registry::default(), topic.clone(), decode).up_to(DECODED_BYTES),
-            failure: None,
-        }
+/// The fields of [`DECODED`], but for those that [`text`] adds. The schemas are read with the caller's rights.
+pub(super) fn fields(walk: &mut Walk, hit: &Hit, logs: &mut dyn Logs) -> Value {
+    let mut fields = Map::new();
+    for (part, Decoded { schema, json }) in walk.decoded(hit, logs, DECODED_BYTES) {
+        let (part, kind) = (part.name(), if json.is_ok() { "json" } else { "error" });
+        let (Ok(text) | Err(text)) = json;
+        fields.insert(format!("{part}_schema"), schema);
+        fields.insert(format!("{part}_{kind}"), text.into());
     }
-
-    /// The fields of [`DECODED`], but for those that [`text`] adds.
-    pub(super) fn fields(&mut self, client: &mut Client, record: &RecordView<'_>) -> Value {
-        let mut fields = Map::new();
-        for part in [Part::Key, Part::Value] {
-            if self.failure.is_some() {
-                break;
-            }
-            match self.decoder.decode(client, record, part) {
-                Ok(Some(Decoded { schema, json })) => {
-                    let (part, kind) = (part.name(), if json.is_ok() { "json" } else { "error" });
-                    let (Ok(text) | Err(text)) = json;
-                    fields.insert(format!("{part}_schema"), schema);
-                    fields.insert(format!("{part}_{kind}"), text.into());
-                }
-                Ok(None) => {}
-                Err(error) => self.failure = Some(Problem::from(error).detail),
-            }
-        }
-        fields.into()
-    }
+    fields.into()
 }
 
 /// An answer as text. Each of its records gets its decoded JSON as it is: a `Value` would round numbers and sort fields.

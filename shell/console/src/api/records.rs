@@ -11,11 +11,11 @@ use chronik_client::{
 use chronik_http::{Need, Problem, Visit};
 use chronik_model::{Offset, PartitionIndex, TopicName};
 use chronik_search::{
-    Coverage, Covered, Cursor, Operator, Order, QueryError, Step, Syntax, Topic, Walk,
+    Coverage, Covered, Cursor, Logs, Operator, Order, QueryError, Step, Syntax, Topic, Walk,
 };
 use serde_json::{Value, json};
 
-use super::decoded::{DECODED, Decoding};
+use super::decoded::{self, DECODED};
 use super::subjects::ask;
 use crate::call::{COMMAND, Call, Command, Input, merged, parsed};
 use crate::routes::Route;
@@ -68,7 +68,6 @@ const FOUND: &[Field] = fields! {
     has "notes": List(&Text), "A sentence for each of these four numbers that is not 0.";
     has "hints": List(&Text), "How to write the query if it was meant otherwise.";
     has "failures": List(&Text), "The first 10 partitions that could not be read, each with the reason.";
-    may "registry_failure": Text, "Why records are not decoded, if the schema registry has failed.";
 };
 
 pub(crate) const WRITE: Route = Route {
@@ -205,7 +204,6 @@ fn encoded(
 
 fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?;
-    let decoding = Decoding::new(call.console, &topic.name);
     let (input, is_oldest_first) = (&call.input, call.input.flag("oldest_first"));
     let command = Command::new("search")
         .flag("oldest-first", is_oldest_first)
@@ -217,7 +215,7 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
         None if is_oldest_first => begin(input, Order::OldestFirst, &topics)?,
         None => begin(input, Order::NewestFirst, &topics)?,
     };
-    let (found, walk) = fill(cursor, input, &mut logs, decoding, call.visit)?;
+    let (found, walk) = fill(cursor, input, &mut logs, call.visit)?;
     let next = (!walk.coverage().is_complete()).then(|| walk.cursor().token());
     Ok(merged([
         found,
@@ -227,7 +225,6 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
 
 fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?;
-    let decoding = Decoding::new(call.console, &topic.name);
     let mut logs = ClusterLogs::new(&mut call.client, chronik_client::Route::Bootstrap);
     let topics = [logs.learn_topic(topic)];
     let cursor = begin(&call.input, Order::NewestFirst, &topics)?;
@@ -236,7 +233,7 @@ fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let known = known.filter_map(|(index, end)| Some((index, Offset(end.as_i64()?))));
     let known: BTreeMap<_, _> = known.collect();
     let mut logs = logs.after(known.clone());
-    let (found, walk) = fill(cursor, &call.input, &mut logs, decoding, call.visit)?;
+    let (found, walk) = fill(cursor, &call.input, &mut logs, call.visit)?;
     let end = |it: &Covered| {
         let end = it
             .log
@@ -279,8 +276,7 @@ fn begin(input: &Input, order: Order, topics: &[Topic]) -> Result<Cursor, Proble
 fn fill(
     cursor: Cursor,
     input: &Input,
-    logs: &mut ClusterLogs<'_>,
-    mut decoding: Decoding,
+    logs: &mut dyn Logs,
     visit: &mut Visit,
 ) -> Result<(Value, Walk), Problem> {
     let limit = input
@@ -295,7 +291,7 @@ fn fill(
                 let view = hit.record.view();
                 let record = merged([
                     record_json(&hit.topic, hit.partition, &view, SHOWN_BYTES),
-                    decoding.fields(logs.client(), &view),
+                    decoded::fields(&mut walk, &hit, logs),
                 ]);
                 bytes += record.to_string().len();
                 records.push(record);
@@ -310,7 +306,7 @@ fn fill(
         }
     }
     let found = merged([
-        json!({ "records": records, "registry_failure": decoding.failure }),
+        json!({ "records": records }),
         told(&walk.coverage(), is_late),
         walk.remarks_json(),
     ]);
