@@ -60,7 +60,7 @@ def everywhere(port: Port, topic: str, query: str) -> tuple[list[int], dict]:
     offsets = [record["offset"] for record in by_command.records]
     assert [int(hit["_id"].split(":")[1]) for hit in by_port["hits"]["hits"]] == offsets
     assert [record["offset"] for record in by_console["records"]] == offsets
-    keys = ("offsets_held_back", "records_unparsed", "records_binary", "notes", "hints")
+    keys = ("offsets_held_back", "records_unparsed", "records_binary", "records_undecoded", "notes", "hints")
     first, *others = (
         {key: it.get(key) for key in keys} for it in (by_command.coverage, by_port["chronik"], by_console)
     )
@@ -137,7 +137,7 @@ def test_an_index_of_format_1_is_built_anew_and_costs_no_hit_meanwhile(new_broke
     for stored, typed in [*SPELLINGS.items(), ("order77", "order77")]:
         assert_looked_up([broker], "t", typed, [stored])
     wait_indexed(broker)
-    assert versions() == {2}
+    assert versions() == {3}
 
 
 @pytest.mark.gate

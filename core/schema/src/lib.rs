@@ -25,6 +25,6 @@ pub use compatibility::{Check, Direction, Finding, Level, Policy};
 pub use error::{PayloadError, SchemaError};
 pub use form::JsonWriter;
 pub use framing::{Framed, Guid, SchemaId};
-pub use schema::{Format, Import, MAX_IMPORTED_BYTES, MAX_SCHEMA_BYTES, Rules, Schema};
+pub use schema::{Format, Import, MAX_IMPORTED_BYTES, MAX_SCHEMA_BYTES, Picker, Rules, Schema};
 pub use time::Unit;
 pub use walk::{Budget, Leaf, MAX_DEPTH, Visitor};

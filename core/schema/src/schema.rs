@@ -1,10 +1,13 @@
 //! One interface for the three formats.
 
+mod pick;
+
 use crate::compatibility::{Direction, Finding, Policy};
 use crate::error::{PayloadError, SchemaError};
 use crate::form::JsonWriter;
 use crate::walk::{Budget, Ignore, Visitor};
 use crate::{avro, json_schema, protobuf};
+pub use pick::Picker;
 
 /// The longest text of one schema.
 pub const MAX_SCHEMA_BYTES: usize = 1 << 20;

@@ -2,22 +2,25 @@
 
 use std::ops::{AddAssign, BitOr};
 
-use chronik_model::batch::RecordView;
 use serde::{Deserialize, Serialize};
 
+use crate::decoding::Opened;
 use crate::json::looks_like_json;
 use crate::query::{Field, Test};
 
 /// So many first bytes say whether a key or a value is binary.
 const SAMPLE_BYTES: usize = 256;
 
-/// How many records were judged without being understood. One record may count as both.
+/// How many records were judged without being understood. One record may count several times.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Doubts {
     /// The query asks for a field, and the value is no JSON.
     pub(crate) unparsed: u64,
     /// A binary key or value was searched as text.
     pub(crate) binary: u64,
+    /// In place of those two: the key or value names a schema, and can not be decoded.
+    #[serde(default)]
+    pub(crate) undecoded: u64,
 }
 
 /// A set of what keeps clauses from reading a record.
@@ -34,6 +37,7 @@ impl AddAssign for Doubts {
     fn add_assign(&mut self, more: Self) {
         self.unparsed = self.unparsed.saturating_add(more.unparsed);
         self.binary = self.binary.saturating_add(more.binary);
+        self.undecoded = self.undecoded.saturating_add(more.undecoded);
     }
 }
 
@@ -58,16 +62,30 @@ impl Obstacles {
 
     /// Those of these that a record has. Its value is not parsed for this: `is_broken` says that a parse has failed.
     #[inline]
-    pub(crate) fn met_in(self, record: &RecordView<'_>, is_broken: bool) -> Self {
+    pub(crate) fn met_in(self, record: &Opened<'_>, is_broken: bool) -> Self {
         let is_text = |it: &&[u8]| !it.is_empty() && (is_broken || !looks_like_json(it));
-        let text = record.value.filter(is_text);
+        let text = record.value.seen().filter(is_text);
         let met = |one: Self, is_met: &dyn Fn() -> bool| match self.meets(one) && is_met() {
             true => one,
             false => Self::NONE,
         };
         met(Self::NO_JSON, &|| text.is_some())
             | met(Self::BINARY_VALUE, &|| text.is_some_and(is_binary))
-            | met(Self::BINARY_KEY, &|| record.key.is_some_and(is_binary))
+            | met(Self::BINARY_KEY, &|| {
+                record.key.seen().is_some_and(is_binary)
+            })
+            | Self(self.0 & Self::of_undecoded(record).0)
+    }
+
+    /// A part that is not decoded has these, whatever its bytes look like.
+    #[inline]
+    fn of_undecoded(record: &Opened<'_>) -> Self {
+        let of = |is_undecoded, these| if is_undecoded { these } else { Self::NONE };
+        of(record.key.is_undecoded(), Self::BINARY_KEY)
+            | of(
+                record.value.is_undecoded(),
+                Self::NO_JSON | Self::BINARY_VALUE,
+            )
     }
 
     pub(crate) const fn meets(self, other: Self) -> bool {
@@ -81,10 +99,13 @@ impl Obstacles {
     }
 
     /// One record with these.
-    pub(crate) fn counted(self) -> Doubts {
+    pub(crate) fn counted(self, record: &Opened<'_>) -> Doubts {
+        let undecoded = Self::of_undecoded(record);
+        let others = Self(self.0 & !undecoded.0);
         Doubts {
-            unparsed: self.meets(Self::NO_JSON).into(),
-            binary: self.meets(Self::BINARY_VALUE | Self::BINARY_KEY).into(),
+            unparsed: others.meets(Self::NO_JSON).into(),
+            binary: others.meets(Self::BINARY_VALUE | Self::BINARY_KEY).into(),
+            undecoded: self.meets(undecoded).into(),
         }
     }
 }

@@ -44,6 +44,11 @@ impl<'a> Json<'a> {
         Self::parse(payload(value))
     }
 
+    /// Text that a decoder has written.
+    pub(crate) const fn trusted(text: &'a str) -> Self {
+        Self(text)
+    }
+
     pub(crate) const fn text(self) -> &'a str {
         self.0
     }
@@ -99,6 +104,16 @@ impl<'a> Json<'a> {
                 matches!(token, "{" | ",") && open.last().is_some_and(|it| it.arrays == 0);
         }
         false
+    }
+}
+
+impl<'a> Leaf<'a> {
+    /// Its text, or the digits of its number.
+    pub(crate) const fn bytes(self) -> &'a [u8] {
+        match self {
+            Self::Text(text) => text,
+            Self::Number(number) => number.as_bytes(),
+        }
     }
 }
 

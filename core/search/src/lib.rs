@@ -2,12 +2,14 @@
 //!
 //! A [`Query`] comes from a query string ([`Syntax`]) or from a request in Elasticsearch's form ([`elastic`]). A [`Walk`]
 //! reads the partitions that [`Logs`] hands it, and yields the records that match. Its [`Cursor`] holds all that is needed
-//! to go on, so no server keeps any state. An [`index`] spares the walk most reads.
+//! to go on, so no server keeps any state. An [`index`] spares the walk most reads. A record that names a schema is read as
+//! its JSON, through a [`Decoding`].
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 
 mod clause;
 mod cursor;
+mod decoding;
 mod doubt;
 pub mod elastic;
 mod hint;
@@ -24,7 +26,9 @@ mod time;
 mod walk;
 mod words;
 
+pub use chronik_schema::SchemaId;
 pub use cursor::{Cursor, Order};
+pub use decoding::{Decoded, Decoding, Fact, Known, Part, Schemas};
 pub use hint::Hints;
 pub use logs::{Aborted, Extent, Failure, Health, Logs, Read, Topic, select};
 pub use query::{Query, QueryError};

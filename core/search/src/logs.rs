@@ -6,10 +6,11 @@ use bytes::Bytes;
 use chronik_model::batch::BatchHeader;
 use chronik_model::{Offset, PartitionIndex, ProducerId, TopicId, TopicName};
 
+use crate::decoding::Schemas;
 use crate::index::{Candidates, Question};
 
 /// The partitions of a cluster. An error is a sentence for the person who searches, and comes after all retries.
-pub trait Logs {
+pub trait Logs: Schemas {
     /// Every topic.
     ///
     /// # Errors

@@ -1,13 +1,14 @@
 //! Says whether a record matches a query. Nothing else decides that.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::cmp::Ordering;
 use std::ops::{Bound, RangeInclusive};
 
 use chronik_model::PartitionIndex;
-use chronik_model::batch::RecordView;
+use chronik_schema::MAX_DEPTH;
 use regex::bytes::Regex;
 
+use crate::decoding::{Content, Opened, Part};
 use crate::doubt::{Doubts, Obstacles};
 use crate::json::{Json, Leaf};
 use crate::number::{compare, without_trailing_zeros};
@@ -21,6 +22,8 @@ use crate::words::{folded, has_phrase, may_hide_ascii, words};
 const NEEDLE_BYTES: usize = 16;
 /// Most clauses of a query that get a needle. Each takes time to make, and memory.
 const MAX_NEEDLES: usize = 64;
+/// What a clause keeps of its memory for the text of one field.
+const PICKED_BYTES: usize = 4 << 10;
 
 /// A query that is ready for many records.
 #[derive(Debug)]
@@ -28,6 +31,8 @@ pub(crate) struct Matcher {
     root: Node,
     /// Those of all its clauses.
     obstacles: Obstacles,
+    /// Those that some clause reads.
+    parts: Vec<Part>,
 }
 
 #[derive(Debug)]
@@ -48,12 +53,15 @@ struct Probe {
     /// Is found in the raw bytes of every value that passes, unless they hide ASCII. Most values are neither parsed nor
     /// split into words.
     needle: Option<Regex>,
+    /// The names in the path of its field. Most values with a schema are decoded only there.
+    path: Option<Vec<String>>,
+    picked: RefCell<Vec<u8>>,
 }
 
 /// A record while it is matched. Its value is parsed once at most.
 struct Candidate<'a> {
     partition: PartitionIndex,
-    record: &'a RecordView<'a>,
+    opened: &'a Opened<'a>,
     json: OnceCell<Option<Json<'a>>>,
     /// Known once it has its answer.
     obstacles: Obstacles,
@@ -73,14 +81,10 @@ impl Matcher {
     }
 
     /// Whether the record matches. It is in doubt if a clause that could not read it might have changed that.
-    pub(crate) fn judge(
-        &self,
-        partition: PartitionIndex,
-        record: &RecordView<'_>,
-    ) -> (bool, Doubts) {
+    pub(crate) fn judge(&self, partition: PartitionIndex, record: &Opened<'_>) -> (bool, Doubts) {
         let mut candidate = Candidate {
             partition,
-            record,
+            opened: record,
             json: OnceCell::new(),
             obstacles: Obstacles::NONE,
         };
@@ -89,18 +93,26 @@ impl Matcher {
         candidate.obstacles = self.obstacles.met_in(record, is_broken);
         let is_sure = candidate.obstacles == Obstacles::NONE
             || self.root.holds(&candidate, !is_hit) == is_hit;
-        let doubted = if is_sure {
-            Obstacles::NONE
-        } else {
-            candidate.obstacles
-        };
-        (is_hit, doubted.counted())
+        match is_sure {
+            true => (is_hit, Doubts::default()),
+            false => (is_hit, candidate.obstacles.counted(record)),
+        }
+    }
+
+    /// The parts of a record that have to be decoded for it.
+    pub(crate) fn parts(&self) -> &[Part] {
+        &self.parts
     }
 
     fn counting_from(query: &Query, mut clauses: usize) -> Result<Self, QueryError> {
         let root = Node::compile(query, &mut clauses)?;
         let obstacles = root.obstacles();
-        Ok(Self { root, obstacles })
+        let parts = Part::BOTH.into_iter().filter(|it| root.reads(*it));
+        Ok(Self {
+            parts: parts.collect(),
+            root,
+            obstacles,
+        })
     }
 }
 
@@ -141,6 +153,20 @@ impl Node {
         }
     }
 
+    fn reads(&self, part: Part) -> bool {
+        match self {
+            Self::AtLeast(_, parts) => parts.iter().any(|it| it.reads(part)),
+            Self::Not(inner) => inner.reads(part),
+            Self::Within(..) => false,
+            Self::Has(probe) => match probe.field {
+                Field::Any => true,
+                Field::Value | Field::Path(_) | Field::Keyword(_) => part == Part::Value,
+                Field::Key => part == Part::Key,
+                Field::Header(_) => false,
+            },
+        }
+    }
+
     /// With `is_hopeful`, a clause holds if one of the candidate's obstacles is in its way. NOT turns that round.
     fn holds(&self, candidate: &Candidate<'_>, is_hopeful: bool) -> bool {
         match self {
@@ -153,9 +179,9 @@ impl Node {
             }
             Self::Not(part) => !part.holds(candidate, !is_hopeful),
             Self::Within(position, range) => range.contains(&match position {
-                Position::Timestamp => candidate.record.timestamp,
+                Position::Timestamp => candidate.opened.record.timestamp,
                 Position::Partition => candidate.partition.0.into(),
-                Position::Offset => candidate.record.offset.0,
+                Position::Offset => candidate.opened.record.offset.0,
             }),
             Self::Has(probe) => {
                 (is_hopeful && probe.obstacles.meets(candidate.obstacles)) || probe.holds(candidate)
@@ -181,7 +207,20 @@ impl Probe {
             true => &phrase.join(" "),
             false => text,
         };
+        let path = match field {
+            Field::Path(path) | Field::Keyword(path) if has_needle && !path.is_empty() => {
+                Some(path.splitn(MAX_DEPTH + 2, '.').map(str::to_owned).collect())
+            }
+            Field::Path(_)
+            | Field::Keyword(_)
+            | Field::Any
+            | Field::Value
+            | Field::Key
+            | Field::Header(_) => None,
+        };
         Ok(Self {
+            path,
+            picked: RefCell::default(),
             field: field.clone(),
             test: test.clone(),
             needle: has_needle.then(|| needle(sought)).flatten(),
@@ -191,13 +230,13 @@ impl Probe {
     }
 
     fn holds(&self, candidate: &Candidate<'_>) -> bool {
-        let record = candidate.record;
+        let Opened { record, key, .. } = candidate.opened;
         let passes = |bytes: Option<&[u8]>| bytes.is_some_and(|it| self.passes(Leaf::Text(it)));
         let mut headers = record.headers;
         match &self.field {
             Field::Any => {
                 self.in_value(candidate, |_| true)
-                    || passes(record.key)
+                    || self.in_key(key)
                     || headers.any(|it| passes(it.value))
             }
             Field::Value => self.in_value(candidate, |_| true),
@@ -205,7 +244,7 @@ impl Probe {
             Field::Keyword(wanted) => self.in_value(candidate, |path| {
                 self.is_at(path, wanted) || path.strip_suffix(".keyword") == Some(wanted.as_str())
             }),
-            Field::Key => passes(record.key),
+            Field::Key => self.in_key(key),
             Field::Header(name) => headers.any(|it| it.key == name.as_bytes() && passes(it.value)),
         }
     }
@@ -216,17 +255,48 @@ impl Probe {
         below.is_some_and(|it| it.is_empty() || (self.test == Test::Exists && it.starts_with('.')))
     }
 
+    /// Each leaf of a decoded key counts as a key.
+    fn in_key(&self, key: &Content<'_>) -> bool {
+        match key.decoded() {
+            Some(json) => json.any_leaf(|_, leaf| self.passes(Leaf::Text(leaf.bytes()))),
+            None => key.bytes().is_some_and(|it| self.passes(Leaf::Text(it))),
+        }
+    }
+
     fn in_value(&self, candidate: &Candidate<'_>, is_meant: impl Fn(&str) -> bool) -> bool {
-        let Some(value) = candidate.record.value else {
-            return false;
-        };
-        if self.needle.as_ref().is_some_and(|it| !it.is_match(value)) && !may_hide_ascii(value) {
+        let content = &candidate.opened.value;
+        if self.field_fails(content) {
             return false;
         }
-        match candidate.json.get_or_init(|| Json::of_value(value)) {
+        let Some(value) = content.bytes().filter(|it| self.may_pass(it)) else {
+            return false;
+        };
+        let parse = || content.decoded().or_else(|| Json::of_value(value));
+        match candidate.json.get_or_init(parse) {
             Some(json) => json.any_leaf(|path, leaf| is_meant(path) && self.passes(leaf)),
             None => is_meant("") && self.passes(Leaf::Text(value)),
         }
+    }
+
+    /// Whether the field alone shows that a value with a schema does not pass.
+    #[inline]
+    fn field_fails(&self, content: &Content<'_>) -> bool {
+        let (Some(path), picked) = (&self.path, &mut *self.picked.borrow_mut()) else {
+            return false;
+        };
+        if !content.pick(path, picked) {
+            return false;
+        }
+        let has_leaf = |text| Json::trusted(text).any_leaf(|_, leaf| self.passes(leaf));
+        let may_pass = self.may_pass(picked) && str::from_utf8(picked).ok().is_none_or(has_leaf);
+        picked.clear();
+        picked.shrink_to(PICKED_BYTES);
+        !may_pass
+    }
+
+    #[inline]
+    fn may_pass(&self, text: &[u8]) -> bool {
+        self.needle.as_ref().is_none_or(|it| it.is_match(text)) || may_hide_ascii(text)
     }
 
     fn passes(&self, leaf: Leaf<'_>) -> bool {

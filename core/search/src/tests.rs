@@ -3,6 +3,7 @@
 mod indexes;
 mod misses;
 mod queries;
+mod registry;
 mod requests;
 mod walks;
 
@@ -46,6 +47,7 @@ struct Log {
     /// Offsets behind the batches that an open transaction hides.
     held_back: i64,
     index: Option<indexes::Index>,
+    registry: registry::Registry,
 }
 
 impl Stored {

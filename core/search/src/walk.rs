@@ -11,7 +11,7 @@ mod skipping;
 mod window;
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::ops::Range;
 
 use chronik_model::batch::{OwnedRecord, RecordView};
@@ -19,6 +19,7 @@ use chronik_model::compression::Decompressor;
 use chronik_model::{Offset, PartitionIndex, TopicId, TopicName};
 
 use crate::cursor::{Cursor, Order, Place};
+use crate::decoding::{Decoded, Decoding, MAX_HELD_BYTES, Part};
 use crate::doubt::Doubts;
 use crate::index::{Candidates, Plan};
 use crate::logs::{Extent, Failure, Logs, Read};
@@ -45,6 +46,8 @@ pub struct Walk {
     /// `None` if no index can help. It lets records in doubt through until one is met, so that no index hides them all.
     plan: Option<Plan>,
     lanes: Vec<Lane>,
+    /// One for each topic.
+    decodings: BTreeMap<TopicName, Decoding>,
     /// The lanes that are neither done nor being read.
     turns: BinaryHeap<Turn>,
     reading: Option<(usize, Window)>,
@@ -136,7 +139,9 @@ impl Walk {
         }
         let open = (0..).zip(&lanes).filter(|(_, lane)| lane.has_rest());
         let turns: BinaryHeap<_> = open.map(|it| (i64::MAX, false, Reverse(it.0))).collect();
+        let decoding = |name: &TopicName| (name.clone(), Decoding::new(name.clone()));
         Ok(Self {
+            decodings: cursor.topics.iter().map(|it| decoding(&it.name)).collect(),
             share_bytes: HELD_BYTES / turns.len().max(1),
             plan: Plan::of(&cursor.query, cursor.doubts.is_empty()),
             cursor,
@@ -162,6 +167,7 @@ impl Walk {
                 return Step::Hit(hit);
             }
             if self.may_read {
+                self.limit_schemas();
                 let Some(rest) = self.next_stretch(index, logs) else {
                     return Step::Read;
                 };
@@ -172,6 +178,19 @@ impl Walk {
         }
         self.read(logs);
         Step::Read
+    }
+
+    /// The key and the value of a hit, as far as they name a schema. One stays bytes if its JSON has more than `most_bytes`.
+    pub fn decoded(
+        &mut self,
+        hit: &Hit,
+        logs: &mut dyn Logs,
+        most_bytes: usize,
+    ) -> Vec<(Part, Decoded)> {
+        let decoding = self.decodings.get_mut(&hit.topic);
+        decoding.map_or_else(Vec::new, |it| {
+            it.shown(&hit.record.view(), logs, most_bytes)
+        })
     }
 
     /// From now on the steps give the hits that are held, and end. A partition that was not read that far may have hits
@@ -235,7 +254,14 @@ impl Walk {
         let taken = match logs.read(&lane.topic, lane.partition, from, max_bytes) {
             Ok(Read::Batches(bytes, aborted)) => {
                 self.read_bytes += bytes.len() as u64;
-                let judge = |record: &RecordView<'_>| self.matcher.judge(lane.partition, record);
+                let decoding = self
+                    .decodings
+                    .get_mut(&lane.topic)
+                    .expect("each topic has one");
+                let judge = |record: &RecordView<'_>| {
+                    let opened = decoding.open(record, self.matcher.parts(), logs, None)?;
+                    Ok(self.matcher.judge(lane.partition, &opened))
+                };
                 window
                     .take(&bytes, aborted, &mut self.scratch, judge)
                     .map_err(Failure::from)
@@ -252,6 +278,21 @@ impl Walk {
             Ok(()) if window.is_done() => self.close(index, window),
             Ok(()) => self.reading = Some((index, window)),
             Err(failure) => lane.failure = Some(failure),
+        }
+    }
+
+    /// All topics together hold no more schemas than one may.
+    fn limit_schemas(&mut self) {
+        if self
+            .decodings
+            .values()
+            .map(Decoding::held_bytes)
+            .sum::<usize>()
+            > MAX_HELD_BYTES
+        {
+            self.decodings
+                .values_mut()
+                .for_each(Decoding::forget_schemas);
         }
     }
 

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant};
 
+use chronik_client::registry::{Decode, Registry};
 use chronik_client::{Client, ClientError, ClientResult, ClusterLogs, Route, now_ms, plain};
 use chronik_model::{Offset, calendar};
 use chronik_search::{
@@ -14,7 +15,9 @@ use clap::Args;
 use serde_json::json;
 
 use crate::args::{GlobalArgs, OutputFormat, RecordFormat};
+use crate::output::warn;
 use crate::record_format::write_record;
+use crate::schema::RegistryArgs;
 
 /// How often a long search says how far it is.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
@@ -48,12 +51,18 @@ pub struct SearchArgs {
     /// Print the token for --next also when --count has ended the search.
     #[arg(long)]
     pub print_token: bool,
-    /// Fail if an open transaction, or a record that is binary or no JSON, may hide a hit.
+    /// Fail if an open transaction, or a record that is binary, no JSON or not decoded, may hide a hit.
     #[arg(long)]
     pub strict: bool,
     /// How a record is printed; `-o json` implies `json`, and adds a last line about what was searched.
     #[arg(short, long, value_enum, default_value_t)]
     pub format: RecordFormat,
+    /// Search and print keys and values that name a schema as JSON [default: auto; `-f value` prints the bytes].
+    #[arg(long, value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "WHEN")]
+    pub decode: Option<Decode>,
+    /// Where the schemas are.
+    #[command(flatten)]
+    pub registry: RegistryArgs,
 }
 
 /// Runs `search`. It fails if it ends before its count and is not complete.
@@ -65,7 +74,8 @@ pub(crate) fn run(
 ) -> ClientResult<()> {
     let began = Instant::now();
     let query = args.query()?;
-    let mut logs = ClusterLogs::new(client, Route::Leader);
+    let (registry, decode) = args.decoding(globals)?;
+    let mut logs = ClusterLogs::new(client, Route::Leader).decoding(registry, decode);
     let cursor = args.cursor(query, logs.learn_topics()?)?;
     let mut walk = Walk::open(cursor, &mut logs)?;
     let format = match globals.output {
@@ -76,11 +86,15 @@ pub(crate) fn run(
     while args.count != Some(printed) {
         match walk.step(&mut logs) {
             Step::Hit(hit) => {
+                let decoded = match (format, args.decode) {
+                    (RecordFormat::Value, None) => Vec::new(),
+                    _ => walk.decoded(&hit, &mut logs, usize::MAX),
+                };
                 write_record(
                     &hit.topic,
                     hit.partition,
                     &hit.record.view(),
-                    &[],
+                    &decoded,
                     format,
                     out,
                 )?;
@@ -109,6 +123,22 @@ pub(crate) fn run(
 }
 
 impl SearchArgs {
+    /// A registry that only the client properties name, and name badly, does not keep anybody from searching.
+    fn decoding(&self, globals: &GlobalArgs) -> ClientResult<(Registry, Decode)> {
+        let raw = (Registry::default(), Decode::False);
+        if self.decode == Some(Decode::False) {
+            return Ok(raw);
+        }
+        match self.registry.open(globals) {
+            Ok(registry) => Ok((registry, self.decode.unwrap_or(Decode::Auto))),
+            Err(error) if self.decode.is_some() || self.registry.registry.is_some() => Err(error),
+            Err(error) => {
+                warn(&format!("records are not decoded: {error}"));
+                Ok(raw)
+            }
+        }
+    }
+
     /// `None` for a search that goes on.
     fn query(&self) -> Result<Option<(Query, Hints)>, QueryError> {
         if self.next.is_some() {
@@ -199,6 +229,10 @@ fn summary(walk: &Walk, printed: u64, args: &SearchArgs) -> String {
     // A token is long. It is worth its place where the search was cut short, and can not be repeated cheaply.
     let wants_token = args.print_token || args.next.is_some() || args.count != Some(printed);
     lines.extend((!open.is_empty()).then(|| match wants_token {
+        true if args.decode.is_some() || args.registry.registry.is_some() => format!(
+            "Go on with the same --decode and --registry, and: search --next {}",
+            walk.cursor().token()
+        ),
         true => format!("Go on with: search --next {}", walk.cursor().token()),
         false => "For more, raise -n, or add --print-token to go on page by page".to_owned(),
     }));

@@ -7,8 +7,9 @@ mod jobs;
 mod logs;
 mod lookups;
 mod pace;
+mod schemas;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
@@ -53,6 +54,8 @@ struct LogIndex {
 struct Mail {
     has_news: bool,
     damaged: Vec<(TopicPartition, Slice)>,
+    /// A search has disputed a fact of these.
+    disputed: BTreeSet<TopicPartition>,
 }
 
 impl Indexes {
@@ -107,6 +110,11 @@ impl Indexes {
         mail.damaged
             .extend(slices.into_iter().take(room).map(|it| (partition, it)));
         drop(mail);
+        self.wake();
+    }
+
+    fn report_dispute(&self, partition: TopicPartition) {
+        lock(&self.mail).disputed.insert(partition);
         self.wake();
     }
 

@@ -36,6 +36,7 @@ pub struct Search {
     indexes: Arc<Indexes>,
     data_dir: PathBuf,
     cores: usize,
+    is_cluster: bool,
     /// `None` without a search port.
     queries: Option<Arc<Queries>>,
     lane: Arc<Lane>,
@@ -61,6 +62,7 @@ impl Search {
             indexes: Arc::new(Indexes::new(node)),
             data_dir: config.data_dir.clone(),
             cores: config.limits.cores,
+            is_cluster: config.cluster.is_some(),
             queries: port.map(|port| Arc::new(Queries::new(config, node, port))),
             lane: Lane::new(node, limits),
             warning: port.and_then(|port| Guard::of_search(config).warning("search", port)),
@@ -78,7 +80,12 @@ impl Service for Search {
         if let Some(warning) = &self.warning {
             log!(WARN, "{warning}");
         }
-        let indexer = Indexer::new(Arc::clone(&self.indexes), self.data_dir.clone(), self.cores);
+        let indexer = Indexer::new(
+            Arc::clone(&self.indexes),
+            self.data_dir.clone(),
+            self.cores,
+            self.is_cluster,
+        );
         spawn("indexer", move || indexer.run())?;
         spawn("lookups", move || answer_lookups(&self.indexes)).map(drop)
     }

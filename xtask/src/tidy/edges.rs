@@ -16,7 +16,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("controller", &["model", "security"]),
     ("coordinator", &["model"]),
     ("status", &["model"]),
-    ("search", &["model"]),
+    ("search", &["model", "schema"]),
     ("schema", &["model"]),
     ("registry", &["model", "protocol", "schema"]),
     (
@@ -125,6 +125,13 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "rest",
+        &[
+            "model", "protocol", "schema", "node", "client", "http", "metrics", "runtime",
+            "settings",
+        ],
+    ),
+    (
         "mirror-service",
         &[
             "model", "mirror", "node", "client", "http", "metrics", "runtime", "settings",
@@ -148,6 +155,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "search-service",
             "mirror-service",
             "registry-service",
+            "rest",
             "settings",
         ],
     ),

@@ -1,5 +1,7 @@
 //! The walk over a payload.
 
+mod pick;
+
 use super::binary::Reader;
 use super::logical::{DURATION_PARTS, Logical};
 use super::{Body, Definition, Field, Kind, Node, Primitive, Schema};

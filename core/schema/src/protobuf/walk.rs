@@ -4,6 +4,8 @@
 //! So the records of a message are collected first, and then visited field by field. A field without presence shows its
 //! default, and any other that is absent is left out. Maps are in the order of their keys. Unknown fields are skipped.
 
+mod pick;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 

@@ -105,7 +105,10 @@ impl Page {
                 skip -= 1;
                 continue;
             }
-            let hit = render::hit(&hit, has_source);
+            let decoded = timed
+                .walk
+                .decoded(&hit, timed.logs, render::MAX_RECORD_BYTES);
+            let hit = render::hit(&hit, &decoded, has_source);
             *room_bytes = room_bytes.saturating_sub(hit.len());
             hits.push(hit);
             is_heavy = *room_bytes == 0 && hits.len() < size;

@@ -5,17 +5,19 @@ use base64::engine::general_purpose::STANDARD;
 use chronik_model::calendar;
 use serde_json::{Map, Value, json};
 
+use crate::decoding::{Decoded, Part};
 use crate::json::Json;
 use crate::walk::{Coverage, Hit};
 
 /// A larger record is only named. As JSON it could take many times its size.
-const MAX_RECORD_BYTES: usize = 4 << 20;
+pub(super) const MAX_RECORD_BYTES: usize = 4 << 20;
 /// So is a record with more headers.
 const MAX_HEADERS: usize = 1_024;
 
 /// A hit as a JSON object. A value that is a JSON object is its `_source`, byte for byte.
-pub(super) fn hit(hit: &Hit, has_source: bool) -> String {
+pub(super) fn hit(hit: &Hit, decoded: &[(Part, Decoded)], has_source: bool) -> String {
     let record = hit.record.view();
+    let json_of = |part| decoded.iter().find(|it| it.0 == part).map(|it| &it.1.json);
     let time = json!([calendar::format(record.timestamp)]);
     let mut fields = Map::from_iter([("@timestamp".to_owned(), time)]);
     let id = format!("{}:{}", hit.partition.0, record.offset);
@@ -29,6 +31,9 @@ pub(super) fn hit(hit: &Hit, has_source: bool) -> String {
     if record.key.is_some() {
         add(named("_key", record.key));
     }
+    if let Some(Ok(key)) = json_of(Part::Key) {
+        add(("_key_decoded".to_owned(), json!(key)));
+    }
     for header in record.headers {
         let name = format!("_headers.{}", String::from_utf8_lossy(header.key));
         add(named(&name, header.value));
@@ -37,21 +42,32 @@ pub(super) fn hit(hit: &Hit, has_source: bool) -> String {
     if !has_source {
         return about.to_string();
     }
-    with_raw(&about.to_string(), "_source", &source(record.value))
+    with_raw(
+        &about.to_string(),
+        "_source",
+        &source(record.value, json_of(Part::Value)),
+    )
 }
 
-/// An object behind a frame has its fields beside the whole value.
-fn source(value: Option<&[u8]>) -> String {
-    match value.and_then(Json::parse).map(Json::text) {
+/// An object behind a frame, or one that was decoded, has its fields beside the whole value.
+fn source(value: Option<&[u8]>, decoded: Option<&Result<String, String>>) -> String {
+    let text = decoded.and_then(|it| it.as_deref().ok()).map(Json::trusted);
+    let plain = value.and_then(Json::parse).map(Json::text);
+    // With its schema in a header, a small number of Avro can look like one of JSON.
+    let is_itself =
+        |it: &&str| it.starts_with(['{', '[']) || text.is_none_or(|text| text.text() == *it);
+    match plain.filter(is_itself) {
         Some(object) if object.starts_with('{') => return object.to_owned(),
         Some(other) => return format!(r#"{{"_value":{other}}}"#),
         None => {}
     }
     let whole = Value::from_iter([named("_value", value)]).to_string();
-    let framed = value.and_then(Json::of_value);
-    let fields = framed.and_then(|it| it.text().strip_prefix('{'));
-    match (whole.strip_suffix('}'), fields) {
-        (Some(open), Some(fields)) if fields.trim_start() != "}" => format!("{open},{fields}"),
+    let json = text.or_else(|| Json::of_value(value?)).map(Json::text);
+    let fields = json.and_then(|it| it.strip_prefix('{'));
+    match (whole.strip_suffix('}'), fields, decoded) {
+        (Some(open), Some(fields), _) if fields.trim_start() != "}" => format!("{open},{fields}"),
+        (_, None, Some(Ok(other))) => with_raw(&whole, "_value_decoded", other),
+        (_, None, Some(Err(why))) => with_raw(&whole, "_value_error", &json!(why).to_string()),
         _ => whole,
     }
 }

@@ -1,8 +1,9 @@
 //! Makes a slice of batches, in bounded memory.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
-use chronik_model::batch::{BatchError, BatchView, records};
+use chronik_model::batch::{BatchView, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{LeaderEpoch, Offset, TopicPartition};
 
@@ -11,9 +12,12 @@ use super::pages::{Sink, Stopped};
 use super::slice::Slice;
 use super::terms::{self, OPAQUE};
 use super::writer::{Origin, SliceWriter};
+use crate::decoding::{Decoding, Fact, Part, Schemas};
 
 /// Most blocks of a slice that is not merged.
 const MAX_NEW_BLOCKS: usize = 1 << 14;
+/// Most facts of such a slice. Bytes that only look like framing name any number of schemas.
+const MAX_NEW_FACTS: usize = 256;
 
 /// How large a slice and its parts get.
 #[derive(Debug, Clone, Copy)]
@@ -42,6 +46,7 @@ pub struct Builder {
     block_bytes: usize,
     log_bytes: u64,
     entries: Entries,
+    facts: BTreeSet<Fact>,
     scratch: Decompressor,
     largest_unpacked: usize,
 }
@@ -71,6 +76,7 @@ impl Builder {
             block_bytes: 0,
             log_bytes: 0,
             entries: Entries::new(limits.entries),
+            facts: BTreeSet::new(),
             scratch: Decompressor::new(),
             largest_unpacked: 0,
         }
@@ -81,6 +87,7 @@ impl Builder {
         (self.offsets, self.bound) = (offsets.start..offsets.start, offsets.end);
         self.log_bytes = 0;
         self.blocks.clear();
+        self.facts.clear();
         self.entries.go_back(Default::default());
     }
 
@@ -110,35 +117,46 @@ impl Builder {
     }
 
     /// Adds the next batch of the log, whose checksum was compared. `false` if it is left to the next slice.
-    pub fn add(&mut self, batch: &BatchView<'_>) -> bool {
+    ///
+    /// # Errors
+    /// The registry does not answer. The slice ends before this batch, and may be empty.
+    pub fn add(
+        &mut self,
+        batch: &BatchView<'_>,
+        decoding: &mut Decoding,
+        schemas: &mut dyn Schemas,
+    ) -> Result<bool, String> {
         let header = batch.header();
         if !self.is_full() {
             self.skip_to(header.base_offset());
         }
         if self.is_full() {
-            return false;
+            return Ok(false);
         }
         let (counts, blocks) = (self.entries.counts(), self.blocks.len());
         if blocks == 0 || self.block_bytes >= self.limits.block_bytes {
             self.blocks.push(self.offsets.end);
             self.block_bytes = 0;
         }
-        let is_read = header.is_control() || self.add_records(batch).is_ok();
+        let is_read = match header.is_control() {
+            true => Ok(true),
+            false => self.add_records(batch, decoding, schemas),
+        };
         let has_room = self.entries.has_room();
-        if !has_room {
+        if !has_room || is_read.is_err() {
             self.entries.go_back(counts);
         }
-        if !has_room && blocks > 0 {
+        if (!has_room && blocks > 0) || is_read.is_err() {
             self.bound = self.offsets.end;
             self.blocks.truncate(blocks);
-            return false;
+            return is_read.and(Ok(false));
         }
-        if !has_room || !is_read {
+        if !has_room || !is_read? {
             self.entries.add(OPAQUE, self.blocks.len() as u64 - 1);
         }
         self.log_bytes += header.size_bytes() as u64;
         self.skip_to(header.next_offset());
-        true
+        Ok(true)
     }
 
     /// Writes the slice. `epoch` is the one that wrote the offset before [`Self::end`].
@@ -156,6 +174,7 @@ impl Builder {
             offsets: self.offsets.clone(),
             epoch,
             log_bytes: self.log_bytes,
+            facts: self.facts.clone(),
         };
         let expected_bytes = 4 * self.entries.counts().iter().sum::<usize>();
         let mut writer = SliceWriter::new(origin, expected_bytes as u64, sink);
@@ -177,7 +196,13 @@ impl Builder {
         writer.finish()
     }
 
-    fn add_records(&mut self, batch: &BatchView<'_>) -> Result<(), BatchError> {
+    /// `false` if some record was left out.
+    fn add_records(
+        &mut self,
+        batch: &BatchView<'_>,
+        decoding: &mut Decoding,
+        schemas: &mut dyn Schemas,
+    ) -> Result<bool, String> {
         let limits = DecompressLimits {
             max_bytes: self.limits.unpacked_bytes,
             max_ratio: usize::MAX,
@@ -191,9 +216,28 @@ impl Builder {
             self.largest_unpacked = self.largest_unpacked.max(bytes);
         }
         let block = self.blocks.len() as u64 - 1;
-        for record in records? {
-            terms::of_record(&record?, &mut |term| self.entries.add(term, block));
+        let Ok(records) = records else {
+            return Ok(false);
+        };
+        for record in records {
+            let Ok(record) = record else {
+                return Ok(false);
+            };
+            let mut is_noted = true;
+            let note = &mut |fact| {
+                if self.facts.len() < MAX_NEW_FACTS {
+                    self.facts.insert(fact);
+                } else {
+                    is_noted &= self.facts.contains(&fact);
+                }
+                self.entries.add(terms::of_fact(&fact), block);
+            };
+            let opened = decoding.open(&record, &Part::BOTH, schemas, Some(note))?;
+            if !is_noted {
+                return Ok(false);
+            }
+            terms::of_record(&opened, &mut |term| self.entries.add(term, block));
         }
-        Ok(())
+        Ok(true)
     }
 }

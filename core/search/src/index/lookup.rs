@@ -1,5 +1,6 @@
 //! The question that a search puts to the index of one partition, and its answer. Both travel as JSON.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use chronik_model::{Offset, PartitionIndex, TopicId, TopicPartition};
@@ -9,8 +10,9 @@ use super::pages::{Damaged, Pages};
 use super::plan::{MAX_TERMS, Plan};
 use super::reader::SliceReader;
 use super::shelf::Shelf;
-use super::slice::{DIALECT, Slice};
-use super::terms::OPAQUE;
+use super::slice::{DIALECT, MAX_FACTS, Slice};
+use super::terms::{self, OPAQUE};
+use crate::decoding::Fact;
 
 /// Most ranges of an answer.
 const MAX_RANGES: usize = 1_024;
@@ -18,6 +20,10 @@ const MAX_RANGES: usize = 1_024;
 const MAX_PAGES: usize = 4_096;
 /// Nor after so many candidate blocks: the search may need no more than their first hits.
 const MAX_CANDIDATE_BLOCKS: usize = 1_024;
+/// Nor after so many facts: the search has to check each.
+const ENOUGH_FACTS: usize = 1_024;
+/// Most facts that a question disputes. A search that disputes more scans the topic.
+pub(crate) const MAX_DISPUTED: usize = 1_024;
 
 /// Which of these offsets may have a hit?
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +36,9 @@ pub struct Question {
     is_backwards: bool,
     max_ranges: usize,
     plan: Plan,
+    /// Every block that was read on one of these is a candidate.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) disputed: BTreeSet<Fact>,
 }
 
 /// What a broker says to a [`Question`].
@@ -42,15 +51,20 @@ pub enum Answer {
     Later,
     /// The topic has no index that understands the question. The search does not ask again.
     NoIndex,
+    /// The value that a [`super::SettingQuestion`] has asked for.
+    Setting(String),
 }
 
-/// Within `known`, every hit lies in one of the ranges.
+/// Within `known`, every hit lies in one of the ranges, if the facts hold that the question has not disputed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Candidates {
     /// The offsets that were asked for, or the part of them that the search reaches first.
     known: Range<i64>,
     /// Oldest first.
     ranges: Vec<Range<i64>>,
+    /// Those of the slices that have excluded offsets.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) facts: BTreeSet<Fact>,
 }
 
 /// The files of a shelf.
@@ -76,6 +90,7 @@ struct Gathering<'a> {
     ranges: Vec<Range<i64>>,
     pages: usize,
     blocks: usize,
+    facts: BTreeSet<Fact>,
 }
 
 impl Question {
@@ -97,6 +112,7 @@ impl Question {
             is_backwards,
             max_ranges,
             plan,
+            disputed: BTreeSet::new(),
         }
     }
 
@@ -124,6 +140,12 @@ impl Question {
         }
     }
 
+    /// Whether the search has other answers from its registry than some slice had.
+    #[must_use]
+    pub fn disputes(&self, shelf: &Shelf) -> bool {
+        !self.disputed.is_empty() && !self.disputed.is_disjoint(&shelf.facts())
+    }
+
     /// Looks into the slices of a shelf that was pruned since the question came.
     pub fn answer(&self, shelf: &Shelf, files: &mut impl Files) -> Candidates {
         let mut found = Gathering {
@@ -132,6 +154,7 @@ impl Question {
             ranges: Vec::new(),
             pages: 0,
             blocks: 0,
+            facts: BTreeSet::new(),
         };
         let mut slices = shelf.slices().iter();
         while !found.is_enough() {
@@ -168,7 +191,10 @@ impl Question {
 
 impl Gathering<'_> {
     fn is_enough(&self) -> bool {
-        self.is_full() || self.pages >= MAX_PAGES || self.blocks >= MAX_CANDIDATE_BLOCKS
+        self.is_full()
+            || self.pages >= MAX_PAGES
+            || self.blocks >= MAX_CANDIDATE_BLOCKS
+            || self.facts.len() >= ENOUGH_FACTS
     }
 
     fn is_full(&self) -> bool {
@@ -204,6 +230,12 @@ impl Gathering<'_> {
         if slice.has_opaque {
             reader.find(OPAQUE, |block| mark(&mut set, block))?;
         }
+        for fact in slice.facts() {
+            self.facts.insert(*fact);
+            if self.question.disputed.contains(fact) {
+                reader.find(terms::of_fact(fact), |block| mark(&mut set, block))?;
+            }
+        }
         let words = (0..).step_by(64).zip(set).filter(|(_, word)| *word != 0);
         let blocks = words.flat_map(|(first, word): (u32, u64)| {
             (0..64)
@@ -233,6 +265,7 @@ impl Gathering<'_> {
                 false => asked.start..self.rest.start,
             },
             ranges: self.ranges,
+            facts: self.facts,
         }
     }
 }
@@ -248,12 +281,13 @@ impl Answer {
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Self {
         let is_sound = |answer: &Self| match answer {
-            Self::Candidates(Candidates { ranges, .. }) => {
+            Self::Candidates(Candidates { ranges, facts, .. }) => {
                 ranges.len() <= MAX_RANGES
+                    && facts.len() <= ENOUGH_FACTS + MAX_FACTS
                     && ranges.iter().all(|it| !it.is_empty())
                     && ranges.is_sorted_by(|one, next| one.end <= next.start)
             }
-            Self::Later | Self::NoIndex => true,
+            Self::Later | Self::NoIndex | Self::Setting(_) => true,
         };
         let answer = serde_json::from_slice(bytes).ok();
         answer.filter(is_sound).unwrap_or(Self::NoIndex)

@@ -96,6 +96,7 @@ fn joined(slices: &[Slice]) -> Origin {
         partition: first.partition,
         offsets: first.offsets.start..last.offsets.end,
         epoch: last.epoch,
+        facts: slices.iter().flat_map(Slice::facts).copied().collect(),
         log_bytes: slices
             .iter()
             .fold(0, |sum, it| sum.saturating_add(it.log_bytes)),

@@ -12,6 +12,8 @@ const FEW_BYTES: u64 = 256 << 10;
 const QUIET: Duration = Duration::from_millis(500);
 /// No record waits longer. A log also rests this long after a failure.
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
+/// A log rests this long when the schema registry has not answered.
+const REGISTRY_WAIT: Duration = Duration::from_secs(5);
 
 /// Decides when the next slice is built. There is one for each log.
 #[derive(Debug, Default)]
@@ -52,6 +54,11 @@ impl Schedule {
     /// Its log could not be read, or a slice not written.
     pub fn note_failure(&mut self, now: Mono) {
         self.rests_until = now + LONGEST_WAIT;
+    }
+
+    /// The schema registry has not answered. The turn that this has cost does not count.
+    pub fn note_no_registry(&mut self, now: Mono) {
+        (self.rests_until, self.next_small_slice) = (now + REGISTRY_WAIT, now);
     }
 }
 

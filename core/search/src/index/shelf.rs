@@ -1,11 +1,13 @@
 //! The slices of one log: which of them still hold, what they leave uncovered, and which are merged next.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use chronik_model::{LeaderEpoch, Offset};
 
-use super::slice::{MAX_BLOCKS, Slice};
+use super::slice::{MAX_BLOCKS, MAX_FACTS, Slice};
+use crate::decoding::Fact;
 
 /// So many slices are merged into one.
 const FAN_IN: u32 = 8;
@@ -79,6 +81,25 @@ impl Shelf {
         void
     }
 
+    /// The facts of all its slices.
+    #[must_use]
+    pub fn facts(&self) -> BTreeSet<Fact> {
+        self.slices.iter().flat_map(Slice::facts).copied().collect()
+    }
+
+    /// Whether a registry has answered one question in two ways, so that some slice is out of date.
+    #[must_use]
+    pub fn has_contradiction(&self) -> bool {
+        let questions = self.facts().into_iter().map(|it| it.question);
+        !questions.is_sorted_by(|one, next| one < next)
+    }
+
+    /// Takes out the slices that were built on one of these facts.
+    pub fn refute(&mut self, facts: &BTreeSet<Fact>) -> Vec<Slice> {
+        let is_void = |slice: &mut Slice| slice.facts.iter().any(|it| facts.contains(it));
+        self.slices.extract_if(.., is_void).collect()
+    }
+
     /// The committed offsets that no slice covers, oldest first.
     pub fn gaps(&self, log: &impl Log) -> impl Iterator<Item = Range<Offset>> {
         let Range { start, end } = log.committed();
@@ -108,8 +129,11 @@ impl Shelf {
     /// slices between large ones are not left behind. A level with enough slices is merged.
     #[must_use]
     pub fn next_merge(&self) -> Option<&[Slice]> {
-        let is_final =
-            |it: &Slice| it.file_bytes() >= FINAL_BYTES || it.blocks > MAX_BLOCKS / FAN_IN;
+        let is_final = |it: &Slice| {
+            it.file_bytes() >= FINAL_BYTES
+                || it.blocks > MAX_BLOCKS / FAN_IN
+                || it.facts.len() > MAX_FACTS / FAN_IN as usize
+        };
         let runs = self.slices.split(is_final);
         let mut runs =
             runs.flat_map(|run| run.chunk_by(|one, next| one.offsets.end == next.offsets.start));

@@ -1,14 +1,16 @@
 //! What is known of a slice without its terms: its name and its footer.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use chronik_model::{LeaderEpoch, Offset, TopicPartition};
 
 use super::pages::{Damaged, PAGE_BYTES, PAYLOAD_BYTES, PageReader, Pages};
 use super::terms::TERM_BITS;
+use crate::decoding::Fact;
 
 /// Version of the files, and of how terms are made. A slice of another version is built anew.
-pub const SEARCH_INDEX_FORMAT_VERSION: u8 = 2;
+pub const SEARCH_INDEX_FORMAT_VERSION: u8 = 3;
 /// With the versions of Unicode that say what a word is: that of letters, and that of normal forms.
 /// Only those who agree on this can share terms.
 pub(super) const DIALECT: [u8; 4] = {
@@ -20,8 +22,11 @@ pub(super) const DIALECT: [u8; 4] = {
 pub(super) const MAX_BLOCKS: u32 = 1 << 19;
 /// A directory has at most two to the power of this many buckets.
 pub(super) const MAX_BUCKET_BITS: u8 = 17;
+/// Most facts of a slice.
+pub(super) const MAX_FACTS: usize = 2_048;
 
-const FOOTER_BYTES: usize = 26;
+const FACT_BYTES: usize = 26;
+const FOOTER_BYTES: usize = 28;
 const SUFFIX: &str = ".csx";
 
 /// One file of the index.
@@ -39,6 +44,8 @@ pub struct Slice {
     pub(super) bucket_bits: u8,
     /// Whether some block has the term [`super::terms::OPAQUE`].
     pub(super) has_opaque: bool,
+    /// By which its records were decoded, or were not.
+    pub(super) facts: Arc<[Fact]>,
 }
 
 impl Slice {
@@ -68,6 +75,12 @@ impl Slice {
         self.offsets.clone()
     }
 
+    /// What a registry has said about its records.
+    #[must_use]
+    pub fn facts(&self) -> &[Fact] {
+        &self.facts
+    }
+
     /// The name of its file.
     #[must_use]
     pub fn file_name(&self) -> String {
@@ -79,8 +92,9 @@ impl Slice {
 
     /// The length of its file.
     #[must_use]
-    pub const fn file_bytes(&self) -> u64 {
-        let stream = self.terms_end as u64 + (4 << self.bucket_bits) + FOOTER_BYTES as u64;
+    pub fn file_bytes(&self) -> u64 {
+        let last = FACT_BYTES * self.facts.len() + FOOTER_BYTES;
+        let stream = u64::from(self.terms_end) + (4 << self.bucket_bits) + last as u64;
         stream.div_ceil(PAYLOAD_BYTES as u64) * PAGE_BYTES as u64
     }
 
@@ -98,8 +112,14 @@ impl Slice {
         seed(self.partition, &self.offsets)
     }
 
+    /// With the facts before it.
     pub(super) fn footer(&self) -> Vec<u8> {
-        let fields: [&[u8]; 6] = [
+        let facts = self.facts.iter();
+        let facts = facts.flat_map(|it| it.question.into_iter().chain(it.answer.to_le_bytes()));
+        let count = u16::try_from(self.facts.len()).expect("a slice has few facts");
+        let fields: [&[u8]; 8] = [
+            &facts.collect::<Vec<_>>(),
+            &count.to_le_bytes(),
             &self.log_bytes.to_le_bytes(),
             &self.epoch.0.to_le_bytes(),
             &self.blocks.to_le_bytes(),
@@ -117,8 +137,19 @@ impl Slice {
         stream: &mut PageReader<impl Pages>,
     ) -> Result<Self, Damaged> {
         let end = file_bytes / PAGE_BYTES as u64 * PAYLOAD_BYTES as u64;
-        stream.position = end.checked_sub(FOOTER_BYTES as u64).ok_or(Damaged)?;
+        let footer = end.checked_sub(FOOTER_BYTES as u64).ok_or(Damaged)?;
+        stream.position = footer;
+        let count = usize::from(u16::from_le_bytes(stream.array()?));
+        let first = footer.checked_sub((FACT_BYTES * count) as u64);
+        stream.position = first.filter(|_| count <= MAX_FACTS).ok_or(Damaged)?;
+        let fact = |_| {
+            let (question, answer) = (stream.array()?, u64::from_le_bytes(stream.array()?));
+            Ok(Fact { question, answer })
+        };
+        let facts = (0..count).map(fact).collect::<Result<_, _>>()?;
+        stream.position += size_of::<u16>() as u64;
         let slice = Self {
+            facts,
             partition,
             offsets,
             log_bytes: u64::from_le_bytes(stream.array()?),

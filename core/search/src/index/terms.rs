@@ -3,10 +3,9 @@
 //! Every byte of an indexed topic passes through here. So ASCII is split 64 bytes at a time, and only runs with other
 //! characters go through [`words`].
 
-use chronik_model::batch::RecordView;
-
+use crate::decoding::{Fact, Opened};
 use crate::doubt::Obstacles;
-use crate::json::{Json, Leaf};
+use crate::json::Json;
 use crate::words::{folded, numbers_of_time, words};
 
 /// Bits of a term.
@@ -32,34 +31,51 @@ const KEYS: [u64; 2] = [0x243f_6a88_85a3_08d3, 0x1319_8a2e_0370_7345];
 
 /// The terms of a record, some of them several times.
 #[inline]
-pub(super) fn of_record(record: &RecordView<'_>, each: &mut impl FnMut(u64)) {
+pub(super) fn of_record(opened: &Opened<'_>, each: &mut impl FnMut(u64)) {
+    let (key, value) = (opened.key.bytes(), opened.value.bytes());
     Obstacles::ALL
-        .met_in(record, false)
+        .met_in(opened, false)
         .terms()
         .for_each(&mut *each);
-    let headers = record.headers.filter_map(|it| it.value);
-    for bytes in record.key.into_iter().chain(headers) {
+    let decoded_key = opened.key.decoded();
+    if let Some(json) = decoded_key {
+        of_key_leaves(json, each);
+    }
+    let headers = opened.record.headers.filter_map(|it| it.value);
+    for bytes in key
+        .filter(|_| decoded_key.is_none())
+        .into_iter()
+        .chain(headers)
+    {
         each(of_whole(bytes));
         of_words(bytes, each);
     }
-    let Some(value) = record.value else {
+    let Some(value) = value else {
         return;
     };
     // Without an escape, each word of a JSON leaf is a word of the raw bytes too.
-    match value
-        .contains(&b'\\')
-        .then(|| Json::of_value(value))
-        .flatten()
-    {
+    let parse = || opened.value.decoded().or_else(|| Json::of_value(value));
+    match value.contains(&b'\\').then(parse).flatten() {
         Some(json) => drop(json.any_leaf(|_path, leaf| {
-            match leaf {
-                Leaf::Text(text) => of_words(text, each),
-                Leaf::Number(number) => of_words(number.as_bytes(), each),
-            }
+            of_words(leaf.bytes(), each);
             false
         })),
         None => of_words(value, each),
     }
+}
+
+/// Each leaf counts as a key.
+fn of_key_leaves(key: Json<'_>, mut each: &mut dyn FnMut(u64)) {
+    key.any_leaf(|_path, leaf| {
+        each(of_whole(leaf.bytes()));
+        of_words(leaf.bytes(), &mut each);
+        false
+    });
+}
+
+/// The term of the blocks that were read on a fact, or on another answer to its question.
+pub(super) fn of_fact(fact: &Fact) -> u64 {
+    of_whole(&fact.question)
 }
 
 /// The term of a whole key or header value, in its case.

@@ -1,5 +1,6 @@
 //! Writes a slice from front to back: blocks, terms, directory, footer.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use chronik_model::{LeaderEpoch, Offset, TopicPartition};
@@ -7,6 +8,7 @@ use chronik_model::{LeaderEpoch, Offset, TopicPartition};
 use super::pages::{PageWriter, Sink, Stopped};
 use super::slice::{MAX_BLOCKS, MAX_BUCKET_BITS, Slice};
 use super::terms::OPAQUE;
+use crate::decoding::Fact;
 
 /// Bytes of terms in a bucket, about.
 const BUCKET_BYTES: u64 = 2_048;
@@ -18,6 +20,7 @@ pub(super) struct Origin {
     pub(super) offsets: Range<Offset>,
     pub(super) epoch: LeaderEpoch,
     pub(super) log_bytes: u64,
+    pub(super) facts: BTreeSet<Fact>,
 }
 
 /// The writer of one slice.
@@ -45,6 +48,7 @@ impl<'a> SliceWriter<'a> {
             terms_end: 0,
             bucket_bits: u8::try_from(bits).unwrap_or(u8::MAX).min(MAX_BUCKET_BITS),
             has_opaque: false,
+            facts: origin.facts.into_iter().collect(),
         };
         Self {
             stream: PageWriter::new(sink, slice.seed()),

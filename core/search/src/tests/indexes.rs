@@ -1,12 +1,14 @@
 //! The hits with an index equal those of a scan, whatever has happened to the log or to the index.
 
+mod schemas;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use chronik_model::batch::{BatchBuilder, BatchSpec, BatchView, Header, OwnedRecord, records};
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 use chronik_model::rng::Rng;
-use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 use serde_json::json;
 
 use super::{Log, Stored, parsed};
@@ -14,7 +16,7 @@ use crate::index::{
     self, Answer, Builder, Candidates, Damaged, Files, Limits, MergeError, PAGE_BYTES, Page, Pages,
     Question, Shelf, Slice, merge,
 };
-use crate::{Cursor, Logs, Operator, Order, Query, Step, Walk};
+use crate::{Cursor, Decoding, Logs, Operator, Order, Query, Step, Walk};
 
 const PARTITION: TopicPartition = TopicPartition {
     topic_id: TopicId([7; 16]),
@@ -146,7 +148,12 @@ impl Log {
     /// One job of an indexer. `false` if there is none.
     fn tend(&mut self, builder: &mut Builder) -> bool {
         let seen = self.seen();
-        let Self { index, batches, .. } = self;
+        let Self {
+            index,
+            batches,
+            registry,
+            ..
+        } = self;
         let index = index.as_mut().unwrap();
         index.shelf.prune(&seen);
         for slice in std::mem::take(&mut index.damaged) {
@@ -161,10 +168,11 @@ impl Log {
         let made = match (shelf.next_merge(), gap) {
             (Some(parts), _) => merge(parts, |it| index.open(it), &mut sink),
             (None, Some(gap)) => {
+                let mut decoding = Decoding::new(TopicName::new("t").unwrap());
                 builder.begin(gap.clone());
                 let views = batches.iter().map(|it| BatchView::parse(it).unwrap());
                 for batch in views.filter(|it| it.header().next_offset() > gap.start) {
-                    builder.add(&batch);
+                    builder.add(&batch, &mut decoding, registry).unwrap();
                 }
                 let epoch = index::Log::epoch_of(&seen, builder.end() - 1);
                 Ok(builder.finish(PARTITION, epoch, &mut sink).unwrap())
@@ -512,7 +520,7 @@ fn no_slice_with_sound_checksums_makes_a_reader_panic() {
         let file = files.get_mut(&slice.file_name()).unwrap();
         for _ in 0..=rng.below(8) {
             let at =
-                pick(rng, &[0, 0, PAGE_BYTES - 30]) + below(rng, 1_000) % pick(rng, &[26, 1_000]);
+                pick(rng, &[0, 0, PAGE_BYTES - 32]) + below(rng, 1_000) % pick(rng, &[28, 1_000]);
             file[at % (PAGE_BYTES - 4)] = pick(rng, &[0, 1, 0x7f, 0xff]);
         }
         let Range { start, end } = slice.offsets();

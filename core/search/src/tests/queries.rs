@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use serde_json::Value;
 
 use super::{NOW_MS, parsed};
+use crate::decoding::Opened;
 use crate::json::{Json, Leaf};
 use crate::matcher::Matcher;
 use crate::{Cursor, Operator, Order, parse_time};
@@ -43,7 +44,9 @@ pub(super) fn check(operator: Operator, value: impl AsRef<[u8]>, found: &str, mi
             let query = parsed(text, operator).unwrap_or_else(|error| panic!("{text}: {error}"));
             let matcher = Matcher::new(&query).unwrap();
             assert_eq!(
-                matcher.judge(PartitionIndex(3), &record.view()).0,
+                matcher
+                    .judge(PartitionIndex(3), &Opened::plain(&record.view()))
+                    .0,
                 expected,
                 "{text}"
             );
@@ -267,7 +270,7 @@ proptest! {
                 let texts = [format!("{escaped}*"), format!("{keyword}*"), escaped, keyword];
                 for query in texts.iter().flat_map(|it| parsed(it, Operator::And)) {
                     let answers = [Matcher::new(&query), Matcher::without_needles(&query)];
-                    let [quick, slow] = answers.map(|it| it.unwrap().judge(PartitionIndex(0), &record.view()).0);
+                    let [quick, slow] = answers.map(|it| it.unwrap().judge(PartitionIndex(0), &Opened::plain(&record.view())).0);
                     prop_assert_eq!(quick, slow, "{:?}", query);
                 }
             }

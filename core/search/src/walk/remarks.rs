@@ -12,7 +12,11 @@ impl Walk {
     /// A sentence for each kind of record that was not searched as the query asks. Without any, complete means all.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
-        let Doubts { unparsed, binary } = self.cursor.doubts;
+        let Doubts {
+            unparsed,
+            binary,
+            undecoded,
+        } = self.cursor.doubts;
         let unparsed = (unparsed > 0).then(|| {
             let values = counted(unparsed, "value");
             format!("No JSON in {values} read: a query for a field finds nothing there.")
@@ -21,7 +25,11 @@ impl Walk {
             let records = counted(binary, "record");
             format!("A binary key or value was searched as text in {records} read. Words and numbers in Avro or Protobuf can be missed.")
         });
-        let notes = [self.held_back_note(), unparsed, binary];
+        let undecoded = (undecoded > 0).then(|| {
+            let records = counted(undecoded, "record");
+            format!("A key or value could not be decoded in {records} read, and was searched as text. Its schema is unknown, is not yours to read, or does not fit.")
+        });
+        let notes = [self.held_back_note(), unparsed, binary, undecoded];
         notes.into_iter().flatten().collect()
     }
 
@@ -39,6 +47,7 @@ impl Walk {
             "offsets_held_back": self.offsets_held_back(),
             "records_unparsed": self.cursor.doubts.unparsed,
             "records_binary": self.cursor.doubts.binary,
+            "records_undecoded": self.cursor.doubts.undecoded,
             "notes": self.notes(),
             "hints": self.hints(),
         })

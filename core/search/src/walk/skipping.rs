@@ -2,12 +2,16 @@
 
 use std::ops::Range;
 
-use chronik_model::{Offset, TopicPartition};
+use chronik_model::{Offset, TopicName, TopicPartition};
 
 use super::Walk;
 use crate::cursor::Order;
-use crate::index::Question;
+use crate::decoding::{Decoding, Part};
+use crate::index::{Candidates, MAX_DISPUTED, Question};
 use crate::logs::Logs;
+
+/// Most questions to an index for one answer that holds. The second has learned from the first.
+const ATTEMPTS: usize = 3;
 
 impl Walk {
     /// The offsets in which the next window of a lane without hits lies. `None` if the lane has skipped offsets
@@ -34,7 +38,8 @@ impl Walk {
             };
             let max_ranges = self.share_bytes / size_of::<Range<Offset>>();
             let question = Question::new(partition, &rest, is_backwards, max_ranges, plan.clone());
-            lane.candidates = logs.candidates(&lane.topic, &question);
+            let decoding = self.decodings.get_mut(&lane.topic)?;
+            lane.candidates = ask(logs, &lane.topic, question, decoding, self.matcher.parts());
             lane.candidates.as_ref()?.next(&rest, is_backwards)
         });
         let stretch = stretch.unwrap_or_else(|| rest.clone());
@@ -49,4 +54,31 @@ impl Walk {
         self.line_up(index);
         None
     }
+}
+
+/// An answer that rests on no fact which this search disputes, unless the question has said so.
+fn ask(
+    logs: &mut dyn Logs,
+    topic: &TopicName,
+    mut question: Question,
+    decoding: &mut Decoding,
+    parts: &[Part],
+) -> Option<Candidates> {
+    for _ in 0..ATTEMPTS {
+        if decoding.disputed.len() > MAX_DISPUTED {
+            break;
+        }
+        question.disputed.clone_from(&decoding.disputed);
+        let candidates = logs.candidates(topic, &question)?;
+        for fact in candidates.facts.difference(&question.disputed) {
+            let matters = fact.part().is_none_or(|it| parts.contains(&it));
+            if matters && !decoding.confirms(fact, logs).ok()? {
+                decoding.disputed.insert(*fact);
+            }
+        }
+        if decoding.disputed == question.disputed {
+            return Some(candidates);
+        }
+    }
+    None
 }

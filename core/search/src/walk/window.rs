@@ -120,18 +120,18 @@ impl Window {
     /// Matches the batches of that read.
     ///
     /// # Errors
-    /// A batch is damaged, or there is none.
+    /// A batch is damaged, there is none, or `judge` has failed.
     pub(super) fn take(
         &mut self,
         bytes: &[u8],
         mut aborted: Vec<Aborted>,
         scratch: &mut Decompressor,
-        judge: impl Fn(&RecordView<'_>) -> (bool, Doubts),
+        mut judge: impl FnMut(&RecordView<'_>) -> Result<(bool, Doubts), String>,
     ) -> Result<(), String> {
         let from = self.done.end;
         for batch in batches(bytes) {
             let at = self.done.end;
-            let damaged = |error| format!("the batch at offset {at} can not be read: {error}");
+            let damaged = |error| damage(at, &error);
             let batch = batch.map_err(damaged)?;
             batch.check_crc().map_err(damaged)?;
             let header = batch.header();
@@ -142,7 +142,7 @@ impl Window {
             }
             self.read_bytes += header.size_bytes();
             if !Aborted::covers(&mut aborted, header) && !header.is_control() {
-                self.match_batch(&batch, scratch, &judge).map_err(damaged)?;
+                self.match_batch(&batch, scratch, &mut judge)?;
             }
             self.done.end = header.next_offset().clamp(self.done.end, self.end);
             if self.done.end == self.end || (!self.is_backwards && self.dropped.is_some()) {
@@ -195,11 +195,12 @@ impl Window {
         &mut self,
         batch: &BatchView<'_>,
         scratch: &mut Decompressor,
-        judge: impl Fn(&RecordView<'_>) -> (bool, Doubts),
-    ) -> Result<(), BatchError> {
+        mut judge: impl FnMut(&RecordView<'_>) -> Result<(bool, Doubts), String>,
+    ) -> Result<(), String> {
+        let at = self.done.end;
         let end = batch.header().next_offset().min(self.end);
-        for record in records(batch, scratch, DECOMPRESS_LIMITS)? {
-            let record = record?;
+        for record in records(batch, scratch, DECOMPRESS_LIMITS).map_err(|it| damage(at, &it))? {
+            let record = record.map_err(|it| damage(at, &it))?;
             if !(self.done.end..end).contains(&record.offset) {
                 continue;
             }
@@ -207,7 +208,7 @@ impl Window {
             if !self.is_backwards || self.last_ms.is_none() {
                 self.last_ms = Some(record.timestamp);
             }
-            let (is_hit, mut doubts) = judge(&record);
+            let (is_hit, mut doubts) = judge(&record)?;
             if !is_hit || self.is_backwards {
                 *self.doubts.back_mut().expect("one is open") += std::mem::take(&mut doubts);
             }
@@ -239,4 +240,8 @@ impl Window {
             self.dropped = Some((before + bytes, record.offset, record.timestamp));
         }
     }
+}
+
+fn damage(at: Offset, error: &BatchError) -> String {
+    format!("the batch at offset {at} can not be read: {error}")
 }

@@ -2,13 +2,14 @@
 //!
 //! It sleeps once every log is indexed. New metadata wakes it, and so does a shard's next step if a topic has an index.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use chronik_model::TopicPartition;
+use chronik_model::config::SchemaDecode;
 use chronik_runtime::log;
 use chronik_runtime::sync::lock;
 use chronik_search::index::{Log, Schedule, Slice};
@@ -17,6 +18,7 @@ use chronik_storage::log::Bookmark;
 use super::jobs::{Bench, Job, Setback};
 use super::logs::{indexed, with_log};
 use super::pace::{DiskShort, Pace};
+use super::schemas::Catalog;
 use super::{Indexes, LogIndex, files};
 
 /// Between two rounds that have made nothing.
@@ -30,6 +32,8 @@ pub(crate) struct Indexer {
     indexes: Arc<Indexes>,
     data_dir: PathBuf,
     pace: Pace,
+    /// Its answers last for one round.
+    catalog: Catalog,
     logs: BTreeMap<TopicPartition, Tended>,
     /// `search/` may have folders of logs that are not in `logs`.
     has_strays: bool,
@@ -47,6 +51,10 @@ struct Tended {
     bookmark: Option<Bookmark>,
     /// Its last job has failed, and the operator was told.
     has_failed: bool,
+    /// The topic's setting in the last round.
+    decode: Option<SchemaDecode>,
+    /// Some of its facts may no longer hold. Searches stay right meanwhile, and read more.
+    is_in_question: bool,
 }
 
 /// What a round leaves to do, from least to most.
@@ -58,8 +66,14 @@ enum Left {
 }
 
 impl Indexer {
-    pub(crate) fn new(indexes: Arc<Indexes>, data_dir: PathBuf, cores: usize) -> Self {
+    pub(crate) fn new(
+        indexes: Arc<Indexes>,
+        data_dir: PathBuf,
+        cores: usize,
+        is_cluster: bool,
+    ) -> Self {
         Self {
+            catalog: Catalog::new(Arc::clone(&indexes.node), is_cluster),
             pace: Pace::new(Arc::clone(&indexes.node), data_dir.clone(), cores),
             indexes,
             data_dir,
@@ -74,6 +88,7 @@ impl Indexer {
     pub(crate) fn run(mut self) -> ! {
         loop {
             let left = self.round().unwrap_or_else(|DiskShort| self.give_way());
+            self.catalog.forget();
             if left == Left::ForNow {
                 continue;
             }
@@ -112,6 +127,8 @@ impl Indexer {
         }
         let mut left = Left::Nothing;
         for partition in partitions {
+            let decode = view.topic_config(partition.topic_id).schema_decode;
+            left = left.max(self.review(partition, decode, mail.disputed.contains(&partition)));
             left = left.max(self.tend(partition)?);
             self.pace.step()?;
         }
@@ -151,7 +168,45 @@ impl Indexer {
             schedule: Schedule::default(),
             bookmark: None,
             has_failed: false,
+            decode: None,
+            is_in_question: false,
         }
+    }
+
+    /// Removes the slices for which the registry has other answers now, if there is a sign of that.
+    fn review(
+        &mut self,
+        partition: TopicPartition,
+        decode: SchemaDecode,
+        is_disputed: bool,
+    ) -> Left {
+        let Some(tended) = self.logs.get_mut(&partition) else {
+            return Left::Nothing;
+        };
+        let is_changed = tended.decode.replace(decode).is_some_and(|it| it != decode);
+        tended.is_in_question |= is_disputed || is_changed;
+        if !tended.is_in_question {
+            return Left::Nothing;
+        }
+        let Some((decoding, schemas)) = self.catalog.of(partition.topic_id) else {
+            return Left::Nothing;
+        };
+        let mut refuted = BTreeSet::new();
+        for fact in tended.index.shelf.facts() {
+            match decoding.confirms(&fact, schemas) {
+                Ok(holds) => refuted.extend((!holds).then_some(fact)),
+                Err(_) => return Left::ForLater,
+            }
+        }
+        tended.is_in_question = false;
+        if !refuted.is_empty() {
+            let log = &tended.index.of;
+            log!(INFO, %log, "records are decoded otherwise now: their part of the search index is built again");
+            // Also a small slice may be built at once.
+            tended.schedule = Schedule::default();
+            self.change(partition, |index| index.shelf.refute(&refuted));
+        }
+        Left::Nothing
     }
 
     /// Does the next job of a log, if one is due.
@@ -198,7 +253,7 @@ impl Indexer {
                 if gap.end < end || tended.schedule.take_turn(now, end, unindexed_bytes) =>
             {
                 let bench = self.bench.get_or_insert_with(|| Bench::new(node));
-                job.build(gap, bench, &mut tended.bookmark)
+                job.build(gap, bench, &mut tended.bookmark, &mut self.catalog)
             }
             (None, Some(_)) => return Ok(Left::ForLater),
         };
@@ -215,15 +270,20 @@ impl Indexer {
             Ok(slice) => {
                 tended.has_failed = false;
                 self.change(partition, |index| index.shelf.insert(slice));
+                let tended = self.logs.get_mut(&partition).expect("it was just there");
+                tended.is_in_question |= tended.index.shelf.has_contradiction();
             }
             Err(Setback::Damaged(slice)) => self.discard(partition, &slice),
             Err(Setback::NotNow) => return Ok(Left::ForLater),
             Err(Setback::DiskShort) => return Err(DiskShort),
+            Err(Setback::NoRegistry(error)) => {
+                tended.report(&error);
+                let now = self.indexes.node.clock().mono();
+                tended.schedule.note_no_registry(now);
+                return Ok(Left::ForLater);
+            }
             Err(Setback::Failed(error)) => {
-                if !std::mem::replace(&mut tended.has_failed, true) {
-                    let log = &tended.index.of;
-                    log!(WARN, %log, %error, "the search index stays behind: searches scan the rest");
-                }
+                tended.report(&error);
                 tended
                     .schedule
                     .note_failure(self.indexes.node.clock().mono());
@@ -279,5 +339,15 @@ impl Indexer {
             self.wanted_bytes = Some(removed_bytes + removed_bytes / 4 + RETURN_BYTES);
         }
         Left::ForLater
+    }
+}
+
+impl Tended {
+    /// Tells the operator of the first failure in a row.
+    fn report(&mut self, error: &str) {
+        if !std::mem::replace(&mut self.has_failed, true) {
+            let log = &self.index.of;
+            log!(WARN, %log, %error, "the search index stays behind: searches scan the rest");
+        }
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use chronik_disk::file_io::{disk_error, read_ahead, read_at};
 use chronik_http::{Lease, Node};
 use chronik_model::batch::batches;
-use chronik_model::{Offset, TopicPartition};
+use chronik_model::{Offset, TopicId, TopicPartition};
 use chronik_search::index::{
     Builder, Damaged, Limits, Log, MergeError, Page, Slice, Stopped, merge,
 };
@@ -20,6 +20,7 @@ use super::LogIndex;
 use super::files::{NewFile, SliceFile, is_passing};
 use super::logs::{HeldLog, with_log};
 use super::pace::{DiskShort, Pace};
+use super::schemas::Catalog;
 
 /// Bytes of one read of a log. A larger batch is read whole.
 const READ_BYTES: usize = 1 << 20;
@@ -38,6 +39,8 @@ pub(super) enum Setback {
     Damaged(Slice),
     /// A file could not be read or written.
     Failed(String),
+    /// The schema registry does not answer.
+    NoRegistry(String),
     DiskShort,
 }
 
@@ -62,6 +65,7 @@ struct Reading<'a> {
     /// That of the log at the first read.
     generation: u32,
     bookmark: &'a mut Option<Bookmark>,
+    catalog: &'a mut Catalog,
     /// It stays open, so that the kernel reads ahead.
     segment: Option<(FileKey, File)>,
 }
@@ -78,15 +82,29 @@ impl Bench {
     }
 
     /// Adds batches until the slice is full. Returns the bytes of those that it took.
-    fn add(&mut self, bytes: &[u8]) -> u64 {
+    fn add(
+        &mut self,
+        bytes: &[u8],
+        topic_id: TopicId,
+        catalog: &mut Catalog,
+    ) -> Result<u64, Setback> {
+        let (decoding, schemas) = catalog.of(topic_id).ok_or(Setback::NotNow)?;
+        let mut taken = 0;
         // Their checksums were compared when they were appended or read.
-        let taken = batches(bytes)
-            .map_while(Result::ok)
-            .take_while(|it| self.builder.add(it));
-        let taken = taken.map(|batch| batch.bytes().len() as u64).sum();
+        for batch in batches(bytes).map_while(Result::ok) {
+            if !self
+                .builder
+                .add(&batch, decoding, schemas)
+                .map_err(Setback::NoRegistry)?
+            {
+                break;
+            }
+            taken += batch.bytes().len() as u64;
+        }
+        let held_bytes = self.builder.memory_bytes() + decoding.held_bytes();
         self.lease
-            .resize((self.builder.memory_bytes() + bytes.len().max(READ_BYTES)) as u64);
-        taken
+            .resize((held_bytes + bytes.len().max(READ_BYTES)) as u64);
+        Ok(taken)
     }
 }
 
@@ -97,11 +115,13 @@ impl Job<'_> {
         gap: Range<Offset>,
         bench: &mut Bench,
         bookmark: &mut Option<Bookmark>,
+        catalog: &mut Catalog,
     ) -> Result<Slice, Setback> {
         let generation = with_log(self.node, self.partition, |it| it.log.generation);
         let mut reading = Reading {
             generation: generation.ok_or(Setback::NotNow)?,
             bookmark,
+            catalog,
             segment: None,
         };
         bench.builder.begin(gap.clone());
@@ -135,7 +155,7 @@ impl Job<'_> {
 
     /// Takes the builder further, or fills it.
     fn read(&self, reading: &mut Reading<'_>, bench: &mut Bench) -> Result<(), Setback> {
-        let from = bench.builder.end();
+        let (from, topic_id) = (bench.builder.end(), self.partition.topic_id);
         let stored = self.with_same_log(reading, |held| {
             let committed = held.committed();
             let stored = || {
@@ -145,14 +165,19 @@ impl Job<'_> {
             committed.contains(&from).then(stored)
         })?;
         match stored.ok_or(Setback::NotNow)? {
-            Stored::Memory(pieces) => pieces.iter().for_each(|piece| _ = bench.add(piece)),
+            Stored::Memory(pieces) => {
+                for piece in &pieces {
+                    bench.add(piece, topic_id, reading.catalog)?;
+                }
+            }
             Stored::File {
                 file,
                 selection,
                 next_segment,
             } => {
                 let selected = reading.select(self.data_dir, &file, &selection)?;
-                let position = selected.position + bench.add(&selected.bytes);
+                let position =
+                    selected.position + bench.add(&selected.bytes, topic_id, reading.catalog)?;
                 let offset = bench.builder.end();
                 // A slice that ends at its bound may end inside a batch.
                 let mut ends = batches(&selected.bytes)

@@ -3,8 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use chronik_model::TopicId;
+use chronik_model::config::SchemaDecode;
 use chronik_node::{PartitionAnswer, Ticket};
-use chronik_search::index::{Answer, Damaged, Files, Question, Slice};
+use chronik_search::index::{Answer, Damaged, Files, Question, SettingQuestion, Slice};
 
 use super::Indexes;
 use super::files::{SliceFile, is_passing};
@@ -32,9 +34,21 @@ pub(crate) fn answer_lookups(indexes: &Indexes) -> ! {
 
 /// Has the body of a Search request answered.
 pub(crate) fn ask(indexes: &Indexes, ticket: Ticket, body: &[u8]) {
-    if !indexes.queue_question(ticket, body) {
+    if let Some(topic_id) = SettingQuestion::decode(body) {
+        reply(indexes, ticket, &setting(indexes, topic_id));
+    } else if !indexes.queue_question(ticket, body) {
         reply(indexes, ticket, &Answer::Later);
     }
+}
+
+fn setting(indexes: &Indexes, topic_id: TopicId) -> Answer {
+    let view = indexes.node.view();
+    let value = match view.map(|it| it.topic_config(topic_id).schema_decode) {
+        Some(SchemaDecode::Always) => "true",
+        Some(SchemaDecode::Never) => "false",
+        Some(SchemaDecode::Auto) | None => "auto",
+    };
+    Answer::Setting(value.to_owned())
 }
 
 /// `None` if this node has no index of the partition now.
@@ -50,6 +64,9 @@ fn answer(indexes: &Indexes, question: &Question) -> Option<Answer> {
     }
     let index = indexes.index_of(partition)?;
     let shelf = with_log(&*indexes.node, partition, |log| log.valid_part(&index))??;
+    if question.disputes(&shelf) {
+        indexes.report_dispute(partition);
+    }
     let mut folder = Folder {
         path: &index.folder,
         damaged: Vec::new(),

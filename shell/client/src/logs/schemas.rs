@@ -1,0 +1,59 @@
+//! The schemas that the records of a search name.
+
+use chronik_model::TopicName;
+use chronik_schema::SchemaId;
+use chronik_search::{Known, Part, Schemas};
+
+use super::ClusterLogs;
+use crate::client::Client;
+use crate::error::ClientResult;
+use crate::registry::{Decode, Decoder, Registry};
+
+impl ClusterLogs<'_> {
+    /// The same logs with the schemas of this registry. Without this it is the cluster's, and [`Decode::Auto`].
+    #[must_use]
+    pub fn decoding(mut self, registry: Registry, decode: Decode) -> Self {
+        (self.registry, self.decode) = (registry, decode);
+        self
+    }
+
+    /// A registry that has failed once is not waited for again, as each partition would do.
+    fn ask_registry<T>(
+        &mut self,
+        topic: &TopicName,
+        ask: impl FnOnce(&mut Decoder, &mut Client) -> ClientResult<T>,
+    ) -> Result<T, String> {
+        if let Some(why) = &self.registry_failure {
+            return Err(why.clone());
+        }
+        let new = || Decoder::new(self.registry.clone(), topic.clone(), self.decode);
+        let decoder = self.decoders.entry(topic.clone()).or_insert_with(new);
+        ask(decoder, self.client).map_err(|error| {
+            let why = format!("its records need the schema registry: {error}");
+            self.registry_failure.insert(why).clone()
+        })
+    }
+}
+
+impl Schemas for ClusterLogs<'_> {
+    fn decodes(
+        &mut self,
+        topic: &TopicName,
+        part: Part,
+        is_in_header: bool,
+    ) -> Result<bool, String> {
+        if self.decode == Decode::False {
+            return Ok(false);
+        }
+        self.ask_registry(topic, |it, client| it.decodes(client, part, is_in_header))
+    }
+
+    fn schema(
+        &mut self,
+        topic: &TopicName,
+        part: Part,
+        id: SchemaId,
+    ) -> Result<Result<Known, String>, String> {
+        self.ask_registry(topic, |it, client| it.fetch(client, part, id))
+    }
+}

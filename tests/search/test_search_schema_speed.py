@@ -1,0 +1,109 @@
+"""A scan for a field in Avro or Protobuf, beside the same in JSON. Only a release build gives figures that count."""
+
+import base64
+import io
+import json
+import os
+import resource
+from collections.abc import Callable
+
+import fastavro
+import pytest
+from confluent_kafka import Producer
+from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory, text_format
+from nodes import PATIENCE_S
+from orders import body
+from registries import Registry
+from searching import search
+
+from clients.reading import create_topic
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
+
+RECORDS, DISTINCT, ROUNDS = int(os.environ.get("CHRONIK_RECORDS", "500000")), 5_000, 3
+QUERIES = ("customer.id:4711", "status:failed", "note:refund")
+TEXTS = {"name": "string", "email": "string", "city": "string"}
+CUSTOMER, ITEM = {"id": "long"} | TEXTS, {"sku": "string", "count": "long", "price": "double"}
+
+
+def order(n: int) -> dict:
+    return {
+        "order_id": f"{n * 2_654_435_761 % 2**32:08x}-0d4a-4b7e-9c55-6a1d2e3f4a5b",
+        "created_ms": 1_798_106_400_000 + n * 1_000,
+        "customer": {"id": n, "name": f"Customer {n % 97}", "email": f"c{n % 97}@example.com", "city": "Hamburg"},
+        "items": [{"sku": f"SKU-{(n + at) % 500}", "count": at + 1, "price": 19.5} for at in range(2)],
+        "status": "failed" if n == 1 else "paid",
+        "note": "refund asked" if n == 2 else "leave it at the door",
+    }
+
+
+def avro() -> tuple[dict, Callable[[dict], bytes]]:
+    record = lambda name, fields: {
+        "type": "record",
+        "name": name,
+        "fields": [{"name": key, "type": it} for key, it in fields.items()],
+    }
+    fields = {"order_id": "string", "created_ms": "long", "customer": record("Customer", CUSTOMER)}
+    fields["items"] = {"type": "array", "items": record("Item", ITEM)}
+    fields |= {"status": {"type": "enum", "name": "Status", "symbols": ["paid", "failed"]}, "note": ["null", "string"]}
+
+    def encode(value: dict) -> bytes:
+        fastavro.schemaless_writer(out := io.BytesIO(), parsed, value)
+        return out.getvalue()
+
+    parsed = fastavro.parse_schema(record("Order", fields))
+    return body(record("Order", fields)), encode
+
+
+def protobuf() -> tuple[dict, Callable[[dict], bytes]]:
+    fields = {"order_id": "string", "created_ms": "long", "customer": "Customer", "items": "Item"}
+    messages = {"Order": fields | {"status": "Status", "note": "string"}, "Customer": CUSTOMER, "Item": ITEM}
+    file = text_format.Parse(
+        'name: "o.proto" syntax: "proto3"'
+        ' enum_type { name: "Status" value { name: "paid" number: 0 } value { name: "failed" number: 1 } }',
+        descriptor_pb2.FileDescriptorProto(),
+    )
+    scalars = {"string": "TYPE_STRING", "long": "TYPE_INT64", "double": "TYPE_DOUBLE"}
+    for name, own in messages.items():
+        message = file.message_type.add(name=name)
+        for number, (key, kind) in enumerate(own.items(), 1):
+            named = {"type": "TYPE_ENUM" if kind == "Status" else "TYPE_MESSAGE", "type_name": f".{kind}"}
+            label = "LABEL_REPEATED" if key == "items" else "LABEL_OPTIONAL"
+            message.field.add(name=key, number=number, label=label, **({"type": scalars[kind]} if kind in scalars else named))
+    pool = descriptor_pool.DescriptorPool()
+    pool.AddSerializedFile(file.SerializeToString())
+    made = message_factory.GetMessageClass(pool.FindMessageTypeByName("Order"))
+    registered = {"schemaType": "PROTOBUF", "schema": base64.b64encode(file.SerializeToString()).decode()}
+    return registered, lambda value: b"\0" + json_format.ParseDict(value, made()).SerializeToString()
+
+
+def cpu_ns_per_record(bootstrap: str, topic: str, query: str) -> float:
+    """Of the command, which does the matching."""
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    found = search(bootstrap, topic, query)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    assert (len(found.records), found.coverage["notes"]) == (RECORDS // DISTINCT, [])
+    return (after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime) * 1e9 / RECORDS
+
+
+def test_a_scan_for_a_field_is_as_fast_as_in_json(new_broker, record_property):
+    registry = Registry(broker := new_broker())
+    broker.start()
+    values = {"json": [json.dumps(order(n), separators=(",", ":")).encode() for n in range(DISTINCT)]}
+    for topic, (schema, encode) in {"avro": avro(), "protobuf": protobuf()}.items():
+        frame = b"\0" + registry.register(f"{topic}-value", schema).to_bytes(4)
+        values[topic] = [frame + encode(order(n)) for n in range(DISTINCT)]
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 50})
+    for topic, own in values.items():
+        create_topic(broker.bootstrap, topic, 1)
+        for _ in range(RECORDS // DISTINCT):
+            for value in own:
+                producer.produce(topic, value)
+            assert producer.flush(PATIENCE_S) == 0
+    for query in QUERIES:
+        least = {it: min(cpu_ns_per_record(broker.bootstrap, it, query) for _ in range(ROUNDS)) for it in values}
+        figures = ", ".join(f"{topic} {ns:.0f} ns" for topic, ns in least.items())
+        record_property(f"CPU for each record of a scan for {query}", figures)
+        print(query, figures)
+        # To decode every value whole takes more than this, in any build.
+        assert max(least.values()) < 3 * least["json"], figures
