@@ -12,7 +12,7 @@ use std::fmt;
 
 use crate::avro::binary::{Reader, write_long};
 use crate::error::PayloadError;
-use crate::schema::Format;
+use crate::schema::{Format, Schema};
 use crate::walk::MAX_DEPTH;
 
 /// The header with the framing of the key. The last one counts.
@@ -90,6 +90,22 @@ impl<'a> Framed<'a> {
             Format::Avro | Format::Json => Cow::Borrowed(&[][..]),
         };
         let payload = self.apart.unwrap_or(reader.0);
+        Ok(Body { message, payload })
+    }
+
+    /// The same for a reader, which also takes Protobuf without message indexes as the first message. KafkaJS's registry
+    /// client writes that. The tag of its first field reads as a count that is negative, or 4 and more.
+    ///
+    /// # Errors
+    /// Those of [`Self::body`], if the framing is in a header.
+    pub fn lenient_body(&self, schema: &Schema) -> Result<Body<'a>, PayloadError> {
+        let body = self.body(schema.format());
+        let is_named =
+            |it: &Body<'_>| it.message.len() < 4 || schema.record_name(&it.message).is_some();
+        if self.apart.is_some() || body.as_ref().is_ok_and(is_named) {
+            return body;
+        }
+        let (message, payload) = (Cow::Borrowed(&[0][..]), self.rest);
         Ok(Body { message, payload })
     }
 }

@@ -148,6 +148,24 @@ fn a_level_says_which_versions_object() {
     );
 }
 
+#[test]
+fn a_reader_takes_protobuf_without_message_indexes() {
+    let text = "message A { message B { message C { message D {} } } }";
+    let schema = Schema::parse(Format::Protobuf, text, &[], Rules::New).unwrap();
+    let check = |rest: &[u8], message: &[u32], payload: &[u8]| {
+        let data = [&[0, 0, 0, 0, 1], rest].concat();
+        let body = Framed::find(None, &data).unwrap().lenient_body(&schema);
+        let body = body.unwrap();
+        assert_eq!((&*body.message, body.payload), (message, payload));
+    };
+    check(&[0, 8, 7], &[0], &[8, 7]);
+    check(&[2, 2, 8, 7], &[1], &[8, 7]);
+    check(&[8, 0, 0, 0, 0, 8, 7], &[0; 4], &[8, 7]);
+    for bare in [&[][..], &[8, 7], &[8, 2, 16, 2, 24, 2], &[13, 0, 0, 0, 0]] {
+        check(bare, &[0], bare);
+    }
+}
+
 proptest! {
     #[test]
     fn decimals_come_back(number: i128, shift in 0..127_u32, scale in 0..45_u32) {
