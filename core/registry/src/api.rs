@@ -17,6 +17,11 @@ use crate::Need::{self, Current, Nothing, Schema};
 use crate::record::to_json;
 use crate::{Image, Record, Refusal, Request, Right, Rights, Version, rights, subject};
 
+/// The path of Chronik's own route, which tells how the registry is.
+pub(crate) const SURVEY: &str = "v1/chronik/survey";
+/// Skipped records that a survey names.
+const SURVEYED: usize = 10;
+
 /// What comes of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
@@ -64,6 +69,29 @@ pub fn decide(image: &Image, occasion: Occasion<'_>, request: &Request) -> Decis
         answer,
         records,
         warnings: step.warnings,
+    }
+}
+
+impl Decision {
+    /// A refusal in its place, if it would take the image beyond `most_bytes` of memory.
+    /// Deletions always pass. Settings have a little more room, as a mode may stand in the way of a deletion.
+    #[must_use]
+    pub fn within(self, most_bytes: usize, image: &Image, request: &Request) -> Self {
+        let room = match request.route.method {
+            "POST" => most_bytes,
+            "PUT" => most_bytes.saturating_add(most_bytes / 8),
+            _ => return self,
+        };
+        let values = self.records.iter().filter_map(|it| it.value.as_ref());
+        if self.records.is_empty() || image.bytes() + values.map(Bytes::len).sum::<usize>() <= room
+        {
+            return self;
+        }
+        let why = format!(
+            "The registry is full, as it may take {} MiB of memory: raise chronik.memory.bytes, or delete schemas permanently",
+            most_bytes >> 20
+        );
+        Refusal::not_permitted(why).into()
     }
 }
 
@@ -122,6 +150,7 @@ pub(crate) static ROUTES: &[Route] = &[
     route("POST", "", Nothing, |_| answer(&json!({}))),
     route("GET", "v1/metadata/id", Nothing, cluster),
     route("GET", "v1/metadata/version", Nothing, |_| answer(&json!({"version": env!("CARGO_PKG_VERSION"), "commitId": ""}))),
+    route("GET", SURVEY, Current, survey),
     // Serializers ask this first, and fail on any error but 404.
     route("GET", "associations/resources/*", Nothing, |_| answer(&json!([]))),
     route("GET", "associations/subjects/*", Nothing, |_| answer(&json!([]))),
@@ -280,6 +309,18 @@ fn version_named(text: &str) -> Result<Option<i32>, Refusal> {
 
 fn answer(body: &impl Serialize) -> Answer {
     Ok(to_json(body))
+}
+
+fn survey(step: &mut Step<'_>) -> Answer {
+    step.require(Describe, None)?;
+    let mut skipped: Vec<_> = step.image.skipped().collect();
+    skipped.sort();
+    let first = skipped.iter().take(SURVEYED);
+    let first: Vec<_> = first
+        .map(|(offset, why)| json!({"offset": offset.0, "why": why}))
+        .collect();
+    let versions = step.image.version_count();
+    answer(&json!({"versions": versions, "skipped": skipped.len(), "first_skipped": first}))
 }
 
 fn cluster(step: &mut Step<'_>) -> Answer {

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use md5::{Digest, Md5};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::Refusal;
@@ -82,11 +81,12 @@ impl Metadata {
         self
     }
 
-    pub(crate) fn hash(&self, md5: &mut Md5) {
+    /// Hands over what the guid is made of.
+    pub(crate) fn parts(&self, take: &mut dyn FnMut(&[u8])) {
         let tags = self.tags.iter();
         let tags = tags.flat_map(|(path, tags)| [path].into_iter().chain(tags));
         let texts = tags.chain(pairs(&self.properties)).chain(&self.sensitive);
-        texts.for_each(|it| md5.update(it));
+        texts.for_each(|it| take(it.as_bytes()));
     }
 }
 
@@ -138,18 +138,19 @@ impl RuleSet {
             .any(|it| it.executor.as_deref() == Some(executor))
     }
 
-    pub(crate) fn hash(&self, md5: &mut Md5) {
+    /// Hands over what the guid is made of.
+    pub(crate) fn parts(&self, take: &mut dyn FnMut(&[u8])) {
         for it in self.rules() {
             let head = [&it.doc, &it.kind, &it.mode, &it.executor].into_iter();
             let tail = [&it.expr, &it.on_success, &it.on_failure].into_iter();
             let texts = [&it.name].into_iter().chain(head.flatten()).chain(&it.tags);
             let texts = texts.chain(pairs(&it.params)).chain(tail.flatten());
-            texts.for_each(|it| md5.update(it));
+            texts.for_each(|it| take(it.as_bytes()));
             if it.disabled {
-                md5.update([1]);
+                take(&[1]);
             }
         }
-        self.enable_at.iter().for_each(|it| md5.update(it));
+        self.enable_at.iter().for_each(|it| take(it.as_bytes()));
     }
 
     fn rules(&self) -> impl Iterator<Item = &Rule> {

@@ -7,6 +7,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::contract::{is_default, or_default};
 use crate::{Metadata, RuleSet};
 
+/// What a text takes in memory beside its bytes, with its place in a map.
+pub(crate) const PART_BYTES: usize = 64;
+
 /// A schema as it is stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -48,21 +51,32 @@ impl Definition {
     #[must_use]
     pub fn guid(&self) -> Guid {
         let mut md5 = Md5::new();
-        md5.update(&self.text);
+        self.parts(&mut |it| md5.update(it));
+        Guid(md5.finalize().into())
+    }
+
+    /// About what it takes in memory. Its JSON is rarely longer.
+    pub(crate) fn bytes(&self) -> usize {
+        let mut bytes = size_of::<Self>();
+        self.parts(&mut |it| bytes += PART_BYTES + it.len());
+        bytes
+    }
+
+    fn parts(&self, take: &mut dyn FnMut(&[u8])) {
+        take(self.text.as_bytes());
         for reference in &self.references {
-            md5.update(&reference.name);
-            md5.update(&reference.subject);
-            md5.update(reference.version.to_be_bytes());
+            take(reference.name.as_bytes());
+            take(reference.subject.as_bytes());
+            take(&reference.version.to_be_bytes());
         }
         if let Some(metadata) = &self.metadata {
-            md5.update([1]);
-            metadata.hash(&mut md5);
+            take(&[1]);
+            metadata.parts(take);
         }
         if let Some(rules) = &self.rule_set {
-            md5.update([1]);
-            rules.hash(&mut md5);
+            take(&[1]);
+            rules.parts(take);
         }
-        Guid(md5.finalize().into())
     }
 
     pub(crate) fn property(&self, name: &str) -> Option<&str> {

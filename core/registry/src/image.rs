@@ -6,13 +6,18 @@ mod replay;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_schema::Guid;
+use chronik_model::Offset;
+use chronik_schema::{Guid, SchemaId};
 use imbl::{OrdMap, OrdSet};
 
 use crate::record::{IdsValue, Key};
 use crate::settings::{Config, Mode};
 use crate::subject::{self, DEFAULT_CONTEXT, GLOBAL};
 use crate::{Definition, Record};
+pub(crate) use imports::MAX_IMPORTS;
+
+/// Another registry may have given out so many ids that a mirror has yet to copy.
+const IDS_ON_THEIR_WAY: i32 = 1_000;
 
 /// A subject and the number of a version.
 type Place = (Arc<str>, i32);
@@ -33,6 +38,9 @@ pub struct Image {
     highest_ids: OrdMap<String, i32>,
     /// The keys with a value that other registries have spelled in their own way. Each needs a tombstone of its own.
     spellings: OrdSet<(Key, Bytes)>,
+    /// The records that do not count, and why, by the MD5 of their key. One goes when compaction would drop it.
+    skipped: OrdMap<[u8; 16], (Offset, String)>,
+    bytes: usize,
 }
 
 /// One version of a subject.
@@ -55,6 +63,35 @@ pub struct Version {
 }
 
 impl Image {
+    /// About what it takes in memory.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// How many versions it has, deleted ones included.
+    #[must_use]
+    pub fn version_count(&self) -> usize {
+        self.versions.len()
+    }
+
+    /// The offset of each record that replay has skipped, and why, in no order. At most 1,000 are kept.
+    pub fn skipped(&self) -> impl Iterator<Item = &(Offset, String)> {
+        self.skipped.values()
+    }
+
+    /// Whether the next records may bring this schema. `subject` chooses the context.
+    #[must_use]
+    pub fn may_be_next(&self, id: SchemaId, subject: &str) -> bool {
+        match id {
+            SchemaId::Id(id) => {
+                let ahead = id.saturating_sub(self.highest_id(subject::context_of(subject)));
+                (1..=IDS_ON_THEIR_WAY).contains(&ahead)
+            }
+            SchemaId::Guid(guid) => self.with_guid(guid).next().is_none(),
+        }
+    }
+
     /// All versions, by subject and number.
     pub fn all(&self) -> impl Iterator<Item = &Version> {
         self.versions.values().map(Arc::as_ref)

@@ -27,6 +27,15 @@ impl Refusal {
         Self::new(50301, message)
     }
 
+    /// Its status of HTTP.
+    pub(crate) const fn status(&self) -> i32 {
+        if self.code < 1000 {
+            self.code
+        } else {
+            self.code / 100
+        }
+    }
+
     pub(crate) fn no_subject(subject: &str) -> Self {
         Self::new(40401, format!("Subject '{subject}' not found."))
     }
@@ -49,9 +58,9 @@ impl Refusal {
 }
 
 impl From<Refusal> for CallAnswer {
-    fn from(Refusal { code, message }: Refusal) -> Self {
-        let status = if code < 1000 { code } else { code / 100 };
-        let body = json!({"error_code": code, "message": message});
+    fn from(refusal: Refusal) -> Self {
+        let status = refusal.status();
+        let body = json!({"error_code": refusal.code, "message": refusal.message});
         Self {
             status: i16::try_from(status).unwrap_or(500),
             body: body.to_string().into(),

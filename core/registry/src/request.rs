@@ -4,15 +4,18 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use chronik_protocol::own::registry::Call;
-use percent_encoding::percent_decode_str;
+use chronik_schema::{Guid, SchemaId};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 
 use crate::Refusal;
-use crate::api::{ROUTES, Route};
+use crate::api::{ROUTES, Route, SURVEY};
 use crate::subject::{self, DEFAULT_CONTEXT};
 
 /// The largest body of a call.
 pub const MAX_BODY_BYTES: usize = 1 << 20;
+/// What a part of a URL has without an escape.
+const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// One request of the REST API.
 #[derive(Debug, Clone)]
@@ -93,6 +96,60 @@ impl Request {
         self.route.need
     }
 
+    /// Whether it may take long: it has schemas parsed, or lists them.
+    #[must_use]
+    pub fn is_heavy(&self) -> bool {
+        matches!(self.route.method, "POST" | "PUT")
+            || self.route.path == "schemas"
+            || self.parameter("format") == Some("serialized")
+    }
+
+    /// Whether it asks how the registry is, as `doctor` does.
+    #[must_use]
+    pub fn is_survey(&self) -> bool {
+        self.route.path == SURVEY
+    }
+
+    /// The id or guid that it asks about, and the subject that chooses the context.
+    #[must_use]
+    pub fn named_schema(&self) -> Option<(SchemaId, String)> {
+        let id = match self.route.path.split('/').nth(2)? {
+            "{id}" => SchemaId::Id(self.value(0).parse().ok()?),
+            "{guid}" => SchemaId::Guid(Guid::parse(self.value(0))?),
+            _ => return None,
+        };
+        let subject = self.parameter("subject").unwrap_or_default();
+        Some((id, subject::within(&self.context, subject)))
+    }
+
+    /// The same request for another registry, with the path of a route and without some parameters.
+    /// Every part is escaped anew, so that no caller reaches a path that was not checked.
+    pub(crate) fn call(&self, route: &str, without: &[&str]) -> Result<Call, Refusal> {
+        let mut values = self.values.iter().map(String::as_str);
+        let own = route.split('/').map(|it| match it.starts_with('{') {
+            true => values.next().unwrap_or_default(),
+            false => it,
+        });
+        let context = (self.context != DEFAULT_CONTEXT).then_some(["contexts", &self.context]);
+        let parts: Vec<&str> = context.into_iter().flatten().chain(own).collect();
+        if parts.iter().any(|it| matches!(*it, "." | "..")) {
+            return Err(Refusal::new(400, "No part of the path may be . or .."));
+        }
+        let parts: Vec<String> = parts.into_iter().map(escaped).collect();
+        let kept = (self.parameters.iter()).filter(|it| !without.contains(&it.0.as_str()));
+        let query: Vec<String> = kept
+            .map(|(name, value)| format!("{}={}", escaped(name), escaped(value)))
+            .collect();
+        Ok(Call {
+            method: self.route.method.to_owned(),
+            path: format!("/{}?{}", parts.join("/"), query.join("&")),
+            body: match self.route.method {
+                "GET" => Bytes::new(),
+                _ => self.body.clone(),
+            },
+        })
+    }
+
     /// The value at this place among the names of the path; empty if the route has fewer.
     pub(crate) fn value(&self, index: usize) -> &str {
         self.values.get(index).map_or("", String::as_str)
@@ -136,6 +193,10 @@ impl Request {
             false => Refusal::new(400, format!("The body is no JSON: {error}")),
         })
     }
+}
+
+pub(crate) fn escaped(text: &str) -> String {
+    utf8_percent_encode(text, UNRESERVED).to_string()
 }
 
 fn unescaped(text: &str) -> Result<String, Refusal> {

@@ -4,6 +4,8 @@ use chronik_schema::{Check, Level, Policy};
 use serde::{Deserialize, Serialize};
 
 use crate::contract::is_default;
+use crate::definition::PART_BYTES;
+use crate::record::to_json;
 use crate::{Metadata, RuleSet};
 
 /// What `/config` sets. A field that is unset comes from the next wider scope.
@@ -85,6 +87,13 @@ impl Config {
                 .and_then(Policy::from_name)
                 .unwrap_or_default(),
         }
+    }
+
+    /// About what it takes in memory.
+    pub(crate) fn bytes(&self) -> usize {
+        let json = to_json(self);
+        let texts = json.iter().filter(|it| **it == b'"').count() / 2;
+        size_of::<Self>() + json.len() + texts * PART_BYTES
     }
 
     /// Whether it adds metadata or rules to new versions.

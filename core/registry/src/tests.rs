@@ -3,6 +3,8 @@
 mod api;
 mod foreign;
 mod histories;
+mod limits;
+mod outside;
 mod rights;
 
 use std::ops::RangeFrom;
@@ -12,7 +14,7 @@ use chronik_model::batch::{BatchBuilder, BatchSpec, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::rights::Operation::{self, Describe};
 use chronik_model::{LeaderEpoch, Offset, TopicId};
-use chronik_protocol::own::registry::{Call, End};
+use chronik_protocol::own::registry::{Call, CallAnswer, End};
 use serde_json::{Value, json};
 
 use crate::{
@@ -175,13 +177,7 @@ impl Registry {
 
     /// The body of a success, or the code of an error.
     fn send(&mut self, line: &str, body: &Value) -> Result<Value, i64> {
-        let answer = self.decision(line, body).answer;
-        let text = || String::from_utf8_lossy(&answer.body).into();
-        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_else(|_| text());
-        match answer.status {
-            200 => Ok(body),
-            _ => Err(body["error_code"].as_i64().unwrap()),
-        }
+        told(&self.decision(line, body).answer)
     }
 
     fn ask(&mut self, line: &str) -> Result<Value, i64> {
@@ -219,6 +215,15 @@ impl Registry {
                 "{line}"
             );
         }
+    }
+}
+
+fn told(answer: &CallAnswer) -> Result<Value, i64> {
+    let text = || String::from_utf8_lossy(&answer.body).into();
+    let body: Value = serde_json::from_slice(&answer.body).unwrap_or_else(|_| text());
+    match answer.status {
+        200 => Ok(body),
+        _ => Err(body["error_code"].as_i64().unwrap()),
     }
 }
 

@@ -9,6 +9,9 @@ use crate::contract::VERSION_PROPERTY;
 use crate::settings::Config;
 use crate::{Definition, Image, Metadata, Refusal, RuleSet, Version, subject};
 
+/// The most text of earlier versions, with their references, that is parsed to find a schema, or to check it.
+const MAX_PARSED_BYTES: usize = 128 << 20;
+
 /// The body of a request with a schema.
 #[derive(Deserialize)]
 struct Body {
@@ -130,8 +133,12 @@ impl<'a> Candidate<'a> {
             it.definition.text == own.text && it.definition.references == own.references
         };
         alike().find(is_copy).or_else(|| {
-            let identity = self.schema.identity();
-            alike().find(|it| {
+            let (identity, mut bytes) = (self.schema.identity(), 0);
+            let mut affordable = alike().take_while(|it| {
+                bytes += self.image.bytes_to_parse(it);
+                bytes <= MAX_PARSED_BYTES
+            });
+            affordable.find(|it| {
                 self.image
                     .schema(it)
                     .is_ok_and(|it| it.identity() == identity)
@@ -141,8 +148,16 @@ impl<'a> Candidate<'a> {
 
     /// Why it can not follow `earlier`, which has the latest first. Empty if it can.
     pub(super) fn objections(&self, earlier: &[&Version]) -> Vec<String> {
-        let (check, earlier) = (self.config.check(), self.of_group(earlier));
-        for version in earlier.take(check.level.versions()) {
+        let check = self.config.check();
+        let earlier = || self.of_group(earlier).take(check.level.versions());
+        let bytes = earlier().map(|it| self.image.bytes_to_parse(it));
+        if bytes.sum::<usize>() > MAX_PARSED_BYTES {
+            return vec![format!(
+                "the earlier versions and their references have more than {} MiB: delete old versions, or set a level that is not transitive",
+                MAX_PARSED_BYTES >> 20
+            )];
+        }
+        for version in earlier() {
             let mut lines = match self.image.schema(version) {
                 Ok(old) => match check.refusal(&self.schema, [old]) {
                     Some((_, findings)) => findings.iter().map(ToString::to_string).collect(),

@@ -11,7 +11,7 @@ use crate::{Refusal, Version};
 
 /// Schemas in one answer, unless `limit` asks for more.
 const USUAL_SCHEMAS: usize = 1_000;
-/// The most text in one answer.
+/// The most of them in one answer, with their metadata and rules.
 const MAX_LISTED_BYTES: usize = 32 << 20;
 const ALL: usize = usize::MAX;
 
@@ -50,12 +50,10 @@ pub(super) fn schemas(step: &mut Step<'_>) -> Answer {
         .filter(|it| !request.is_set("latestOnly") || is_latest(it))
         .filter(|it| rule_type.is_none_or(|name| has_rule(it, name)));
     let versions = request.page(versions, USUAL_SCHEMAS)?;
-    if versions
+    let bytes = versions
         .iter()
-        .map(|it| it.definition.text.len())
-        .sum::<usize>()
-        > MAX_LISTED_BYTES
-    {
+        .map(|it| it.subject.len() + it.definition.bytes());
+    if bytes.sum::<usize>() > MAX_LISTED_BYTES {
         let why = format!(
             "These schemas have more than {MAX_LISTED_BYTES} bytes: ask for fewer with limit and offset"
         );
@@ -127,12 +125,15 @@ pub(super) fn referrers(step: &mut Step<'_>) -> Answer {
 
 pub(super) fn contexts(step: &mut Step<'_>) -> Answer {
     let prefix = step.request.parameter("contextPrefix").unwrap_or_default();
-    let contexts = step.image.contexts().into_iter();
-    answer(
-        &step
-            .request
-            .page(contexts.filter(|it| it.starts_with(prefix)), ALL)?,
-    )
+    let (image, rights) = (step.image, step.occasion.rights);
+    let seen = image.all().filter(|it| rights.sees(&it.subject));
+    let mut contexts: BTreeSet<&str> = seen.map(Version::context).collect();
+    contexts.insert(DEFAULT_CONTEXT);
+    if rights.has(Describe, None) {
+        contexts.extend(image.contexts());
+    }
+    let contexts = contexts.iter().filter(|it| it.starts_with(prefix));
+    answer(&step.request.page(contexts, ALL)?)
 }
 
 fn of_id<'a>(step: &mut Step<'a>) -> Result<Vec<&'a Version>, Refusal> {

@@ -8,7 +8,7 @@ use super::{Image, Version};
 use crate::{Definition, subject};
 
 /// The most schemas that one reaches through its references.
-const MAX_IMPORTS: usize = 1_000;
+pub(crate) const MAX_IMPORTS: usize = 1_000;
 
 /// Each schema once, behind those that it refers to.
 #[derive(Default)]
@@ -25,6 +25,14 @@ impl Image {
     /// Its text is no schema, or a version that it refers to is gone.
     pub fn schema(&self, version: &Version) -> Result<Schema, SchemaError> {
         self.parse(version.context(), &version.definition, Rules::Stored)
+    }
+
+    /// The bytes of text that [`Self::schema`] would parse.
+    pub(crate) fn bytes_to_parse(&self, version: &Version) -> usize {
+        let mut gathered = Gathered::default();
+        drop(self.gather(version.context(), &version.definition, 0, &mut gathered));
+        let imported = gathered.imports.iter().map(|it| it.text.len());
+        version.definition.text.len() + imported.sum::<usize>()
     }
 
     pub(crate) fn parse(

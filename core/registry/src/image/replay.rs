@@ -4,12 +4,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_model::Offset;
-use chronik_schema::Guid;
+use chronik_schema::{Guid, Rules};
+use md5::{Digest, Md5};
 use serde::de::DeserializeOwned;
 
 use super::{Image, Place, Version};
 use crate::record::{DeleteSubjectValue, IdsValue, Key, ModeValue, SchemaValue};
-use crate::subject;
+use crate::{Definition, subject};
+
+/// What a version takes in memory with its places in the indexes, beside its subject and its definition.
+const VERSION_BYTES: usize = 384;
+/// The same for a setting, beside its scope and its value.
+const SETTING_BYTES: usize = 128;
+const MAX_SKIPPED: usize = 1_000;
+/// Of the reason for a skip, which may quote the record.
+const MAX_REASON_CHARS: usize = 200;
 
 impl Image {
     /// Applies the next record of the topic. Any compaction of the topic leads to the same image.
@@ -22,18 +31,95 @@ impl Image {
         spelling: &[u8],
         value: Option<&[u8]>,
     ) -> Result<(), String> {
+        let hash = || -> [u8; 16] { Md5::digest(spelling).into() };
+        if !self.skipped.is_empty() {
+            self.skipped.remove(&hash());
+        }
+        let Err(why) = self.apply((offset, timestamp_ms), spelling, value) else {
+            return Ok(());
+        };
+        let why: String = why.chars().take(MAX_REASON_CHARS).collect();
+        // A tombstone is how an operator gets rid of a bad record.
+        if value.is_some() && self.skipped.len() < MAX_SKIPPED {
+            self.skipped.insert(hash(), (offset, why.clone()));
+        }
+        Err(why)
+    }
+
+    /// Puts a version in the place of any with its subject and number.
+    pub(crate) fn insert(&mut self, mut version: Version) {
+        let place = version.place();
+        self.remove(&place);
+        let same = self.with_guid(version.guid).next();
+        match same.map(|it| Arc::clone(&it.definition)) {
+            Some(shared) if shared == version.definition => version.definition = shared,
+            Some(_) => {}
+            None => self.bytes += version.definition.bytes(),
+        }
+        self.bytes += VERSION_BYTES + place.0.len();
+        self.by_id.insert((version.id, place.clone()));
+        self.by_guid.insert((version.guid, place.clone()));
+        (self.references).extend(version.named().map(|to| (to, place.clone())));
+        self.versions.insert(place, Arc::new(version));
+    }
+
+    pub(crate) fn remove_id(&mut self, context: &str, id: i32) {
+        let versions = self.with_id(id).filter(|it| it.context() == context);
+        for place in versions.map(Version::place).collect::<Vec<_>>() {
+            self.remove(&place);
+        }
+    }
+
+    fn apply(
+        &mut self,
+        (offset, timestamp_ms): (Offset, i64),
+        spelling: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), String> {
         let Some((key, expected_offset)) = Key::parse(spelling)? else {
             return Ok(());
         };
         let other =
             (key.bytes() != spelling).then(|| (key.clone(), Bytes::copy_from_slice(spelling)));
+        let is_setting = matches!(key, Key::Config(_) | Key::Mode(_) | Key::Context(_));
+        let setting = is_setting.then(|| (key.clone(), self.setting_bytes(&key)));
+        let applied = self.change(
+            (key, other),
+            expected_offset.is_none_or(|it| it == offset.0),
+            value,
+            timestamp_ms,
+        );
+        if let Some((key, before)) = setting {
+            self.bytes = (self.bytes + self.setting_bytes(&key)).saturating_sub(before);
+        }
+        applied
+    }
+
+    fn setting_bytes(&self, key: &Key) -> usize {
+        let (scope, value_bytes) = match key {
+            Key::Config(scope) => (scope, self.configs.get(scope).map(|it| it.bytes())),
+            Key::Mode(scope) => (scope, self.modes.get(scope).map(|_| 0)),
+            Key::Context(name) => (name, self.contexts.contains(name).then_some(0)),
+            Key::Schema(..) | Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::Ids => return 0,
+        };
+        value_bytes.map_or(0, |it| SETTING_BYTES + scope.len() + it)
+    }
+
+    /// `other` is the key's spelling, unless that is Confluent's.
+    fn change(
+        &mut self,
+        (key, other): (Key, Option<(Key, Bytes)>),
+        is_in_place: bool,
+        value: Option<&[u8]>,
+        timestamp_ms: i64,
+    ) -> Result<(), String> {
         // Karapace has written empty values for tombstones.
         let Some(value) = value.filter(|it| !it.is_empty()) else {
             other.iter().for_each(|it| drop(self.spellings.remove(it)));
             self.forget(key);
             return Ok(());
         };
-        if expected_offset.is_some_and(|it| it != offset.0) {
+        if !is_in_place {
             return Err("its seq is not its offset, which makes it void in Redpanda".to_owned());
         }
         self.spellings.extend(other);
@@ -97,26 +183,30 @@ impl Image {
         let mut others = self.with_id(id).filter(|it| it.place() != place);
         let earlier = others.find(|it| it.context() == context);
         drop(others);
-        if earlier.is_some_and(|it| it.definition.text != definition.text) {
+        if earlier.is_some_and(|it| !self.is_same(it, &definition)) {
             return Err(format!("id {id} names another schema already"));
         }
-        let shared = earlier.filter(|it| *it.definition == definition);
         let stated = value.md5.as_deref().and_then(stated_guid);
-        let version = Version {
-            subject: Arc::clone(&place.0),
+        self.insert(Version {
+            subject: place.0,
             number: place.1,
             id,
             guid: stated.unwrap_or_else(|| definition.guid()),
-            definition: shared.map_or_else(|| definition.into(), |it| Arc::clone(&it.definition)),
+            definition: definition.into(),
             timestamp_ms,
             is_deleted: value.deleted,
-        };
-        self.remove(&place);
-        self.by_id.insert((id, place.clone()));
-        self.by_guid.insert((version.guid, place.clone()));
-        (self.references).extend(version.named().map(|to| (to, place.clone())));
-        self.versions.insert(place, Arc::new(version));
+        });
         Ok(())
+    }
+
+    /// A newer version of another registry may print the schema of an old id in another way. Only then replay parses.
+    fn is_same(&self, earlier: &Version, definition: &Definition) -> bool {
+        let identity = |it: &Definition| {
+            let parsed = self.parse(earlier.context(), it, Rules::Stored);
+            parsed.ok().map(|schema| (it.format, schema.normalized()))
+        };
+        earlier.definition.text == definition.text
+            || identity(definition).is_some_and(|it| Some(it) == identity(&earlier.definition))
     }
 
     fn forget(&mut self, key: Key) {
@@ -138,6 +228,13 @@ impl Image {
         for to in version.named() {
             self.references.remove(&(to, place.clone()));
         }
+        let is_last = self.with_guid(version.guid).next().is_none();
+        let own_bytes = if is_last {
+            version.definition.bytes()
+        } else {
+            0
+        };
+        self.bytes = (self.bytes).saturating_sub(VERSION_BYTES + place.0.len() + own_bytes);
     }
 
     fn note_id(&mut self, context: &str, id: i32) {

@@ -95,3 +95,21 @@ fn references_in_a_circle_end() {
     let image = &registry.replica.image;
     drop(image.schema(image.version("a", 1).unwrap()));
 }
+
+#[test]
+fn a_schema_that_is_printed_in_another_way_keeps_its_id() {
+    let mut registry = registry(
+        r#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1} {"subject":"a","version":1,"id":1,"schemaType":"PROTOBUF","schema":"message M {}"}
+        {"keytype":"SCHEMA","subject":"b","version":1,"magic":1} {"subject":"b","version":1,"id":1,"schemaType":"PROTOBUF","schema":"message M {\n}\n"}
+        {"keytype":"SCHEMA","subject":"c","version":1,"magic":1} {"subject":"c","version":1,"id":1,"schemaType":"PROTOBUF","schema":"message N {}"}"#,
+    );
+    registry.check(r#"GET /schemas/ids/1/subjects => ["a", "b"]"#);
+}
+
+#[test]
+fn the_survey_names_a_skipped_record_until_another_has_its_key() {
+    let mut registry = registry("one garbage\n{\"keytype\":\"NEW\"} {}\none");
+    registry.check(
+        r#"GET /v1/chronik/survey => {"versions": 0, "skipped": 1, "first_skipped": [{"offset": 1, "why": "its keytype is unknown"}]}"#,
+    );
+}

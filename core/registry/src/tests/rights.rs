@@ -138,3 +138,12 @@ fn each_change_needs_its_own_right_and_names_it_for_the_audit_log() {
         }
     }
 }
+
+#[test]
+fn a_context_is_listed_for_those_who_see_a_subject_of_it() {
+    let mut registry = Registry::default();
+    registry.register(":.mine:a", &order(1)).unwrap();
+    registry.register(":.merger:a", &order(1)).unwrap();
+    registry.acls = Acls(Some(vec![(Describe, Some(":.mine:a"))]));
+    registry.check(r#"GET /contexts => [".", ".mine"]"#);
+}
