@@ -29,6 +29,11 @@ def client(*registries: Registry) -> SchemaRegistryClient:
     return SchemaRegistryClient({"url": ",".join(it.url for it in registries), "retries.wait.ms": 20})
 
 
+def level(turn: int) -> dict:
+    """A setting that differs from that of the last turn."""
+    return {"compatibility": ("FULL", "FORWARD")[turn % 2]}
+
+
 def round_trip(
     cluster: Cluster, topic: str, make, conf: dict, writing: list[Registry], reading: list[Registry]
 ) -> None:
@@ -109,9 +114,10 @@ def test_an_answered_id_is_known_everywhere_at_once_and_for_good(cluster: Cluste
                     wait_for_more(writers)
                 cluster.wait_in_sync("_schemas")
                 cluster.leader("_schemas").kill9()
-                began = time.monotonic()
-                wait_for_more(writers)
+                began, survivor = time.monotonic(), next(it for it in registries if it.broker.process)
+                wait_until("a write", PATIENCE_S, lambda it=survivor: attempt(it, "PUT /config", level(len(pauses))))
                 pauses.append(round(time.monotonic() - began, 1))
+                wait_for_more(writers)
                 cluster.start()
         finally:
             done.set()
@@ -126,7 +132,7 @@ def test_an_answered_id_is_known_everywhere_at_once_and_for_good(cluster: Cluste
         assert all(stored[number] == fixed(size)["schema"] for number, size in answered.items())
     record_property("ids answered", len(answered))
     record_property("ids read at once on another node, without a 404", len(read))
-    record_property("seconds from a kill to 30 more ids", pauses)
+    record_property("seconds from a kill to the next write", pauses)
 
 
 def test_a_leader_that_wakes_from_a_pause_denies_no_schema_and_gives_out_no_id_twice(cluster: Cluster):

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import struct
 from collections.abc import Callable
 from http.client import HTTPConnection
 from typing import Any, NamedTuple
@@ -13,9 +14,11 @@ from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, Proto
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format
 from nodes import Node
 
+from clients import wire
 from clients.harness import ChronikBroker, free_port
 
 PATIENCE_S = 60.0
+REGISTRY_API = 10011
 
 
 class Registry:
@@ -55,6 +58,24 @@ class Registry:
 
     def register(self, subject: str, body: dict, **headers: str) -> int:
         return self.get(f"POST /subjects/{subject}/versions", body, **headers)["id"]
+
+
+def send_call(connection: wire.Connection, line: str, body: dict | bytes = b"") -> None:
+    """The same request as at the port, in Kafka's protocol."""
+    method, path = line.split(" ")
+    raw = json.dumps(body).encode() if isinstance(body, dict) else body
+    connection.send(REGISTRY_API, 0, 1, b"\0" + wire.string(method) + wire.string(path) + wire.nullable_bytes(raw))
+
+
+def receive_call(connection: wire.Connection) -> tuple[int, Any]:
+    answer = connection.receive()[1]
+    return struct.unpack_from(">h", answer)[0], json.loads(answer[6:])
+
+
+def call(broker: ChronikBroker, line: str, body: dict | bytes = b"") -> tuple[int, Any]:
+    with wire.Connection(broker.port, PATIENCE_S, broker.host) as connection:
+        send_call(connection, line, body)
+        return receive_call(connection)
 
 
 def basic(user: str, secret: str) -> dict[str, str]:

@@ -40,6 +40,32 @@ use table::TABLE;
 pub use text::Form;
 use text::Page;
 
+/// What schema validation has found in one topic since the start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ValidatedSample {
+    /// The topic.
+    pub topic: TopicName,
+    /// Bad records for which a batch was refused.
+    pub refused_records: u64,
+    /// Bad records that were stored under `audit`.
+    pub audited_records: u64,
+    /// Batches for which the registry has not answered.
+    pub unchecked_batches: u64,
+}
+
+impl ValidatedSample {
+    /// Nothing yet.
+    #[must_use]
+    pub const fn of(topic: TopicName) -> Self {
+        Self {
+            topic,
+            refused_records: 0,
+            audited_records: 0,
+            unchecked_batches: 0,
+        }
+    }
+}
+
 /// One partition at the moment of a scrape.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionSample {
@@ -63,6 +89,17 @@ pub struct PartitionSample {
     pub led: Option<Replicas>,
 }
 
+/// The REST port.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RestSample {
+    /// Requests that its guard has let through.
+    pub requests: u64,
+    /// Records that were reported as failed, each on its own.
+    pub failed_records: u64,
+    /// The consumer instances that this node has now.
+    pub consumers: u64,
+}
+
 /// The store at the moment of a scrape.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StoreSample {
@@ -70,10 +107,16 @@ pub struct StoreSample {
     pub memory_used_bytes: u64,
     /// The search index.
     pub search: IndexSample,
+    /// The REST port.
+    pub rest: RestSample,
     /// The mirrored topics of which this node leads a partition.
     pub mirrored: Vec<MirroredSample>,
     /// The mirrors of the cluster.
     pub mirrors: Vec<MirrorSample>,
+    /// The topics whose batches this node has checked against schemas.
+    pub validated: Vec<ValidatedSample>,
+    /// The schema registry.
+    pub registry: RegistrySample,
     /// The accounts of quotas that were throttled lately.
     pub throttled: Vec<(Account, Throttled)>,
     /// The ports with TLS.
@@ -135,6 +178,27 @@ pub struct TlsSample {
     pub is_stale: bool,
     /// Handshakes that failed since the start.
     pub failed_handshakes: u64,
+}
+
+/// The schema registry of one node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RegistrySample {
+    /// Successes, refusals and failures since the start.
+    pub answers: [u64; 3],
+    /// No leader answers it.
+    pub is_stale: bool,
+    /// Versions in memory.
+    pub versions: u64,
+    /// What they take.
+    pub bytes: u64,
+    /// What they may take.
+    pub limit_bytes: u64,
+    /// Records of its topic that do not count.
+    pub skipped_records: u64,
+    /// Requests that an outside registry has answered.
+    pub outside_answers: u64,
+    /// Those that have failed.
+    pub outside_failures: u64,
 }
 
 /// One mirror.

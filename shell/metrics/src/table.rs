@@ -5,7 +5,9 @@ mod logins;
 mod mirrors;
 mod process;
 mod quotas;
+mod registry;
 mod replication;
+mod schemas;
 mod tls;
 mod transactions;
 
@@ -48,6 +50,14 @@ pub(super) const TABLE: &[Section] = &[
     Section {
         question: "Do mirrors keep up?",
         families: mirrors::MIRRORS,
+    },
+    Section {
+        question: "Does the schema registry answer?",
+        families: registry::REGISTRY,
+    },
+    Section {
+        question: "Do records fit their schemas?",
+        families: schemas::SCHEMAS,
     },
     Section {
         question: "How full is it?",
@@ -547,6 +557,21 @@ const CONNECTIONS: &[Family] = &[
         "chronik_connections_opened_total",
         "Connections accepted",
         |s| s.sum(|one| &one.connections_opened),
+    ),
+    counter(
+        "chronik_rest_requests_total",
+        "Requests on the REST port",
+        |s| s.store.rest.requests,
+    ),
+    counter(
+        "chronik_rest_failed_records_total",
+        "Records that have got an error of their own in an answer of the REST port",
+        |s| s.store.rest.failed_records,
+    ),
+    gauge(
+        "chronik_rest_consumers",
+        "Consumer instances of the REST port",
+        |s| s.store.rest.consumers,
     ),
     gauges(
         "kafka_server_socket_server_metrics_connection_count",

@@ -4,6 +4,8 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use chronik_http::Node;
+use chronik_metrics::RegistrySample;
 use chronik_registry::Replica;
 use chronik_runtime::log;
 use chronik_runtime::sync::lock;
@@ -12,15 +14,17 @@ use crate::topic::Topic;
 
 /// Between two questions that get no answer. It doubles up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 /// Trouble that lasts so long is logged.
 const WORTH_A_LINE: Duration = Duration::from_secs(5);
 /// Skipped records of one catch-up that get a line each.
 const MAX_LINES: usize = 10;
 
 /// The replica, and who waits for a newer one.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Keeper {
+    node: Arc<dyn Node>,
+    is_cluster: bool,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -46,6 +50,38 @@ pub(crate) struct Stale {
 }
 
 impl Keeper {
+    pub(crate) fn new(node: &Arc<dyn Node>, is_cluster: bool) -> Self {
+        Self {
+            node: Arc::clone(node),
+            is_cluster,
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        }
+    }
+
+    /// A way to the topic, for one thread.
+    pub(crate) fn topic(&self) -> Topic {
+        Topic::new(&self.node, self.is_cluster)
+    }
+
+    /// Whether a mirror fills the topic.
+    pub(crate) fn is_mirrored(&self) -> bool {
+        self.node.view().is_some_and(|view| {
+            let topic = view.image.topic_by_name(view.registry_topic());
+            topic.is_some_and(|it| it.is_mirrored())
+        })
+    }
+
+    pub(crate) fn add_metrics(&self, sample: &mut RegistrySample) {
+        let state = lock(&self.state);
+        sample.is_stale = state.trouble.is_some();
+        if let Some((replica, _)) = &state.known {
+            sample.versions = replica.image.version_count() as u64;
+            sample.bytes = replica.image.bytes() as u64;
+            sample.skipped_records = replica.image.skipped().count() as u64;
+        }
+    }
+
     /// A replica with all that was committed at `moment`. `deadline` is told since when the leader is silent.
     pub(crate) fn current(
         &self,
@@ -78,13 +114,15 @@ impl Keeper {
     }
 
     /// Runs until the process ends.
-    pub(crate) fn run(&self, mut topic: Topic) -> ! {
+    pub(crate) fn run(&self) -> ! {
+        let (mut topic, mut lease) = (self.topic(), self.node.lease(0));
         loop {
             let idle = self
                 .changed
                 .wait_while(lock(&self.state), |it| it.wanted.is_none());
             let known = idle.unwrap_or_else(PoisonError::into_inner).known.clone();
             let (replica, asked) = self.catch_up(&mut topic, known);
+            lease.resize(replica.image.bytes() as u64);
             let mut state = lock(&self.state);
             state.known = Some((Arc::new(replica), asked));
             state.wanted.take_if(|it| *it < asked);
@@ -113,7 +151,8 @@ impl Keeper {
                     log!(
                         WARN,
                         offset = offset.0,
-                        "the schema registry skips a record of its topic: {why}"
+                        "the schema registry skips a record of its topic: {}",
+                        chronik_client::plain(&why)
                     );
                 }
             };

@@ -4,29 +4,40 @@
 
 mod calls;
 mod keeper;
+mod outside;
 mod port;
 mod topic;
+mod validation;
+mod workers;
 
 use std::sync::{Arc, OnceLock};
 
 use chronik_http::{
     Begun, ClientQuestion, Guard, Node, Problem, Request, Response, Route, Service,
 };
+use chronik_metrics::StoreSample;
 use chronik_node::{Identity, Ticket};
 use chronik_runtime::log;
 use chronik_settings::ServerConfig;
 
 use calls::Calls;
+use outside::Outside;
 use port::Entrance;
+use validation::Validation;
+
+const NO_PORT: &str = "with registry.url, clients use that registry and this node has no registry port: remove one of the two settings";
 
 /// The registry of this node, and its port.
 #[derive(Debug)]
 pub struct Registry {
     calls: Calls,
+    validation: Arc<Validation>,
     /// `None` without a registry port.
     entrance: Option<Arc<Entrance>>,
     /// Why the port serves fewer callers than its address suggests.
     warning: Option<String>,
+    /// Why its settings can not work.
+    fault: Option<String>,
     /// Known once the node has joined its cluster.
     cluster_id: OnceLock<String>,
 }
@@ -35,8 +46,15 @@ impl Registry {
     /// It reads nothing until somebody asks.
     pub fn new(node: &Arc<dyn Node>, config: &ServerConfig) -> Self {
         let port = config.registry.as_ref();
+        let (outside, fault) = match Outside::new(node, config) {
+            Ok(Some(_)) if port.is_some() => (None, Some(NO_PORT.to_owned())),
+            Ok(outside) => (outside, None),
+            Err(fault) => (None, Some(fault)),
+        };
         Self {
-            calls: Calls::new(node, config.cluster.is_some()),
+            calls: Calls::new(node, config.cluster.is_some(), outside),
+            fault,
+            validation: Validation::new(node),
             entrance: port.map(|port| Arc::new(Entrance::new(node, config, port))),
             warning: port.and_then(|port| Guard::of_registry(config).warning("registry", port)),
             cluster_id: OnceLock::new(),
@@ -50,7 +68,7 @@ impl Service for Registry {
         if let Some(warning) = &self.warning {
             log!(WARN, "{warning}");
         }
-        Ok(())
+        self.fault.clone().map_or(Ok(()), Err)
     }
 
     fn routes(&self) -> Vec<Route> {
@@ -66,7 +84,16 @@ impl Service for Registry {
         port::refusal(problem)
     }
 
+    fn add_metrics(&self, sample: &mut StoreSample) {
+        sample.registry = self.calls.sample();
+        sample.validated = self.validation.sample();
+    }
+
     fn ask(&self, ticket: Ticket, question: ClientQuestion<'_>) -> bool {
+        if let ClientQuestion::Schemas(question) = question {
+            self.validation.take(ticket, question);
+            return true;
+        }
         let ClientQuestion::Registry(question) = question else {
             return false;
         };

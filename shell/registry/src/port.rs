@@ -20,7 +20,12 @@ use crate::topic::{Asked, client_inside};
 /// The registry has the table of routes.
 pub(crate) const ROUTE: Route = Route::new(&[], Route::ANY_PATH, Access::Guarded(Need::Change));
 
-const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+/// An answer has the first of these that its caller names, or else the first.
+const MEDIA_TYPES: [&str; 3] = [
+    "application/vnd.schemaregistry.v1+json",
+    "application/vnd.schemaregistry+json",
+    "application/json",
+];
 /// Longer than the registry tries a write.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Requests that run at once in each lane.
@@ -87,6 +92,8 @@ impl Entrance {
                 format!("the URL has more than {MAX_URL_BYTES} bytes"),
             ));
         }
+        let accepted = head.header("accept").unwrap_or(MEDIA_TYPES[0]);
+        let media_type = MEDIA_TYPES.into_iter().find(|it| accepted.contains(it));
         let is_read = matches!(head.method, "GET" | "HEAD");
         let (lane, entrance) = (
             if is_read { &self.reads } else { &self.others },
@@ -95,7 +102,7 @@ impl Entrance {
         Ok(Begun::Work(lane.work(!is_read, move |body, visit| {
             entrance
                 .call(Call { method, path, body }, visit)
-                .map(response)
+                .map(|it| response(it, media_type.unwrap_or(MEDIA_TYPES[0])))
         })))
     }
 
@@ -137,16 +144,16 @@ pub(crate) fn refusal(problem: Problem) -> Response {
         status @ (401 | 403) => status * 100 + 1,
         status => status,
     };
-    let refused = response(Refusal::new(code, problem.detail).into());
+    let refused = response(Refusal::new(code, problem.detail).into(), MEDIA_TYPES[0]);
     let challenges = problem.challenges.into_iter();
     challenges.fold(refused, |response, it| {
         response.with("www-authenticate", it)
     })
 }
 
-fn response(CallAnswer { status, body }: CallAnswer) -> Response {
+fn response(CallAnswer { status, body }: CallAnswer, media_type: &'static str) -> Response {
     match u16::try_from(status).unwrap_or(500) {
         200 if body.is_empty() => Response::empty(204),
-        status => Response::new(status, MEDIA_TYPE, Vec::from(body)),
+        status => Response::new(status, media_type, Vec::from(body)),
     }
 }

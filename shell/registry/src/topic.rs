@@ -100,9 +100,14 @@ impl Topic {
 
 impl Log for Topic {
     fn end(&mut self) -> Result<Option<End>, String> {
+        let (view, name) = self.view()?;
+        let topic = view.image.topic_by_name(name.as_str());
         match self.ask(&RegistryRequest::End)? {
             Ok(end) => Ok(Some(end)),
             Err(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+            Err(_) if topic.is_some_and(|it| it.is_restoring()) => Err(format!(
+                "the topic {name} is being restored: let chronik backup restore finish"
+            )),
             Err(code) => Err(refused(LEADER, code.code())),
         }
     }

@@ -87,6 +87,9 @@ pub(super) fn store_sampler(
         let mut sample = StoreSample {
             mirrored: Vec::new(),
             mirrors: Vec::new(),
+            registry: chronik_metrics::RegistrySample::default(),
+            rest: chronik_metrics::RestSample::default(),
+            validated: Vec::new(),
             memory_used_bytes: memory.used(),
             memory_limit_bytes: memory.limit(),
             memory_by_kind,

@@ -8,7 +8,7 @@ use crate::args::BrokerAddress;
 use crate::java::read_properties;
 
 /// Keys and values. It has passwords, so it has no `Debug`. Keys that say nothing about the way in are passed over.
-pub(super) struct Properties(BTreeMap<String, String>);
+pub(super) struct Properties(pub(super) BTreeMap<String, String>);
 
 /// librdkafka's keys for PEM in a file and in the value, and Kafka's key for the same PEM.
 const PEM: [(&str, &str, &str); 3] = [

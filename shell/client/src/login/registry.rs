@@ -1,5 +1,6 @@
 //! How a client gets into an outside schema registry, with the keys of Confluent's serializers.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,8 +13,6 @@ use rustls::ClientConfig;
 
 use super::properties::Properties;
 use super::read_file;
-
-const PREFIX: &str = "schema.registry.";
 
 /// The registry's keys in a file of client properties. Those for Kafka do not count: it is another server.
 #[derive(Debug, Default)]
@@ -29,8 +28,19 @@ pub(crate) struct RegistryLogin {
 impl RegistryLogin {
     /// Reads the file, and the stores that it names.
     pub(crate) fn of_file(path: &Path) -> Result<Self, String> {
-        let all = Properties::parse(&read_file(path)?, &mut |_| {})?;
-        let own = all.under(PREFIX);
+        Self::of(
+            &Properties::parse(&read_file(path)?, &mut |_| {})?,
+            "schema.registry.",
+        )
+    }
+
+    /// The same keys in the settings of a node.
+    pub(crate) fn of_node(settings: &BTreeMap<String, String>) -> Result<Self, String> {
+        Self::of(&Properties(settings.clone()), "registry.")
+    }
+
+    fn of(all: &Properties, prefix: &str) -> Result<Self, String> {
+        let own = all.under(prefix);
         // Confluent's clients take these with and without the prefix.
         let either = |key| own.get(key).or_else(|| all.get(key));
         let bearer = either("bearer.auth.token").map(|it| Secret::new(format!("Bearer {it}")));
@@ -60,7 +70,7 @@ impl RegistryLogin {
                 .or(bearer),
             tls: tls
                 .transpose()
-                .map_err(|why| format!("the keys {PREFIX}ssl.*: {why}"))?,
+                .map_err(|why| format!("the keys {prefix}ssl.*: {why}"))?,
         })
     }
 

@@ -1,5 +1,6 @@
 //! A registry with an address of its own.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ const MAX_ANSWER_BYTES: u64 = 32 << 20;
 
 /// The servers of one registry.
 #[derive(Debug)]
-pub(super) struct Outside {
+pub struct Outside {
     servers: Vec<Server>,
     /// The one that is asked first. It changes when that one fails.
     first: AtomicUsize,
@@ -31,6 +32,21 @@ struct Server {
 }
 
 impl Outside {
+    /// The registry that `registry.url` names in the settings of a node, if it does. Nothing is sent yet.
+    ///
+    /// # Errors
+    /// What to change. It quotes no password.
+    pub fn of_node(
+        settings: &BTreeMap<String, String>,
+        timeout: Duration,
+    ) -> Result<Option<Self>, String> {
+        let urls = settings
+            .get("registry.url")
+            .filter(|it| !it.trim().is_empty());
+        let open = |urls: &String| Self::new(urls, &RegistryLogin::of_node(settings)?, timeout);
+        urls.map(open).transpose()
+    }
+
     pub(super) fn new(
         urls: &str,
         login: &RegistryLogin,
@@ -61,7 +77,10 @@ impl Outside {
     }
 
     /// Status and body from the first server that answers.
-    pub(super) fn send(&self, call: &Call) -> Result<(u16, Bytes), String> {
+    ///
+    /// # Errors
+    /// Why each has failed, with its address and without its password.
+    pub fn send(&self, call: &Call) -> Result<(u16, Bytes), String> {
         let (first, count) = (self.first.load(Ordering::Relaxed), self.servers.len());
         let mut failures = Vec::new();
         for (index, server) in self
