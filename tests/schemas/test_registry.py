@@ -7,16 +7,18 @@ import subprocess
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
 from backups import attempt, backup, produce
 from confluent_kafka import Consumer
-from registries import PATIENCE_S, Registry, fixed
+from registries import PATIENCE_S, Registry, call, fixed, receive_call, send_call
 
+from clients import proc, wire
 from clients.deadline import wait_until
 from clients.harness import server_binary
+from clients.metrics import scrape
 from clients.reading import admin, create_topic
 from clients.serving import BrokerFactory
 
@@ -46,6 +48,15 @@ def record(subject: str, number: int, schema: str) -> tuple[str, str]:
     return json.dumps(key, separators=(",", ":")), json.dumps(value)
 
 
+def megabytes(registry: Registry, figure: str) -> float:
+    lines = Path(f"/proc/{registry.broker.pid}/status").read_text().splitlines()
+    return int(next(it for it in lines if it.startswith(figure)).split()[1]) / 1024
+
+
+def wide(size: int, doc_bytes: int) -> dict:
+    return {"schema": json.dumps({"type": "fixed", "name": "F", "size": size, "doc": "x" * doc_bytes})}
+
+
 def test_bad_input_gets_a_clear_error_and_makes_no_topic(start: Start):
     registry, post = start({"registry.topic": "own-schemas"}), "POST /subjects/a/versions"
     assert registry.get("GET /subjects") == []
@@ -60,6 +71,71 @@ def test_bad_input_gets_a_clear_error_and_makes_no_topic(start: Start):
     assert topics(registry) == set()
     assert registry.register("a", fixed(1)) == 1
     assert topics(registry) == {"own-schemas"}
+
+
+def test_an_answer_has_the_media_type_that_was_asked_for(start: Start):
+    with closing(start().connect()) as connection:
+        for accepted, given in (("application/json",) * 2, ("*/*", "application/vnd.schemaregistry.v1+json")):
+            connection.request("GET", "/subjects", headers={"Accept": accepted})
+            answer = connection.getresponse()
+            assert (answer.read(), answer.headers["Content-Type"]) == (b"[]", given)
+
+
+def test_a_schema_of_100_mb_is_refused_on_both_ways(start: Start):
+    registry, body = start(), b'{"schema":"' + b"x" * 100_000_000 + b'"}'
+    before = megabytes(registry, "VmHWM")
+    with closing(registry.connect()) as connection:
+        with suppress(ConnectionError):
+            connection.request("POST", "/subjects/a/versions", body)
+        # The port answers without reading on, and a reset may overtake its answer.
+        with suppress(ConnectionError):
+            assert connection.getresponse().status == 413
+    assert megabytes(registry, "VmHWM") - before < 30
+    assert call(registry.broker, "POST /subjects/a/versions", body)[0] == 413
+    assert registry.register("a", fixed(1)) == 1
+
+
+def test_a_caller_that_reads_no_answers_fills_no_memory(start: Start):
+    registry = start()
+    registry.register("a", wide(1, 900_000))
+    answers = lambda: sum(count for name, count in scrape(registry.broker).items() if "registry_calls" in name)
+    before = megabytes(registry, "VmHWM")
+    with wire.Connection(registry.broker.port, PATIENCE_S) as connection:
+        for _ in range(300):
+            send_call(connection, "GET /schemas/ids/1/schema")
+        # This one is answered after all that the node has taken so far.
+        wait_until("some answers", PATIENCE_S, lambda: answers() > 10)
+        assert call(registry.broker, "GET /subjects") == (200, ["a"])
+        assert megabytes(registry, "VmHWM") - before < 120
+        assert {receive_call(connection)[0] for _ in range(300)} <= {200, 503}
+
+
+def test_a_full_registry_says_what_to_do(start: Start):
+    registry = start({"chronik.memory.bytes": str(32 << 20)})
+    answers = [registry.ask(f"POST /subjects/s{at}/versions", wide(at, 1_000_000)) for at in range(1, 14)]
+    assert [status for status, _ in answers] == [200] * 11 + [422] * 2
+    assert "chronik.memory.bytes" in answers[-1][1]["message"]
+    figures = scrape(registry.broker)
+    assert 10 << 20 < figures["chronik_registry_bytes"] < figures["chronik_registry_limit_bytes"]
+    assert figures["chronik_registry_versions"] == figures['chronik_registry_calls_total{result="ok"}'] == 11
+    for query in ("", "?permanent=true"):
+        registry.get(f"DELETE /subjects/s1{query}")
+    registry.register("next", wide(99, 1_000_000))
+
+
+def test_a_read_does_not_wait_for_slow_checks(start: Start):
+    registry = start()
+    fields = [{"name": f"f{at}", "type": "int"} for at in range(20_000)]
+    slow = {"schema": json.dumps({"type": "record", "name": "R", "fields": fields}, separators=(",", ":"))}
+    registry.register("quick", fixed(1))
+    registry.register("slow", slow)
+    answered = lambda: sum(count for name, count in scrape(registry.broker).items() if "registry_calls" in name)
+    with wire.Connection(registry.broker.port, PATIENCE_S) as connection:
+        for _ in range(12):
+            send_call(connection, "POST /compatibility/subjects/slow/versions", slow)
+        assert call(registry.broker, "GET /schemas/ids/1")[0] == 200
+        assert answered() < 2 + 1 + 9
+        assert {receive_call(connection)[0] for _ in range(12)} <= {200, 503}
 
 
 def test_many_callers_at_once_get_one_id_for_each_schema(start: Start):
@@ -99,6 +175,26 @@ def test_the_topic_of_another_registry_is_read_and_is_written_once_that_has_gone
     assert "skips a record" in registry.broker.stderr()
 
 
+def test_doctor_names_a_skipped_record_until_it_has_a_tombstone(start: Start):
+    registry = start()
+
+    def findings() -> list[tuple[str, str]]:
+        command = [server_binary(), "doctor", "--output", "json", "--brokers", registry.broker.bootstrap]
+        found = json.loads(subprocess.run(command, capture_output=True, timeout=PATIENCE_S).stdout)
+        return [(it["level"], it["message"]) for it in found if it["check"] == "registry"]
+
+    assert findings() == []
+    assert "registry-reader" not in proc.of_threads(registry.broker.pid, "comm").values()
+    registry.register("a", fixed(1))
+    key, value = record("b", 1, '"int"')
+    produce(registry.broker.bootstrap, "_schemas", [(key, value)])
+    ((level, message),) = findings()
+    assert level == "warning" and "offset 1" in message and "id 1 names another schema" in message
+    assert scrape(registry.broker)["chronik_registry_skipped_records"] == 1
+    produce(registry.broker.bootstrap, "_schemas", [(key, None)])
+    assert findings() == [("ok", "versions of schemas: 1")]
+
+
 def test_a_topic_with_retention_takes_no_schema_and_a_deleted_topic_leaves_none(start: Start):
     registry = start()
     create_topic(registry.broker.bootstrap, "_schemas", 1)
@@ -128,6 +224,29 @@ def test_a_backup_brings_the_registry_along_and_a_restore_without_it_warns(start
         assert done.returncode == 0 and ("schema registry" in done.stdout + done.stderr) == is_warned, done
 
 
+def test_a_backup_knows_the_registry_under_another_name(start: Start, tmp_path: Path):
+    own = {"registry.topic": "own-schemas"}
+    source, alike, usual = start(own), start(own), start()
+    source.register("orders-value", fixed(1))
+    create_topic(source.broker.bootstrap, "orders", 1)
+
+    def told(*words: object, to: Registry) -> str:
+        done = attempt(*words, brokers=to.broker.bootstrap)
+        assert done.returncode == 0, done
+        return done.stdout + done.stderr
+
+    assert "leaves out own-schemas" in told("create", tmp_path / "part", "--topic", "orders", to=source)
+    place = tmp_path / "whole"
+    assert "schema registry" not in told("create", place, to=source)
+    assert "restore the topic own-schemas too" in told("restore", place, "--topic", "orders", to=alike)
+    assert "schema registry" not in told("restore", place, "--topic", "own-schemas", to=alike)
+    assert "--topic own-schemas --as _schemas" in told("restore", place, to=usual)
+    assert "schema registry" not in told("restore", place, "--topic", "own-schemas", "--as", "_schemas", to=usual)
+    for registry in (alike, usual):
+        assert registry.get("GET /schemas/ids/1") == source.get("GET /schemas/ids/1")
+        assert registry.register("next", fixed(2)) == 2
+
+
 def test_a_mirror_brings_the_registry_along_which_takes_writes_after_the_promotion(start: Start):
     source, target = start(), start()
 
@@ -141,10 +260,20 @@ def test_a_mirror_brings_the_registry_along_which_takes_writes_after_the_promoti
     wait_until("the first schema", PATIENCE_S, lambda: target.ask("GET /schemas/ids/1")[0] == 200)
     status, refusal = target.ask("POST /subjects/b/versions", fixed(3))
     assert status == 422 and "mirror" in refusal["message"]
-    source.register("b", fixed(2))
+    # A record may be copied before its schema. A reader of it gets no 404 until the mirror has had a second.
+    mirror("pause", "old")
+    began = time.monotonic()
+    assert target.error("GET /schemas/ids/2") == 40403 and time.monotonic() - began >= 1
+    mirror("resume", "old")
+    for size in range(2, 12):
+        number, began = source.register(f"b{size}", fixed(size)), time.monotonic()
+        assert target.ask(f"GET /schemas/ids/{number}")[0] == 200 or time.monotonic() - began >= 1
+    source.register("last", fixed(12))
     mirror("promote", "old", "--all")
-    assert target.register("c", fixed(3)) == 3
-    assert target.get("GET /subjects") == ["a", "b", "c"]
+    assert target.register("c", fixed(13)) == 13
+    assert len(target.get("GET /subjects")) == 13
+    status, refusal = source.ask("POST /subjects/d/versions", fixed(14))
+    assert status == 422 and "has moved" in refusal["message"]
 
 
 @pytest.mark.alone
@@ -155,12 +284,10 @@ def test_10000_schemas_load_in_little_memory(start: Start, record_property):
     produce(registry.broker.bootstrap, "_schemas", [record(f"s{at}", at, schema(at)) for at in range(1, 10_001)])
     registry.broker.restart()
 
-    def resident_mb() -> float:
-        lines = Path(f"/proc/{registry.broker.pid}/status").read_text().splitlines()
-        return int(next(it for it in lines if it.startswith("RssAnon")).split()[1]) / 1024
-
-    before, began = resident_mb(), time.monotonic()
+    before, began = megabytes(registry, "RssAnon"), time.monotonic()
     wait_until("the last schema", PATIENCE_S, lambda: registry.ask("GET /schemas/ids/10000")[0] == 200)
-    seconds, added = time.monotonic() - began, resident_mb() - before
-    record_property("10,000 schemas of 1 KB", f"{seconds:.2f} s, {added:.1f} MB")
-    assert added < 40
+    seconds, added = time.monotonic() - began, megabytes(registry, "RssAnon") - before
+    counted = scrape(registry.broker)["chronik_registry_bytes"] / 2**20
+    figure = f"{seconds:.2f} s, {added:.1f} MB, of which {counted:.1f} MB count against the budget"
+    record_property("10,000 schemas of 1 KB", figure)
+    assert added < 25

@@ -34,10 +34,16 @@ pub(crate) fn run(
     let (number, previous) = newest(backup, &cluster_id, &mut notes)?;
     let (groups, groups_missing) = read_groups(cluster, args.allow_missing)?;
     let (found, unselected) = select(args, cluster, &mut notes)?;
+    let registry_topic = cluster.registry_topic();
+    if unselected.contains(&registry_topic) {
+        notes.push(format!(
+            "the snapshot leaves out {registry_topic}, which holds the schema registry. Records that name a schema can not be read without it"
+        ));
+    }
     let time_ms = now_ms();
     // Asked first, so that only an open transaction makes a high watermark lie behind a stable end.
     let high_watermarks = cluster.offsets(&found, LogMark::uncommitted(LATEST), false);
-    let extents = extents(cluster, &found);
+    let extents = extents(cluster, &found, &registry_topic);
     let topics = found.iter().map(|topic| describe(cluster, topic));
     let mut snapshot = Snapshot {
         format: BACKUP_FORMAT_VERSION,
@@ -52,6 +58,7 @@ pub(crate) fn run(
         acls: Vec::new(),
         quotas: Vec::new(),
         rules_missing: Vec::new(),
+        registry_topic: Some(registry_topic).filter(|it| it != DEFAULT_TOPIC),
     };
     read_rules(&mut snapshot, cluster)?;
 
@@ -187,12 +194,13 @@ fn select(
 fn extents(
     cluster: &mut Cluster,
     topics: &[chronik_client::Topic],
+    registry_topic: &str,
 ) -> Vec<Vec<Result<(i64, i64), String>>> {
     let mut ends = cluster.offsets(topics, LogMark::committed(LATEST), true);
     // A schema is registered before its first record. With the latest end of all, the registry has those of all records.
     if let Some(at) = topics
         .iter()
-        .position(|it| it.name.as_str() == DEFAULT_TOPIC)
+        .position(|it| it.name.as_str() == registry_topic)
         && ends[at].iter().all(Result::is_ok)
     {
         let again = cluster.offsets(&topics[at..=at], LogMark::committed(LATEST), true);

@@ -49,6 +49,9 @@ pub(crate) struct Snapshot {
     /// Why ACLs or quotas are absent, one line each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) rules_missing: Vec<String>,
+    /// The cluster's `registry.topic`, unless that is `_schemas`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) registry_topic: Option<String>,
 }
 
 /// The quotas of one entity.

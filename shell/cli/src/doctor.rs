@@ -1,5 +1,7 @@
 //! `doctor`: tries every address as a client would, then examines the status.
 
+mod registry;
+
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -88,9 +90,11 @@ fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Ve
     {
         findings.push(of_advertised(*id, &visited, cluster_id, is_remote));
     }
-    let visits = reached.map(|(_, visit)| visit);
-    let best = visits.max_by_key(|visit| visit.status.as_ref().map(|it| it.current.ok));
-    findings.extend(best.into_iter().flat_map(of_status));
+    let best = reached.max_by_key(|(_, visit)| visit.status.as_ref().map(|it| it.current.ok));
+    if let Some((address, visit)) = best {
+        findings.extend(of_status(visit));
+        findings.extend(registry::examine(address, login, timeout));
+    }
     findings
 }
 

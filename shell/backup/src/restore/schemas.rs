@@ -7,7 +7,7 @@ use chronik_model::{Offset, TopicName};
 use chronik_protocol::own::registry::DEFAULT_TOPIC;
 use chronik_registry::Image;
 
-use super::plan::Plan;
+use super::plan::{Plan, Planned};
 use crate::backup::Backup;
 use crate::cluster::{Cluster, Read};
 use crate::snapshot::Topic;
@@ -15,27 +15,32 @@ use crate::snapshot::Topic;
 /// Ids that a note names.
 const MAX_NAMED: usize = 5;
 
-/// What to know about schemas, if the snapshot has a registry that this restore leaves out.
+/// What to know about schemas, if the snapshot has a registry that this restore does not make that of the cluster.
 pub(super) fn note(plan: &Plan<'_>, backup: &Backup, cluster: &mut Cluster) -> Option<String> {
-    let source = plan
+    let theirs = plan
         .snapshot
-        .topics
-        .iter()
-        .find(|it| it.name == DEFAULT_TOPIC)?;
-    if plan.topics.is_empty() || plan.topics.iter().any(|it| it.source.name == DEFAULT_TOPIC) {
+        .registry_topic
+        .as_deref()
+        .unwrap_or(DEFAULT_TOPIC);
+    let source = plan.snapshot.topics.iter().find(|it| it.name == theirs)?;
+    let ours = TopicName::new(&cluster.registry_topic()).ok()?;
+    let is_registry = |it: &Planned<'_>| it.source.name == theirs && it.name == ours;
+    if plan.topics.is_empty() || plan.topics.iter().any(is_registry) {
         return None;
     }
-    let images =
-        stored(source, backup).and_then(|it| Ok((it, present(&source.topic_name(), cluster)?)));
-    match images {
-        Ok((stored, present)) => difference(&stored, &present),
+    let remedy = match ours.as_str() == theirs {
+        true => format!("restore the topic {theirs} too"),
+        false => format!("restore them with --topic {theirs} --as {ours}"),
+    };
+    match stored(source, backup).and_then(|it| Ok((it, present(&ours, cluster)?))) {
+        Ok((stored, present)) => difference(&stored, &present, &remedy),
         Err(why) => Some(format!(
             "the schemas of the snapshot and of the cluster were not compared: {why}"
         )),
     }
 }
 
-fn difference(stored: &Image, present: &Image) -> Option<String> {
+fn difference(stored: &Image, present: &Image, remedy: &str) -> Option<String> {
     let (mut other, mut missing) = (BTreeSet::new(), BTreeSet::new());
     for version in stored.all() {
         match present
@@ -55,7 +60,7 @@ fn difference(stored: &Image, present: &Image) -> Option<String> {
     named.extend((ids.len() > MAX_NAMED).then(|| format!("and {} more", ids.len() - MAX_NAMED)));
     let named = named.join(", ");
     (!ids.is_empty()).then(|| format!(
-        "the schema registry of this cluster {what} {named}. Restored records that name them can not be read rightly: restore the topic {DEFAULT_TOPIC} too, or import its schemas into a context"
+        "the schema registry of this cluster {what} {named}. Restored records that name them can not be read rightly: {remedy}, or import the schemas into a context"
     ))
 }
 

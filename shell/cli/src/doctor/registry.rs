@@ -1,0 +1,61 @@
+//! What `doctor` finds of the schema registry. A cluster that does not use one has no finding.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_client::{BrokerAddress, Connection, Login};
+use chronik_protocol::ApiKey;
+use chronik_protocol::own::OwnRequest;
+use chronik_protocol::own::registry::{Call, CallAnswer, Field, RegistryRequest};
+use chronik_status::Finding;
+use serde_json::Value;
+
+const CHECK: &str = "registry";
+
+pub(super) fn examine(address: &BrokerAddress, login: &Login, timeout: Duration) -> Vec<Finding> {
+    let Some((status, told)) = survey(address, login, timeout) else {
+        return Vec::new();
+    };
+    match status {
+        200 if told["outside"] == true => vec![Finding::ok(CHECK, "registry.url answers")],
+        200 => of_topic(&told),
+        500 | 503 => vec![Finding::warning(
+            CHECK,
+            told["message"].as_str().unwrap_or_default(),
+            "Until it answers, new schemas can not be registered, and records with unknown ones can not be read.",
+        )],
+        // The caller has no right, or the cluster is at level 0.
+        _ => Vec::new(),
+    }
+}
+
+fn of_topic(told: &Value) -> Vec<Finding> {
+    let (versions, skipped) = (&told["versions"], &told["skipped"]);
+    if skipped == 0 {
+        let all_count = Finding::ok(CHECK, format!("versions of schemas: {versions}"));
+        return Vec::from_iter((versions != 0).then_some(all_count));
+    }
+    let first = told["first_skipped"].as_array().into_iter().flatten();
+    let named = first.map(|it| {
+        let (offset, why) = (&it["offset"], it["why"].as_str().unwrap_or_default());
+        Finding::warning(
+            CHECK,
+            format!("the record at offset {offset} of its topic is skipped ({skipped} in all): {why}"),
+            "Read it with chronik consume. Register its schema again if clients need it; a tombstone with its key ends this warning.",
+        )
+    });
+    named.collect()
+}
+
+/// `None` from a broker without a registry. Other checks tell of one that does not answer.
+fn survey(address: &BrokerAddress, login: &Login, timeout: Duration) -> Option<(i16, Value)> {
+    let call = RegistryRequest::Call(Call {
+        method: "GET".to_owned(),
+        path: "/v1/chronik/survey".to_owned(),
+        body: Bytes::new(),
+    });
+    let request = OwnRequest::<{ ApiKey::Registry.code() }>(call.encode());
+    let mut connection = Connection::open(address, login, timeout).ok()?;
+    let answer = CallAnswer::decode(&connection.call(&request, timeout).ok()?.0).ok()?;
+    Some((answer.status, serde_json::from_slice(&answer.body).ok()?))
+}
