@@ -70,7 +70,8 @@ OF_THE_PROCESS = (
     r"(formation|shutdown)\.timeout\.ms",
     r"log\.(format|level)",
     r"metrics\.(kafka\.names\.enable|partition\.level)",
-    r"(metrics|search)\.listener",
+    r"(metrics|rest|search)\.listener",
+    r"registry\.[a-z.]+",
     r"org\.apache\.kafka\.sasl\.oauthbearer\.allowed\.urls",
 )
 # They change while a broker runs, where Kafka needs a restart.
@@ -111,7 +112,8 @@ MEANT: tuple[Difference, ...] = (
                 Subject.SETTINGS,
                 "DescribeConfigs",
                 "It also lists Chronik's own [settings](settings.md): `chronik.*`, and those of the log, the metrics, "
-                "the console, the search port, the start and the shutdown.",
+                "the console, the search port, the schema registry, the REST port, the start and the shutdown. "
+                "Topics also have the keys `confluent.*` of schema validation.",
             ),
             Row(
                 Subject.CLUSTER,
@@ -127,8 +129,8 @@ MEANT: tuple[Difference, ...] = (
         (
             r"configs\[flush\.messages\]",
             r", (log\.flush\.interval|flush)\.messages: ",
-            r"configs\[chronik\.",
-            r", chronik\.",
+            r"configs\[(chronik|confluent\.(key|value))\.",
+            r", (chronik|confluent\.(key|value))\.",
             rf"^keys of brokers: .*, ({'|'.join(OF_THE_PROCESS)}): ",
             r"Features\[chronik\.version\]",
             apis(18) + r"\.maxVersion",

@@ -36,6 +36,8 @@ pub(crate) struct Connection {
     pub(super) forwards: bool,
     /// A request waits for the controller or for other nodes: later ones go to the backlog.
     pub(super) barrier: bool,
+    /// The barrier is a Produce request that waits for schema validation.
+    pub(super) awaits_schemas: bool,
     /// The first frame of the backlog was looked at before, and has waited for other brokers.
     pub(super) has_waited: bool,
     /// Frames that arrived behind a barrier.
@@ -71,6 +73,7 @@ impl Connection {
             is_introduced: false,
             forwards,
             barrier: false,
+            awaits_schemas: false,
             has_waited: false,
             backlog: VecDeque::new(),
             produce_timer: None,
@@ -206,7 +209,7 @@ impl Connection {
 
     fn has_room(&self, limit: usize) -> bool {
         // A backlog of forwarded fetches would be answered whether or not the client reads.
-        !(self.forwards && self.barrier)
+        !(self.barrier && (self.forwards || self.awaits_schemas))
             && self.slots.len() + self.backlog.len() < limit + self.overtaken.min(MAX_OVERTAKEN)
             && self.ready_bytes < MAX_READY_BYTES
             && !self.meter.as_ref().is_some_and(|meter| meter.is_paused())

@@ -43,6 +43,8 @@ pub enum FrontendOutput {
     Search(Ticket, Box<Bytes>),
     /// Put a call to the schema registry, and answer with [`chronik_messages::PartitionAnswer::Registry`].
     Registry(Ticket, Box<chronik_messages::RegistryQuestion>),
+    /// Check batches against their schemas, and answer with [`chronik_messages::PartitionAnswer::Schemas`].
+    Schemas(Ticket, Box<chronik_messages::SchemaQuestion>),
     /// Tell the operator what a client wanted.
     Notice(ConnectionId, Notice),
 }

@@ -55,7 +55,7 @@ pub use login::{
 use logins::Logins;
 use probes::Probes;
 pub(crate) use produce::refuse_whole;
-use produce::{Familiar, Responses};
+use produce::{Familiar, Responses, Schemas};
 pub use quotas::SharedLedger;
 use quotas::Throttles;
 pub(crate) use slots::Slot;
@@ -112,6 +112,7 @@ pub struct Frontend {
     /// The newest Produce request and what the view says of its topic, for the next one like it.
     familiar: Option<Familiar>,
     produce_responses: Responses,
+    schemas: Schemas,
     /// The client of a connection that is gone.
     nobody: Arc<Client>,
 }
@@ -155,6 +156,7 @@ impl Frontend {
             audit: Audit::default(),
             familiar: None,
             produce_responses: Responses::default(),
+            schemas: Schemas::default(),
             nobody: Arc::new(Client::anonymous(0, "")),
         }
     }
@@ -246,7 +248,7 @@ impl Frontend {
             .is_none_or(|connection| connection.accepts(limit))
     }
 
-    /// Whether requests of the connection wait behind one that the controller decides.
+    /// Whether requests of the connection wait behind one that the controller decides, or whose schemas are checked.
     pub fn holds_back(&mut self, id: ConnectionId) -> bool {
         self.connection(id)
             .is_some_and(|connection| connection.barrier)
@@ -457,6 +459,9 @@ impl Frontend {
             ShardReply::Fetched { ticket, parts } => self.fetched(now, ticket, parts, out),
             ShardReply::Fed { ticket, parts } => self.fed(now, ticket, parts, out),
             ShardReply::FetchReady(ticket) => self.fetch_ready(now, ticket, out),
+            ShardReply::Partition { ticket, answer } if self.schemas.awaits(ticket) => {
+                self.schemas_answered(now, ticket, answer, out);
+            }
             ShardReply::Partition { ticket, answer } => {
                 self.partition_answer(now, ticket, answer, out);
             }

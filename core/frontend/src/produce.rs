@@ -9,6 +9,8 @@
 //! `compression.type` names another codec. A transactional batch needs Write on the transactional id of its request. The
 //! first one of a transaction waits at its shard for the coordinator (`core/shard/src/transactions/verify.rs`).
 //!
+//! A topic with schema validation may have its batch wait for the host first (`produce/schemas.rs`).
+//!
 //! `timeout_ms` bounds the wait for followers: partitions that are undecided by then get REQUEST_TIMED_OUT.
 //!
 //! KIP-98 (idempotence), KIP-110 (zstd from v7), KIP-467 (record errors, v8), KIP-516 (topic ids,
@@ -17,7 +19,9 @@
 mod check;
 mod claim;
 mod familiar;
+mod framings;
 mod responses;
+mod schemas;
 mod setbacks;
 mod slot;
 
@@ -42,6 +46,7 @@ use crate::api::{HandlerError, Request};
 use check::TopicChecks;
 pub(crate) use familiar::Familiar;
 pub(crate) use responses::Responses;
+pub(crate) use schemas::Schemas;
 pub(crate) use slot::ProduceSlot;
 use slot::{Arrival, Part, PartResult, Parts, TopicLabel};
 
@@ -88,6 +93,9 @@ impl Frontend {
             claim: claim.ok().flatten(),
         };
         let (parts, arrival) = self.hand_on(now, ticket, &terms, &produce, out);
+        if self.schemas.has_gathered() {
+            self.ask_schemas(now, ticket, request.client_id, out);
+        }
         self.remember(id, frame, terms, &produce, &parts);
         let slot = ProduceSlot {
             version: request.version,
@@ -166,7 +174,7 @@ impl Frontend {
         let shard_count = self.config().shard_count;
         let topics = produce.topics.clone().map(|topic| topic.topic);
         let forbidden = self.refused_topics(now, ticket.connection, ApiKey::Produce, Write, topics);
-        let (view, scratch, _) = self.produce_tools();
+        let (view, scratch, schemas) = (&*self.view, &mut self.scratch, &mut self.schemas);
         let mut arrival = Arrival::new(now, produce.acks, terms.wait_ms);
         let mut parts = Parts::NONE;
         let mut number = 0;
@@ -178,6 +186,7 @@ impl Frontend {
                 Some(false) | None => find_topic(view, topic.topic),
             };
             let checks = known.map(|known| TopicChecks::new(view, known, now, terms));
+            let validated = checks.as_ref().ok().and_then(TopicChecks::validated);
             let labels = repeat_n(
                 TopicLabel::of(known.ok(), topic.topic),
                 topic.partitions.len(),
@@ -196,11 +205,18 @@ impl Frontend {
                     }
                     (None, Err(unknown)) => Err(PartResult::Failed(*unknown)),
                 };
+                let checked = match (checked, validated) {
+                    (Ok(batch), Some(topic)) => {
+                        (schemas.pass((view, topic), batch, &mut arrival, scratch)).map(Ok)
+                    }
+                    (checked, _) => Some(checked),
+                };
+                let handed_on = checked.map(|it| arrival.hand_on(it, shard_count, out));
                 parts.push(Part {
                     topic: label,
                     topic_number,
                     index,
-                    result: arrival.hand_on(checked, shard_count, out),
+                    result: handed_on.unwrap_or(PartResult::Waiting),
                 });
                 number += 1;
             }

@@ -20,6 +20,7 @@ pub mod setbacks;
 mod settings;
 mod shard;
 mod status;
+mod validation;
 mod view;
 mod wiring;
 
@@ -44,5 +45,6 @@ pub use requests::{
 };
 pub use settings::{index_bytes, log_config};
 pub use shard::ShardInput;
+pub use validation::{SchemaQuestion, SchemaVerdict, UncheckedBatch};
 pub use view::{ClusterView, Heirs, Identity, ViewBuilder, ViewTopics, topic_settings};
 pub use wiring::{DirectoryWrite, Message, Order, Severity};

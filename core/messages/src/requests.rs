@@ -434,6 +434,8 @@ pub enum PartitionAnswer {
     Search(Box<Bytes>),
     /// The answer to `FrontendOutput::Registry`.
     Registry(Box<RegistryAnswer>),
+    /// The answer to `FrontendOutput::Schemas`.
+    Schemas(Box<Vec<crate::SchemaVerdict>>),
     /// Refused.
     Failed(ErrorCode),
 }

@@ -73,6 +73,8 @@ pub struct Setback {
     /// The first sequence of the batch behind it.
     next_sequence: i32,
     error: ErrorCode,
+    /// Set if the producer gives the batch up: its first sequence. It then only lengthens a gap that ends there.
+    given_up: Option<i32>,
 }
 
 impl Setback {
@@ -85,6 +87,7 @@ impl Setback {
                 | ErrorCode::NotLeaderOrFollower
                 | ErrorCode::NotEnoughReplicas
                 | ErrorCode::KafkaStorageError
+                | ErrorCode::RequestTimedOut
                 | ErrorCode::CoordinatorNotAvailable
                 | ErrorCode::ConcurrentTransactions
         );
@@ -92,7 +95,18 @@ impl Setback {
             stream,
             next_sequence: sequence_behind(batch),
             error,
+            given_up: None,
         })
+    }
+
+    /// Schema validation has refused the batch for good. If the one before it is to be repeated, so is the one behind it.
+    pub fn given_up(stream: Stream, batch: &BatchHeader) -> Self {
+        Self {
+            stream,
+            next_sequence: sequence_behind(batch),
+            error: ErrorCode::InvalidRecord,
+            given_up: Some(batch.base_sequence()),
+        }
     }
 
     /// The topic of the batch, as its request has named it.
@@ -125,6 +139,17 @@ impl Setbacks {
 
     /// Remembers one, in place of the last of its stream.
     pub fn note(&mut self, setback: Setback) {
+        if let Some(first) = setback.given_up {
+            let stream = &setback.stream;
+            let before = self
+                .newer
+                .get_mut(stream)
+                .or_else(|| self.older.get_mut(stream));
+            if let Some((next_sequence, _)) = before.filter(|it| it.0 == first) {
+                *next_sequence = setback.next_sequence;
+            }
+            return;
+        }
         if self.newer.len() >= SETBACKS_REMEMBERED {
             self.older = std::mem::take(&mut self.newer);
         }

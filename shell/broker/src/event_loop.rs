@@ -431,6 +431,9 @@ impl EventLoop {
             FrontendOutput::Registry(ticket, it) => {
                 self.hub.services.ask(ticket, ClientQuestion::Registry(&it));
             }
+            FrontendOutput::Schemas(ticket, it) => {
+                self.hub.services.ask(ticket, ClientQuestion::Schemas(&it));
+            }
             FrontendOutput::Audit(it) => crate::audit::write(&it.events, it.unlisted),
             FrontendOutput::Notice(id, notice) => self.log_notice(id, &notice),
         }

@@ -46,6 +46,11 @@ impl<'a> TopicChecks<'a> {
         }
     }
 
+    /// The topic, if it has schema validation.
+    pub(super) fn validated(&self) -> Option<&'a TopicImage> {
+        self.config.schema_validation.is_on().then_some(self.topic)
+    }
+
     /// The batch as it may be appended, with where the answer goes and what it waits for.
     pub(super) fn check(
         &self,

@@ -90,6 +90,10 @@ impl Frontend {
             // The request has several batches, or its batch was refused.
             return;
         };
+        // The short way knows nothing of schemas.
+        if self.view.topic_config(topic.id).schema_validation.is_on() {
+            return;
+        }
         let mut partitions = produce.topics.clone().flat_map(|topic| topic.partitions);
         let records = partitions.next().and_then(|partition| partition.records);
         let records = records.expect("a batch that was taken has bytes");

@@ -144,6 +144,12 @@ fn write_part(
             error_message: Some(why),
             ..ProducePartitionResponse::failed(index, ErrorCode::NotEnoughReplicas)
         }),
+        PartResult::Unchecked => writer.partition(&ProducePartitionResponse {
+            error_message: Some(
+                "the topic has schema validation, and the schema registry does not answer",
+            ),
+            ..ProducePartitionResponse::failed(index, ErrorCode::RequestTimedOut)
+        }),
         PartResult::Done(produced) => writer.partition(&ProducePartitionResponse {
             index,
             error: ErrorCode::None,

@@ -96,16 +96,22 @@ impl Arrival {
             Ok(batch) => batch,
             Err(refused) => return self.named_within_limits(refused),
         };
-        self.batches += 1;
-        self.records += u64::from(batch.header.record_count().unsigned_abs());
-        self.bytes += batch.batch.len() as u64;
+        self.count(&batch);
         let shard = ShardId::of(batch.partition, shard_count);
         out.push(FrontendOutput::Shard(shard, ShardRequest::Produce(batch)));
         PartResult::Waiting
     }
 
+    /// The answer waits for this batch too.
+    #[inline]
+    pub(super) fn count(&mut self, batch: &ProducePart) {
+        self.batches += 1;
+        self.records += u64::from(batch.header.record_count().unsigned_abs());
+        self.bytes += batch.batch.len() as u64;
+    }
+
     /// All batches of a request together name as many refused records as one may.
-    fn named_within_limits(&mut self, mut refused: PartResult) -> PartResult {
+    pub(super) fn named_within_limits(&mut self, mut refused: PartResult) -> PartResult {
         if let PartResult::Refused(error) = &mut refused
             && let BatchError::Refused(records) = &mut **error
         {
@@ -197,6 +203,8 @@ pub(super) enum PartResult {
     Refused(Box<BatchError>),
     /// The topic is mirrored or fenced, for this reason. Producers try again.
     Closed(&'static &'static str),
+    /// Schema validation has no verdict. Producers try again.
+    Unchecked,
 }
 
 impl Parts {
@@ -248,6 +256,7 @@ impl PartResult {
             Self::Failed(error) => Some(*error),
             Self::Refused(error) => Some(error.error_code()),
             Self::Closed(_) => Some(ErrorCode::NotEnoughReplicas),
+            Self::Unchecked => Some(ErrorCode::RequestTimedOut),
         }
     }
 }

@@ -305,6 +305,7 @@ impl Node {
             FrontendOutput::Volume(ticket)
             | FrontendOutput::Status(ticket, _)
             | FrontendOutput::Registry(ticket, _)
+            | FrontendOutput::Schemas(ticket, _)
             | FrontendOutput::Search(ticket, _) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 let reply = ShardReply::Partition { ticket, answer };

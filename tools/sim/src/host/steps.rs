@@ -253,6 +253,7 @@ impl Node {
             FrontendOutput::Volume(ticket)
             | FrontendOutput::Status(ticket, _)
             | FrontendOutput::Registry(ticket, _)
+            | FrontendOutput::Schemas(ticket, _)
             | FrontendOutput::Search(ticket, _) => {
                 let answer = PartitionAnswer::Failed(ErrorCode::KafkaStorageError);
                 inputs.push_back(FrontendInput::Shard(vec![ShardReply::Partition {

@@ -19,6 +19,7 @@ mod refusals;
 mod registry;
 mod replicated;
 mod rights;
+mod schemas;
 mod suspects;
 mod topics;
 mod transactions;

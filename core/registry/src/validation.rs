@@ -1,0 +1,83 @@
+//! Schema validation: whether the records of a produced batch name schemas of the right subject, and fit them.
+//!
+//! [`Memory`] has what the registry has said of ids, and says what to ask it next. [`Batch::examine`] judges with that, and
+//! never waits. An id passes on what was heard a moment ago. It is refused only on an answer that is newer than the batch.
+
+mod memory;
+mod side;
+#[cfg(test)]
+mod tests;
+
+use chronik_model::batch::{BatchError, BatchView, RefusedRecords, each_record};
+use chronik_model::compression::{DecompressLimits, Decompressor};
+use chronik_model::config::SchemaValidation;
+
+pub use memory::{Found, Lookup, Memory, Recalled, Round, Wanted};
+use side::Side;
+
+/// The largest compressed record that is put together for a check. A codec may hold as much.
+const MOST_RECORD_BYTES: usize = 32 << 20;
+
+/// A sound batch for a topic with validation.
+#[derive(Debug, Clone, Copy)]
+pub struct Batch<'a> {
+    /// The name of the topic.
+    pub topic: &'a str,
+    /// What it asks for. `audit` is examined as `payload` is.
+    pub rules: SchemaValidation,
+    /// Its `max.message.bytes`.
+    pub max_message_bytes: usize,
+    /// The batch.
+    pub bytes: &'a [u8],
+}
+
+/// What a round has found.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// All records are good. With their framings, of keys and of values, or the first of them.
+    Passed([Vec<Box<[u8]>>; 2]),
+    /// Some are bad.
+    Refused(BatchError),
+    /// The registry has to say more about these.
+    Waits(Vec<Wanted>),
+    /// It does not answer.
+    Unchecked,
+}
+
+impl Batch<'_> {
+    /// `recall` is [`Memory::recall`], and is called once for each id.
+    pub fn examine(
+        &self,
+        round: Round,
+        recall: &mut dyn FnMut(&Wanted) -> Option<Recalled>,
+        scratch: &mut Decompressor,
+    ) -> Outcome {
+        let mut sides = [Side::of_keys(self), Side::of_values(self)];
+        let mut refused = RefusedRecords::of_schemas();
+        let limits = DecompressLimits::of_topic(self.max_message_bytes);
+        let walked = BatchView::parse(self.bytes).and_then(|batch| {
+            each_record(&batch, scratch, (limits, MOST_RECORD_BYTES), |index, it| {
+                for side in sides.iter_mut().flatten() {
+                    if let Err(fault) = side.check(it, recall) {
+                        refused.add_schema(index, &|| side.explain(&fault));
+                        break;
+                    }
+                }
+                true
+            })
+        });
+        let [keys, values] = sides.map(|it| it.map(Side::end).unwrap_or_default());
+        let open = [keys.open, values.open].concat();
+        // Bytes that only look like framing name any number of ids. One turn of questions is enough to refuse them.
+        let is_last = open.is_empty() || round.has_waited || round.gives_up;
+        match walked {
+            Err(error) => Outcome::Refused(error),
+            Ok(()) if refused.count() > 0 && is_last => {
+                Outcome::Refused(BatchError::Refused(Box::new(refused)))
+            }
+            Ok(()) if open.is_empty() => Outcome::Passed([keys.framings, values.framings]),
+            Ok(()) if round.gives_up => Outcome::Unchecked,
+            Ok(()) => Outcome::Waits(open),
+        }
+    }
+}
