@@ -24,7 +24,11 @@ ORDERS = 4_000
 PADDING = ("padding", b"." * 500)
 LITTLE_BYTES = 300_000
 STATUS = {"type": "enum", "name": "Status", "symbols": ["paid", "failed"]}
-ORDER = {"type": "record", "name": "Order", "fields": [{"name": "n", "type": "long"}, {"name": "status", "type": STATUS}]}
+ORDER = {
+    "type": "record",
+    "name": "Order",
+    "fields": [{"name": "n", "type": "long"}, {"name": "status", "type": STATUS}],
+}
 
 
 def send(bootstrap: str, topic: str, records: Iterable[dict[str, Any]], **conf: Any) -> None:
@@ -56,7 +60,7 @@ def framed(schema_id: int, schema: Any, value: Any) -> bytes:
 
 
 def write_orders(bootstrap: str, topic: str, schema_id: int, **conf: Any) -> None:
-    """Of `ORDER`, with keys of type long. Only order 1234 has failed, and its bytes have neither that word nor its digits."""
+    """Of `ORDER`, with keys of type long. Only order 1234 has failed, and its bytes do not spell that."""
     schema = fastavro.parse_schema(ORDER)
     value = lambda n: framed(schema_id, schema, {"n": n, "status": "failed" if n == 1234 else "paid"})
     send(bootstrap, topic, ({"key": (n << 24).to_bytes(8), "value": value(n)} for n in range(ORDERS)), **conf)

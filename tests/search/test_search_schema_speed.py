@@ -3,7 +3,6 @@
 import base64
 import io
 import json
-import os
 import resource
 from collections.abc import Callable
 
@@ -20,7 +19,9 @@ from clients.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 
-RECORDS, DISTINCT, ROUNDS = int(os.environ.get("CHRONIK_RECORDS", "500000")), 5_000, 3
+DISTINCT, ROUNDS = 5_000, 3
+# The topics grow until a scan of JSON takes so long that the start of the command does not count.
+ENOUGH_S, MOST_RECORDS = 0.2, 1_280_000
 QUERIES = ("customer.id:4711", "status:failed", "note:refund")
 TEXTS = {"name": "string", "email": "string", "city": "string"}
 CUSTOMER, ITEM = {"id": "long"} | TEXTS, {"sku": "string", "count": "long", "price": "double"}
@@ -69,7 +70,9 @@ def protobuf() -> tuple[dict, Callable[[dict], bytes]]:
         for number, (key, kind) in enumerate(own.items(), 1):
             named = {"type": "TYPE_ENUM" if kind == "Status" else "TYPE_MESSAGE", "type_name": f".{kind}"}
             label = "LABEL_REPEATED" if key == "items" else "LABEL_OPTIONAL"
-            message.field.add(name=key, number=number, label=label, **({"type": scalars[kind]} if kind in scalars else named))
+            message.field.add(
+                name=key, number=number, label=label, **({"type": scalars[kind]} if kind in scalars else named)
+            )
     pool = descriptor_pool.DescriptorPool()
     pool.AddSerializedFile(file.SerializeToString())
     made = message_factory.GetMessageClass(pool.FindMessageTypeByName("Order"))
@@ -77,13 +80,13 @@ def protobuf() -> tuple[dict, Callable[[dict], bytes]]:
     return registered, lambda value: b"\0" + json_format.ParseDict(value, made()).SerializeToString()
 
 
-def cpu_ns_per_record(bootstrap: str, topic: str, query: str) -> float:
+def cpu_seconds(bootstrap: str, topic: str, query: str, records: int) -> float:
     """Of the command, which does the matching."""
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     found = search(bootstrap, topic, query)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    assert (len(found.records), found.coverage["notes"]) == (RECORDS // DISTINCT, [])
-    return (after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime) * 1e9 / RECORDS
+    assert (len(found.records), found.coverage["notes"]) == (records // DISTINCT, [])
+    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
 
 def test_a_scan_for_a_field_is_as_fast_as_in_json(new_broker, record_property):
@@ -94,16 +97,21 @@ def test_a_scan_for_a_field_is_as_fast_as_in_json(new_broker, record_property):
         frame = b"\0" + registry.register(f"{topic}-value", schema).to_bytes(4)
         values[topic] = [frame + encode(order(n)) for n in range(DISTINCT)]
     producer = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 50})
-    for topic, own in values.items():
+    for topic in values:
         create_topic(broker.bootstrap, topic, 1)
-        for _ in range(RECORDS // DISTINCT):
-            for value in own:
-                producer.produce(topic, value)
+    records = 0
+    while not records or (
+        records < MOST_RECORDS and cpu_seconds(broker.bootstrap, "json", QUERIES[0], records) < ENOUGH_S
+    ):
+        for _ in range(max(records // DISTINCT, 1)):
+            for topic, own in values.items():
+                for value in own:
+                    producer.produce(topic, value)
             assert producer.flush(PATIENCE_S) == 0
+            records += DISTINCT
     for query in QUERIES:
-        least = {it: min(cpu_ns_per_record(broker.bootstrap, it, query) for _ in range(ROUNDS)) for it in values}
-        figures = ", ".join(f"{topic} {ns:.0f} ns" for topic, ns in least.items())
+        least = {it: min(cpu_seconds(broker.bootstrap, it, query, records) for _ in range(ROUNDS)) for it in values}
+        figures = ", ".join(f"{topic} {seconds * 1e9 / records:.0f} ns" for topic, seconds in least.items())
         record_property(f"CPU for each record of a scan for {query}", figures)
-        print(query, figures)
-        # To decode every value whole takes more than this, in any build.
-        assert max(least.values()) < 3 * least["json"], figures
+        # The goal is 1. The rest is room for a busy machine.
+        assert max(least.values()) < 2 * least["json"], figures

@@ -122,7 +122,9 @@ def test_a_schema_that_is_imported_later_deleted_and_replaced_is_followed(node: 
     write_orders(broker.bootstrap, topic, 700_000)
     assert_indexed([broker], topic, "status:failed", [])
     strict = search(broker.bootstrap, topic, "status:failed", "--strict")
-    assert strict.status == 1 and strict.coverage["records_undecoded"] > 0 and "could not be decoded" in strict.complaint
+    assert (
+        strict.status == 1 and strict.coverage["records_undecoded"] > 0 and "could not be decoded" in strict.complaint
+    )
     (hit,) = node.port.ask(f"/{topic}/_search?size=1")[1]["hits"]["hits"]
     assert hit["_source"]["_value_error"] == "the registry has no schema 700000"
 

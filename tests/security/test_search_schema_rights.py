@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 from acls import AUTHORIZER, Acl, grant
 from indexing import wait_indexed
-from logins import ADMIN, PATIENCE_S, Session, bootstrap, plain_users, sasl_listener
+from logins import ADMIN, PATIENCE_S, PLAIN, Session, bootstrap, plain_users, sasl_listener
 from orders import ORDER, body, framed, send
 from registries import Registry, basic
 from searching import Port
@@ -23,10 +23,10 @@ def test_a_schema_that_the_caller_may_not_read_leaves_its_records_undecoded(
 ):
     with scratch(request.session, tmp_path_factory, "search-schema-rights") as root:
         server = ChronikBroker(root, AUTHORIZER | {"chronik.journal.bytes": str(32 << 20)})
-        port = Port(server)
-        server.properties |= sasl_listener(server, "PLAIN", "SCRAM-SHA-512") | plain_users({"bob": "of-bob"})
         bootstrap(server)
-        registry, admin = Registry(server), basic(ADMIN.user, ADMIN.secret)
+        port, registry, admin = Port(server), Registry(server), basic(ADMIN.user, ADMIN.secret)
+        server.properties |= sasl_listener(server, PLAIN, ADMIN.mechanism) | plain_users({"bob": "of-bob"})
+        bob = basic("bob", "of-bob")
 
         def search(who: dict[str, str], query: str) -> tuple[list[dict], int]:
             status, page = port.ask(f"/t/_search?q={query}", **who)
@@ -42,7 +42,6 @@ def test_a_schema_that_the_caller_may_not_read_leaves_its_records_undecoded(
                 value = framed(registry.register("secret", body(ORDER), **admin), ORDER, {"n": 7, "status": "failed"})
                 send(server.bootstrap, "t", [{"value": value}], **ADMIN.librdkafka())
                 wait_indexed(server)
-                bob = basic("bob", "of-bob")
                 assert [it["n"] for it in search(admin, "status:failed")[0]] == [7]
                 assert search(bob, "status:failed") == search(bob, "failed") == ([], 1)
                 (source,), _undecoded = search(bob, "*")

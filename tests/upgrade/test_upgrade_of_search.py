@@ -46,6 +46,8 @@ def test_the_index_goes_forth_and_back_and_is_decoded_after_the_raise(cluster: C
 
     wait_raisable(cluster.bootstrap)
     assert upgrade(cluster.bootstrap, "--finalize").returncode == 0
-    wait_until("the registry", PATIENCE_S, lambda: registry.ask("POST /subjects/t-value/versions", body(ORDER))[0] == 200)
+    wait_until(
+        "the registry", PATIENCE_S, lambda: registry.ask("POST /subjects/t-value/versions", body(ORDER))[0] == 200
+    )
     wait_until("every node to decode", PATIENCE_S, lambda: all(found([it], "t", "n:1")[0] for it in cluster.nodes))
     assert_indexed(cluster.nodes, "t", "status:failed", [{"n": 1234, "status": "failed"}])
