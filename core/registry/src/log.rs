@@ -81,8 +81,6 @@ pub struct Replica {
 pub struct Write {
     /// An append without an answer. To decide anew without looking for it could delete two versions in place of one.
     in_doubt: Option<(End, Decision)>,
-    /// The last append came too late. The next spares the search for obstacles, so that it gets ahead of the winner's next.
-    has_lost: bool,
 }
 
 impl Replica {
@@ -146,9 +144,7 @@ impl Write {
         if decision.records.is_empty() {
             return Ok(Some(decision));
         }
-        if !std::mem::take(&mut self.has_lost)
-            && let Some(why) = log.obstacle()?
-        {
+        if let Some(why) = log.obstacle()? {
             return Ok(Some(Refusal::not_permitted(why).into()));
         }
         let Some(at) = replica.end else {
@@ -160,10 +156,7 @@ impl Write {
         };
         match appended {
             Ok(Appended::Yes) => Ok(Some(decision)),
-            Ok(Appended::TooLate) => {
-                self.has_lost = true;
-                Ok(None)
-            }
+            Ok(Appended::TooLate) => Ok(None),
             Ok(Appended::TooLarge) => {
                 let why = "The schema is too large: divide it with references, or raise max.message.bytes of the registry's topic";
                 Ok(Some(Refusal::new(42209, why).into()))
