@@ -56,6 +56,11 @@ def test_the_registry_answers_what_the_page_shows(terminal: Terminal) -> None:
     terminal.follow(DOCS / "use/schemas.md")
 
 
+def test_the_rest_port_answers_what_the_page_shows(terminal: Terminal) -> None:
+    start_broker(terminal, "--rest-port 8082")
+    terminal.follow(DOCS / "use/rest.md")
+
+
 @pytest.mark.kafka_tools
 def test_the_programs_for_clients_print_their_record(terminal: Terminal) -> None:
     require_kafka()

@@ -210,12 +210,13 @@ def test_settings_overrule_its_defaults(servers: Servers, tmp_path: Path):
     kept = tmp_path / "kept"
     (tmp_path / "file").write_text(f"group.initial.rebalance.delay.ms=7\nlog.dirs={kept}\n")
     flags = ["--config", str(tmp_path / "file"), "--search-port", "0", "--log-level", "warn"]
-    line = servers.line(servers.spawn(ONE + flags, KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS="5"))
+    line = servers.line(servers.spawn(ONE + flags, KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS="5", CHRONIK_REST_PORT="0"))
     client, broker = admin(line["bootstrap_servers"]), ConfigResource("broker", "1")
     found = client.describe_configs([broker])[broker].result(PATIENCE_S)
     keys = ["group.initial.rebalance.delay.ms", "offsets.topic.num.partitions", "log.dirs"]
     assert [found[key].value for key in keys] == ["7", "5", line["data_dir"]]
     assert urllib.request.urlopen(line["nodes"][0]["search"], timeout=PATIENCE_S).status == 200
+    assert urllib.request.urlopen(line["nodes"][0]["rest"], timeout=PATIENCE_S).status == 200
     assert not kept.exists() and servers.log.read_text() == ""
 
 

@@ -12,9 +12,9 @@ mod shown;
 use std::path::{Path, PathBuf};
 
 /// The folders in `shell` that only the server is made of.
-pub(crate) const SERVER_CRATES: [&str; 12] = [
-    "broker", "console", "disk", "http", "metrics", "mirror", "ports", "registry", "runtime",
-    "search", "server", "settings",
+pub(crate) const SERVER_CRATES: [&str; 13] = [
+    "broker", "console", "disk", "http", "metrics", "mirror", "ports", "registry", "rest",
+    "runtime", "search", "server", "settings",
 ];
 
 #[test]

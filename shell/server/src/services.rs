@@ -7,6 +7,7 @@ use chronik_http::{Health, Node, Port, Service, StatusService};
 use chronik_metrics::{Metrics, MetricsView};
 use chronik_mirror_service::Mirrors;
 use chronik_registry_service::Registry;
+use chronik_rest::Rest;
 use chronik_search_service::Search;
 use chronik_settings::ServerConfig;
 
@@ -30,9 +31,12 @@ pub(crate) fn ports(node: &Arc<dyn Node>, config: &ServerConfig) -> Vec<Port> {
     first.push(Arc::new(health));
     first.push(status);
     first.push(Arc::new(Mirrors::new(node, config)));
+    let rest = config.rest.iter();
+    let rest = rest.map(|it| -> Arc<dyn Service> { Arc::new(Rest::new(node, config, it)) });
     vec![
         Port::for_metrics(config, first),
         Port::for_search(config, vec![Arc::new(Search::new(node, config))]),
         Port::for_registry(config, vec![Arc::new(Registry::new(node, config))]),
+        Port::for_rest(config, rest.collect()),
     ]
 }

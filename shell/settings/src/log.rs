@@ -122,6 +122,7 @@ pub const LOGGERS: &[&str] = &[
     "chronik_server::logins",
     "chronik_server::mirror",
     "chronik_server::registry",
+    "chronik_server::rest",
     "chronik_server::search",
     "chronik_server::server",
     "chronik_server::tls",

@@ -1,0 +1,167 @@
+//! The read of an instance.
+
+use std::time::Instant;
+
+use chronik_client::{LogMark, Target, is_transient};
+use chronik_http::Response;
+use chronik_model::Offset;
+use chronik_runtime::sync::lock;
+
+use super::{Instance, Phase, Position, Source, not_found, offsets};
+use crate::Call;
+use crate::read::{Page, Place, Reading, deadline};
+use crate::refusal::{Done, KAFKA, OTHER_FORMAT, Refusal, WRONG_STATE};
+
+/// The positions at one moment, in the order in which they are read.
+struct Plan {
+    positions: Vec<(Place, Position)>,
+    moves: u64,
+}
+
+pub(super) fn read(call: &mut Call<'_>, instance: &Instance) -> Done<Response> {
+    let (settings, asked) = (&instance.settings, call.asked);
+    if !asked.accepted.is_empty() && !asked.accepted.contains(&settings.format) {
+        let own = settings.format.media_type();
+        let why = format!("the instance has another format: send Accept: {own}");
+        return Err(Refusal::new(OTHER_FORMAT, why));
+    }
+    let reading = Reading {
+        format: settings.format,
+        isolation: settings.isolation,
+        min_bytes: settings.min_bytes,
+        max_bytes: asked.number("max_bytes")?.unwrap_or(u64::MAX),
+        deadline: deadline(asked.number("timeout")?, settings.wait),
+    };
+    instance.commit_by_itself(call.client);
+    drop(instance.joined()?);
+    loop {
+        if let Some(page) = attempt(call, instance, &reading)? {
+            return Ok(page.response(reading.format));
+        }
+        if reading.is_over(call) {
+            return Ok(Page::default().response(reading.format));
+        }
+    }
+}
+
+/// One Fetch, or as long a wait. The positions move only if the caller gets the page.
+fn attempt(call: &mut Call<'_>, instance: &Instance, reading: &Reading) -> Done<Option<Page>> {
+    let mut plan = plan(call, instance)?;
+    find_starts(call, instance, &mut plan)?;
+    let known = plan.positions.iter();
+    let from = known.filter_map(|(place, it)| Some((place.clone(), it.next?)));
+    let from: Vec<_> = from.collect();
+    if from.is_empty() {
+        let state = lock(&instance.state);
+        if state.moves == plan.moves {
+            drop(instance.wait(state, Instant::now() + reading.wait()));
+        }
+        return Ok(None);
+    }
+    let page = reading.fetch(call, &from)?;
+    let mut state = lock(&instance.state);
+    if state.moves != plan.moves || call.visit.has_gone() {
+        return Ok(None);
+    }
+    for (place, next) in &page.next {
+        if let Some(position) = state.positions.get_mut(place) {
+            (position.next, position.is_out_of_range) = (*next, next.is_none());
+        }
+    }
+    state.moves += u64::from(!page.next.is_empty());
+    if page.last.is_none() {
+        return Ok(None);
+    }
+    state.read_last.clone_from(&page.last);
+    Ok(Some(page))
+}
+
+fn plan(call: &Call<'_>, instance: &Instance) -> Done<Plan> {
+    let mut state = lock(&instance.state);
+    if state.has_ended {
+        return Err(not_found(call));
+    }
+    if matches!(state.source, Source::Nothing) {
+        let why = "the instance has no partitions: post to its subscription or its assignments";
+        return Err(Refusal::new(WRONG_STATE, why));
+    }
+    if let Some(failure) = &state.failure {
+        return Err(failure.clone());
+    }
+    if matches!(state.phase, Phase::Awaited(_)) {
+        state.begin_to_join();
+        instance.changed.notify_all();
+    }
+    let own = state
+        .positions
+        .iter()
+        .filter(|_| state.phase == Phase::Settled);
+    let mut positions: Vec<_> = own.map(|(place, it)| (place.clone(), *it)).collect();
+    let served = positions.partition_point(|it| Some(&it.0) <= state.read_last.as_ref());
+    positions.rotate_left(served);
+    let moves = state.moves;
+    Ok(Plan { positions, moves })
+}
+
+/// Gives a position to the partitions that have none. One without a leader goes without for now.
+fn find_starts(call: &mut Call<'_>, instance: &Instance, plan: &mut Plan) -> Done<()> {
+    let mut open: Vec<_> = (plan.positions.iter_mut())
+        .filter(|it| it.1.next.is_none())
+        .collect();
+    if open.is_empty() {
+        return Ok(());
+    }
+    open.sort_by(|a, b| a.0.cmp(&b.0));
+    let places = Vec::from_iter(open.iter().map(|it| it.0.clone()));
+    let committed = offsets::committed(call.client, &instance.group, &places)?;
+    for (place, position) in &mut open {
+        position.committed = committed.get(place).map(|it| it.0);
+        position.next = position.committed.filter(|_| !position.is_out_of_range);
+    }
+    for same in open.chunk_by_mut(|a, b| a.0.0 == b.0.0) {
+        let unknown = same.iter().filter(|it| it.1.next.is_none());
+        let places = Vec::from_iter(unknown.map(|it| it.0.clone()));
+        for (place, offset) in reset(call, instance, &places)? {
+            if let Ok(at) = same.binary_search_by(|it| it.0.cmp(&place))
+                && let Some((_, position)) = same.get_mut(at)
+            {
+                position.next = Some(offset);
+            }
+        }
+    }
+    let mut state = lock(&instance.state);
+    if state.moves == plan.moves {
+        (state.positions).extend(open.into_iter().map(|it| it.clone()));
+        state.moves += 1;
+        plan.moves += 1;
+    }
+    Ok(())
+}
+
+/// Where `auto.offset.reset` begins these partitions of one topic.
+fn reset(call: &mut Call<'_>, instance: &Instance, places: &[Place]) -> Done<Vec<(Place, Offset)>> {
+    let Some((topic, first)) = places.first() else {
+        return Ok(Vec::new());
+    };
+    let Some(timestamp) = instance.settings.reset else {
+        let why = format!(
+            "{topic} [{}] has no offset to begin at, and auto.offset.reset is none: post to the instance's positions",
+            first.0
+        );
+        return Err(Refusal::new(KAFKA, why));
+    };
+    let mark = LogMark {
+        timestamp,
+        isolation: instance.settings.isolation,
+    };
+    let indexes = Vec::from_iter(places.iter().map(|it| it.1));
+    let mut found = Vec::new();
+    for (index, told) in mark.ask(call.client, Target::Any, topic, &indexes)? {
+        match told {
+            Ok(offset) => found.push(((topic.clone(), index), offset)),
+            Err(code) if is_transient(code) => {}
+            Err(code) => return Err(Refusal::of_code(format!("read {topic}"), code, None)),
+        }
+    }
+    Ok(found)
+}

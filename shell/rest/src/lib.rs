@@ -1,0 +1,216 @@
+//! Produce and consume over HTTP, with the API of Confluent's REST Proxy.
+//!
+//! The service is a Kafka client of its own node, in the caller's name. In a cluster the node forwards that client's
+//! requests, so nothing here looks for a leader.
+
+#![cfg_attr(not(test), warn(clippy::indexing_slicing))]
+
+mod body;
+mod consumer;
+mod format;
+mod lists;
+mod produce;
+mod raw;
+mod read;
+mod refusal;
+mod route;
+mod schemas;
+mod sessions;
+mod stream;
+mod write;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use chronik_client::Client;
+use chronik_http::{
+    Access, Begun, Guard, Lane, LaneLimits, Need, Node, Pieces, Port, Problem, Request, Response,
+    Route, Service, Visit,
+};
+use chronik_metrics::StoreSample;
+use chronik_node::Identity;
+use chronik_runtime::log;
+use chronik_runtime::sync::lock;
+use chronik_settings::{HostPort, ServerConfig};
+
+use body::{Body, Room};
+use consumer::Consumers;
+use refusal::Refusal;
+use route::{Action, Addresses, Asked};
+use sessions::Sessions;
+use stream::Stream;
+use write::Producers;
+
+/// Requests that run at once in the lane of writes, and in that of lists and commits.
+const RUNNING: usize = 32;
+/// Reads that run at once. Most of them wait for records.
+const RUNNING_READS: usize = 128;
+
+/// The service of the REST port. It has no thread until somebody asks.
+#[derive(Debug)]
+pub struct Rest {
+    node: Arc<dyn Node>,
+    addresses: Addresses,
+    sessions: Sessions,
+    room: Arc<Room>,
+    /// The turn to decompress a batch that takes much memory.
+    large_batch: Mutex<()>,
+    producers: Producers,
+    consumers: Arc<Consumers>,
+    /// Each kind of request waits for something else, and keeps no other kind waiting.
+    writes: Arc<Lane>,
+    reads: Arc<Lane>,
+    others: Arc<Lane>,
+    /// Why the port serves fewer callers than its address suggests.
+    warning: Option<String>,
+    /// Known once the node has joined its cluster.
+    cluster_id: OnceLock<String>,
+    requests: AtomicU64,
+    /// Records that a request has had, and that were not written.
+    failed_records: AtomicU64,
+}
+
+/// What the handler of a request works with.
+struct Call<'a> {
+    rest: &'a Rest,
+    asked: &'a Asked,
+    visit: &'a Visit,
+    /// It has logged in as the caller.
+    client: &'a mut Client,
+}
+
+/// One request, from piece to piece of its body.
+struct Exchange {
+    asked: Asked,
+    body: Body,
+    stream: Stream,
+}
+
+impl Rest {
+    /// For the port at `address`.
+    pub fn new(node: &Arc<dyn Node>, config: &ServerConfig, address: &HostPort) -> Self {
+        // The request of a caller who has gone keeps its place for a moment.
+        let places = 2 * Port::REST_CONNECTIONS;
+        let lane = |running| {
+            let limits = LaneLimits {
+                thread: "rest-call",
+                places,
+                busy: format!("{places} requests run or wait: try again"),
+                running,
+                memory_bytes: 0,
+                takes_body_first: false,
+            };
+            Lane::new(node, limits)
+        };
+        let guard = Guard::of_rest(config);
+        Self {
+            node: Arc::clone(node),
+            addresses: Addresses::new(config, address, guard.rules().is_encrypted),
+            sessions: Sessions::new(node, config, address),
+            room: Arc::default(),
+            large_batch: Mutex::default(),
+            producers: Producers::default(),
+            consumers: Arc::default(),
+            writes: lane(RUNNING),
+            reads: lane(RUNNING_READS),
+            others: lane(RUNNING),
+            warning: guard.warning("REST", address),
+            cluster_id: OnceLock::new(),
+            requests: AtomicU64::new(0),
+            failed_records: AtomicU64::new(0),
+        }
+    }
+
+    fn cluster_id(&self) -> &str {
+        self.cluster_id.get().map_or("", String::as_str)
+    }
+
+    fn step(
+        &self,
+        exchange: &mut Exchange,
+        (piece, is_last): (&[u8], bool),
+        visit: &Visit,
+    ) -> Result<Response, Problem> {
+        let Exchange {
+            asked,
+            body,
+            stream,
+        } = exchange;
+        let answered = self.sessions.with(visit, |client| {
+            let mut call = Call {
+                rest: self,
+                asked,
+                visit,
+                client,
+            };
+            body.add(piece);
+            match &asked.action {
+                Action::Stream(topic) => stream.step(&mut call, topic, body, is_last),
+                Action::Whole(whole) if is_last => call.answer(whole, body.bytes()?),
+                Action::Whole(_) => Ok(Pieces::NOT_YET),
+            }
+        });
+        answered.or_else(|refusal| match refusal.status() {
+            // The port adds the ways to log in.
+            401 => Err(Problem::new(401, refusal.message)),
+            _ => Ok(refusal.response()),
+        })
+    }
+}
+
+impl Service for Rest {
+    fn start(self: Arc<Self>, identity: &Identity) -> Result<(), String> {
+        self.cluster_id.get_or_init(|| identity.cluster_id.clone());
+        if let Some(warning) = &self.warning {
+            log!(WARN, "{warning}");
+        }
+        Ok(())
+    }
+
+    fn routes(&self) -> Vec<Route> {
+        let access = Access::Guarded(Need::Change);
+        vec![Route::new(&[], Route::ANY_PATH, access)]
+    }
+
+    fn begin(self: Arc<Self>, request: Request<'_>) -> Result<Begun, Problem> {
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        let asked = match Asked::of(request.head, &self.addresses) {
+            Ok(asked) => asked,
+            Err(refusal) => return Ok(Begun::Answered(refusal.response())),
+        };
+        let lane = Arc::clone(match &asked.action {
+            action if action.writes() => &self.writes,
+            action if action.reads() => &self.reads,
+            Action::Stream(_) | Action::Whole(_) => &self.others,
+        });
+        let exchange = Arc::new(Mutex::new(Exchange {
+            asked,
+            body: Body::new(&self.room, self.node.lease(0)),
+            stream: Stream::default(),
+        }));
+        Ok(Begun::Pieces(Pieces(Box::new(move |is_last| {
+            let (rest, exchange) = (Arc::clone(&self), Arc::clone(&exchange));
+            lane.work(true, move |piece, visit| {
+                rest.step(&mut lock(&exchange), (&piece, is_last), visit)
+            })
+        }))))
+    }
+
+    fn refuse(&self, problem: Problem) -> Response {
+        let code = match i32::from(problem.status) {
+            status @ (401 | 403) => status * 100 + 1,
+            status => status,
+        };
+        let refused = Refusal::new(code, problem.detail).response();
+        let challenges = problem.challenges.into_iter();
+        challenges.fold(refused, |response, it| {
+            response.with("www-authenticate", it)
+        })
+    }
+
+    fn add_metrics(&self, sample: &mut StoreSample) {
+        sample.rest.requests = self.requests.load(Ordering::Relaxed);
+        sample.rest.failed_records = self.failed_records.load(Ordering::Relaxed);
+        sample.rest.consumers = self.consumers.count() as u64;
+    }
+}

@@ -1,0 +1,209 @@
+//! JSON that is read where it lies. No tree is built, so numbers keep their digits and a body takes no memory beyond itself.
+
+use serde::de::IgnoredAny;
+
+use crate::refusal::{BAD_REQUEST, Done, Refusal, WRONG_FIELD};
+
+/// The text of one value that is known to be JSON, without spaces around it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Raw<'a>(&'a str);
+
+/// The members of an object that are not null. Of two with one name the last counts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Fields<'a>(Raw<'a>);
+
+/// Finds the end of an object, an array or a string, also over several calls.
+#[derive(Debug, Default)]
+pub(crate) struct Scanner {
+    depth: usize,
+    is_in_string: bool,
+    is_escaped: bool,
+}
+
+impl<'a> Raw<'a> {
+    pub(crate) fn parse(bytes: &'a [u8]) -> Result<Self, String> {
+        let text = str::from_utf8(bytes).map_err(|error| error.to_string())?;
+        serde_json::from_str::<IgnoredAny>(text).map_err(|error| error.to_string())?;
+        Ok(Self(text.trim_ascii()))
+    }
+
+    pub(crate) const fn as_str(self) -> &'a str {
+        self.0
+    }
+
+    /// Of a string.
+    pub(crate) fn text(self) -> Option<String> {
+        serde_json::from_str(self.0).ok()
+    }
+
+    /// Of a string, or the spelling of anything else. Confluent takes `"1"` for `1`, and `true` for `"true"`.
+    pub(crate) fn word(self) -> String {
+        self.text().unwrap_or_else(|| self.0.to_owned())
+    }
+
+    /// The same text without spaces between its parts.
+    pub(crate) fn compact(self) -> Vec<u8> {
+        let (mut scanner, mut bytes) = (Scanner::default(), Vec::with_capacity(self.0.len()));
+        for byte in self.0.as_bytes() {
+            if scanner.is_in_string || !byte.is_ascii_whitespace() {
+                bytes.push(*byte);
+            }
+            scanner.ends_with(*byte);
+        }
+        bytes
+    }
+
+    pub(crate) fn fields(self) -> Done<Fields<'a>> {
+        match self.0.starts_with('{') {
+            true => Ok(Fields(self)),
+            false => Err(Refusal::new(WRONG_FIELD, "expected an object")),
+        }
+    }
+
+    /// The items of an array, or the names and values of an object in turn.
+    fn parts(self) -> impl Iterator<Item = Self> {
+        let mut rest = self.0.get(1..self.0.len() - 1).unwrap_or_default();
+        let is_gap = |it: char| it.is_ascii_whitespace() || it == ',' || it == ':';
+        std::iter::from_fn(move || {
+            rest = rest.trim_start_matches(is_gap);
+            let end = match rest.as_bytes().first()? {
+                b'{' | b'[' | b'"' => Scanner::default().end_in(rest.as_bytes())?,
+                _ => rest.find(is_gap).unwrap_or(rest.len()),
+            };
+            let part;
+            (part, rest) = rest.split_at(end);
+            Some(Self(part))
+        })
+    }
+}
+
+impl<'a> Fields<'a> {
+    /// Those of the body of a request. An empty body has none.
+    pub(crate) fn of_body(bytes: &'a [u8]) -> Done<Self> {
+        if bytes.trim_ascii().is_empty() {
+            return Ok(Self(Raw("{}")));
+        }
+        let not_json = |why| Refusal::new(BAD_REQUEST, format!("the body is no JSON: {why}"));
+        let body = Raw::parse(bytes).map_err(not_json)?;
+        body.fields().map_err(|it| it.at("the body"))
+    }
+
+    /// Those with these names, in one pass.
+    pub(crate) fn take<const N: usize>(self, names: [&'static str; N]) -> [Field<'a>; N] {
+        let mut fields = names.map(|name| Field { name, value: None });
+        self.fill(&mut fields);
+        fields
+    }
+
+    fn fill(self, fields: &mut [Field<'a>]) {
+        let mut parts = self.0.parts();
+        while let (Some(name), Some(value)) = (parts.next(), parts.next()) {
+            let name = name.word();
+            if let Some(field) = fields.iter_mut().find(|it| it.name == name) {
+                field.value = Some(value).filter(|it| it.0 != "null");
+            }
+        }
+    }
+}
+
+/// A member of an object, which may be missing.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Field<'a> {
+    pub(crate) name: &'static str,
+    pub(crate) value: Option<Raw<'a>>,
+}
+
+impl<'a> Field<'a> {
+    pub(crate) fn text(self) -> Done<Option<String>> {
+        let text = |it: Raw<'_>| it.text().ok_or_else(|| self.must_be("a string"));
+        self.value.map(text).transpose()
+    }
+
+    /// A number from 0.
+    pub(crate) fn long(self) -> Done<Option<i64>> {
+        let long = |it: Raw<'_>| {
+            let number = it.word().parse().ok().filter(|it| *it >= 0);
+            number.ok_or_else(|| self.must_be("a whole number from 0"))
+        };
+        self.value.map(long).transpose()
+    }
+
+    /// The same below 2^31.
+    pub(crate) fn int(self) -> Done<Option<i32>> {
+        let int = |it| i32::try_from(it).map_err(|_large| self.must_be("below 2147483648"));
+        self.long()?.map(int).transpose()
+    }
+
+    /// The items of an array with at most so many. There are none if it is missing.
+    pub(crate) fn items(self, most: usize) -> Done<Vec<Raw<'a>>> {
+        let Some(array) = self.value else {
+            return Ok(Vec::new());
+        };
+        if !array.0.starts_with('[') {
+            return Err(self.must_be("an array"));
+        }
+        let items: Vec<_> = array.parts().take(most + 1).collect();
+        match items.len() <= most {
+            true => Ok(items),
+            false => Err(self.must_be(&format!("an array of at most {most} items"))),
+        }
+    }
+
+    pub(crate) fn must_be(self, what: &str) -> Refusal {
+        Refusal::new(WRONG_FIELD, format!("{} must be {what}", self.name))
+    }
+}
+
+impl Scanner {
+    /// How many of these bytes belong to the value, if it ends in them.
+    pub(crate) fn end_in(&mut self, bytes: &[u8]) -> Option<usize> {
+        let last = bytes.iter().position(|it| self.ends_with(*it))?;
+        Some(last + 1)
+    }
+
+    const fn ends_with(&mut self, byte: u8) -> bool {
+        match byte {
+            _ if self.is_escaped => self.is_escaped = false,
+            b'"' => self.is_in_string = !self.is_in_string,
+            _ if self.is_in_string => self.is_escaped = byte == b'\\',
+            b'{' | b'[' => self.depth += 1,
+            b'}' | b']' => self.depth = self.depth.saturating_sub(1),
+            _ => {}
+        }
+        self.depth == 0 && !self.is_in_string
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Fields, Raw, Scanner};
+
+    #[test]
+    fn fields_keep_their_spelling() {
+        let body =
+            br#" {"a": 1, "b" : [ 1.50 ,"x]\\", {"c":"\"}"},null] , "\u0061":1e400, "n":null} "#;
+        let [a, b, n, z] = Fields::of_body(body).unwrap().take(["a", "b", "n", "z"]);
+        assert_eq!(a.value, Some(Raw("1e400")));
+        let items = ["1.50", r#""x]\\""#, r#"{"c":"\"}"}"#, "null"];
+        assert_eq!(b.items(4).unwrap(), items.map(Raw));
+        assert!(b.items(3).is_err() && a.items(3).is_err() && a.long().is_err());
+        assert_eq!((n.value, z.value), (None, None));
+    }
+
+    #[test]
+    fn only_spaces_outside_of_strings_go() {
+        let raw = Raw::parse(b"{ \"a b\\\" \" :\n[ 1, 2 ] }").unwrap();
+        assert_eq!(raw.compact(), br#"{"a b\" ":[1,2]}"#);
+    }
+
+    #[test]
+    fn a_value_ends_at_the_same_place_wherever_it_is_cut() {
+        let value = br#"{"a":["\\","\"}",{}]}"#;
+        let text = [&value[..], b" {}"].concat();
+        for cut in 0..value.len() {
+            let mut scanner = Scanner::default();
+            assert_eq!(scanner.end_in(&text[..cut]), None);
+            assert_eq!(scanner.end_in(&text[cut..]), Some(value.len() - cut));
+        }
+    }
+}

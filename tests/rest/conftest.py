@@ -1,0 +1,39 @@
+"""One broker with a REST port and a registry port for each file, and the three nodes of the cluster's tests."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import pytest
+from proxies import SMALL, Proxy, open_port
+from registries import Registry
+
+from clients.harness import ChronikBroker
+from clients.serving import scratch, serve
+from cluster.conftest import cluster
+
+__all__ = ["cluster"]
+
+
+class Site(NamedTuple):
+    broker: ChronikBroker
+    proxy: Proxy
+    registry: Registry
+
+
+@pytest.fixture(scope="module")
+def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    with scratch(request.session, tmp_path_factory, "rest") as root:
+        broker = ChronikBroker(root, dict(SMALL))
+        made = Site(broker, open_port(broker), Registry(broker))
+        for _ in serve(request.config, broker):
+            yield made
+
+
+@pytest.fixture
+def proxy(site: Site) -> Proxy:
+    return site.proxy
+
+
+@pytest.fixture
+def bootstrap(site: Site) -> str:
+    return site.broker.bootstrap

@@ -1,0 +1,113 @@
+"""Any node of three serves the REST port, also while another dies."""
+
+import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+
+import pytest
+from clusters import Cluster, partitions_of
+from nodes import PATIENCE_S, Node
+from proxies import SMALL, Instance, Proxy, values
+
+from clients.deadline import wait_until
+from clients.harness import free_port
+
+pytestmark = pytest.mark.chronik_only
+
+
+def bind_port(node: Node) -> Proxy:
+    """Names the port in the node's cluster file."""
+    address, usual = f"{node.host}:{free_port()}", node.command
+
+    def command() -> list[str]:
+        made, path = usual(), node.root / "node.toml"
+        path.write_text(path.read_text().replace("[bind]", f'[bind]\nrest = "{address}"'))
+        return made
+
+    node.command = command
+    return Proxy(f"http://{address}")
+
+
+@pytest.fixture
+def proxies(cluster: Cluster) -> dict[int, Proxy]:
+    made = {node.node_id: bind_port(node) for node in cluster.nodes}
+    cluster.start(SMALL)
+    cluster.create_topic("orders", 3)
+    return made
+
+
+def test_a_node_tells_of_the_whole_cluster_and_of_where_an_instance_lives(cluster: Cluster, proxies: dict[int, Proxy]):
+    cluster.wait_healed("orders")
+    assert proxies[1].get("GET /brokers") == {"brokers": [1, 2, 3]}
+    told = proxies[1].get("GET /topics/orders/partitions")
+    assert [it["leader"] for it in told] == [it.leader for it in partitions_of(cluster.node(1), "orders")]
+    assert all(len(it["replicas"]) == 3 for it in told)
+    proxies[1].produce("orders", [{"value": it, "partition": it} for it in range(3)], "avro", value_schema='"int"')
+    assert all(values(it.read("orders", "avro")) == [0] for it in proxies.values())
+    # A balancer hands on the name that it was called by.
+    uri = proxies[2].get("POST /consumers/g", {"format": "avro"}, {"Host": "localhost:80"})["base_uri"]
+    assert uri.startswith(proxies[2].url)
+    elsewhere = Instance(uri.replace(proxies[2].url, proxies[3].url))
+    assert elsewhere.error("GET /records", says="not found on node 3") == 40403
+
+
+def test_no_record_is_lost_or_doubled_when_the_other_nodes_die_in_turn(cluster: Cluster, proxies: dict[int, Proxy]):
+    """One of them leads partitions each time, and the coordinator of one of the groups dies too."""
+    proxy, stored, numbers, done = proxies[1], {}, count(), threading.Event()
+    instances = [proxy.consumer(f"group-{it}", "orders") for it in range(3)]
+    seen: list[list[int]] = [[] for _ in instances]
+
+    def write(is_v3: bool) -> None:
+        while not done.wait(0.01):
+            batch = [next(numbers) for _ in range(6)]
+            if is_v3:
+                told = proxy.stream(
+                    "orders", *({"partition_id": it % 3, "value": {"type": "JSON", "data": it}} for it in batch)
+                )
+            else:
+                told = proxy.produce("orders", [{"value": it, "partition": it % 3} for it in batch])["offsets"]
+            assert all(it.get("offset") is not None for it in told), told
+            stored.update({number: it["offset"] for number, it in zip(batch, told)})
+
+    def read() -> None:
+        for instance, own in zip(instances, seen):
+            status, answer = instance.send("GET /records?timeout=50")
+            assert status == 200 or json.loads(answer)["error_code"] == 50003, answer
+            own.extend(values(json.loads(answer)) if status == 200 else [])
+
+    def wait_for_more() -> None:
+        wanted = max(map(len, seen)) + 60
+        has_more = lambda: read() or min(map(len, seen)) >= wanted or any(it.done() for it in writers)
+        wait_until("more records", PATIENCE_S, has_more)
+
+    with ThreadPoolExecutor(2) as pool:
+        writers = [pool.submit(write, it) for it in (False, True)]
+        try:
+            for node in (cluster.node(2), cluster.node(3)):
+                cluster.wait_healed("orders")
+                wait_for_more()
+                node.kill9()
+                wait_for_more()
+                node.start()
+                cluster.wait_in_sync("__consumer_offsets")
+        finally:
+            done.set()
+        for writer in writers:
+            writer.result(PATIENCE_S)
+    entries = [entry for partition in cluster.read("orders", len(stored)) for entry in partition]
+    assert sorted((int(it.value), it.offset) for it in entries) == sorted(stored.items())
+    wait_until("all records", PATIENCE_S, lambda: read() or all(set(it) == set(stored) for it in seen))
+
+
+def test_a_group_goes_on_at_another_node_when_that_of_an_instance_dies(cluster: Cluster, proxies: dict[int, Proxy]):
+    fill = lambda numbers: proxies[2].produce("orders", [{"value": it, "partition": it % 3} for it in numbers])
+    fill(range(9))
+    first = proxies[1].consumer("g", "orders", auto_commit_enable=False)
+    first.take(9)
+    first.get("POST /offsets")
+    fill(range(9, 18))
+    first.take(9)
+    cluster.wait_in_sync("__consumer_offsets")
+    cluster.node(1).kill9()
+    assert sorted(values(proxies[2].consumer("g", "orders").take(9))) == list(range(9, 18))
