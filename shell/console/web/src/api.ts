@@ -5,6 +5,7 @@ import { useLayoutEffect, useState } from "preact/hooks";
 /** The status of a request that got no answer. */
 export const NO_ANSWER = 0;
 export const REFRESH_MS = 3000;
+const RARE_MS = 60_000;
 
 export class Problem extends Error {
   constructor(
@@ -31,7 +32,7 @@ export async function call<T>(method: string, path: string, body?: object, signa
     response = await fetch(`v1/${path}`, { method, headers, body: JSON.stringify(body), signal });
     answer = await response.json();
   } catch {
-    const doubt = method === "GET" || /\/(tail|search)$|dry_run/.test(path) ? "" : ". The change may have been made";
+    const doubt = method === "GET" || /\/(tail|search|check)$|dry_run/.test(path) ? "" : ". The change may have been made";
     throw new Problem(NO_ANSWER, `the node does not answer${doubt}`);
   }
   if (response.ok) return answer;
@@ -75,13 +76,15 @@ export interface Polled<T> {
   reload: () => void;
 }
 
-export function usePoll<T>(path: string, patienceMs = 30_000): Polled<T> {
+/** Without a path nothing is asked. */
+export function usePoll<T>(path: string | undefined, patienceMs = 30_000, pauseMs = REFRESH_MS): Polled<T> {
   const [state, setState] = useState<Omit<Polled<T>, "reload">>({});
   const [round, setRound] = useState(0);
   // The first request does not wait for the page to be painted.
   useLayoutEffect(
     () =>
       repeat(async (ended) => {
+        if (!path) return;
         try {
           const data = await call<T>("GET", path, undefined, AbortSignal.any([ended, AbortSignal.timeout(patienceMs)]));
           if (!ended.aborted) setState({ data, at: Date.now() });
@@ -89,8 +92,11 @@ export function usePoll<T>(path: string, patienceMs = 30_000): Polled<T> {
           const problem = error as Problem;
           if (!ended.aborted) setState((old) => ([403, 404].includes(problem.status) ? { problem } : { ...old, problem }));
         }
-      }, REFRESH_MS),
+      }, pauseMs),
     [path, round],
   );
   return { ...state, reload: () => setRound((it) => it + 1) };
 }
+
+/** The same for what hardly changes. */
+export const useRare = <T>(path: string | undefined) => usePoll<T>(path, undefined, RARE_MS);

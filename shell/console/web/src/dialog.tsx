@@ -15,11 +15,18 @@ interface Props<P> {
   /** The words on the button that makes the change. */
   verb: string;
   /** With this, the first click only shows what would happen. Any input discards that. */
-  preview?: { ask: (values: Values) => Promise<P>; show: (preview: P) => ComponentChildren };
+  preview?: {
+    verb?: string;
+    ask: (values: Values) => Promise<P>;
+    show: (preview: P) => ComponentChildren;
+    /** Whether it has found that the change can not be made. */
+    refuses?: (preview: P) => boolean;
+  };
   /** Makes the change, and returns a sentence about it with the answer. */
   submit: (values: Values) => Promise<[string, Done]>;
   isDangerous?: boolean | ((preview: P) => boolean);
   isDisabled?: boolean;
+  isWide?: boolean;
   onClose: () => void;
   children?: ComponentChildren;
 }
@@ -32,7 +39,7 @@ export function Dialog<P extends Done>(props: Props<P>) {
   const [problem, setProblem] = useState("");
   const [isBusy, setBusy] = useState(false);
   useLayoutEffect(() => dialog.current?.showModal(), []);
-  const previews = props.preview && !preview;
+  const previews = props.preview && (!preview || props.preview.refuses?.(preview));
 
   async function submit(form: HTMLFormElement) {
     const data = new FormData(form);
@@ -59,9 +66,9 @@ export function Dialog<P extends Done>(props: Props<P>) {
   }
 
   const { isDangerous } = props;
-  const warns = typeof isDangerous === "function" ? preview && isDangerous(preview) : isDangerous;
+  const warns = typeof isDangerous === "function" ? preview && !previews && isDangerous(preview) : isDangerous;
   return (
-    <dialog ref={dialog} aria-labelledby={id} onClose={props.onClose}>
+    <dialog ref={dialog} class={props.isWide ? "wide" : undefined} aria-labelledby={id} onClose={props.onClose}>
       <form
         onInput={() => {
           edits.current++;
@@ -84,7 +91,7 @@ export function Dialog<P extends Done>(props: Props<P>) {
             Cancel
           </button>
           <button class={warns ? "danger" : "primary"} aria-disabled={isBusy || props.isDisabled}>
-            {previews ? "Preview" : props.verb}
+            {previews ? (props.preview?.verb ?? "Preview") : props.verb}
           </button>
         </div>
       </form>
@@ -113,7 +120,7 @@ export const Choice = (props: { name: string; field: string; options: string[]; 
 );
 
 /** Asks for the name of what is to be deleted. */
-export function DeleteDialog(props: { kind: string; name: string; warning: string; submit: () => Promise<Done>; onClose: () => void }) {
+export function DeleteDialog(props: { kind: string; name: string; warning: string; submit: () => Promise<Done>; onClose: () => void; children?: ComponentChildren }) {
   const [typed, setTyped] = useState("");
   return (
     <Dialog
@@ -125,6 +132,7 @@ export function DeleteDialog(props: { kind: string; name: string; warning: strin
       onClose={props.onClose}
     >
       <p>{props.warning}</p>
+      {props.children}
       <Field name="Type its name">
         <input autocomplete="off" spellcheck={false} onInput={(it) => setTyped(it.currentTarget.value)} />
       </Field>

@@ -43,6 +43,10 @@ export function moment(at: number | string): string {
   return `${time.getFullYear()}-${two(time.getMonth() + 1)}-${two(time.getDate())} ${clock(time.getTime())}`;
 }
 
+export const LANGUAGES: Record<string, string> = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
+
+export const language = (type: string) => (Object.hasOwn(LANGUAGES, type) ? LANGUAGES[type]! : type);
+
 export const sentence = (text: string) => text.charAt(0).toUpperCase() + text.slice(1) + (text.endsWith(".") ? "" : ".");
 
 /** What the value of a time or a size means, by the end of its key. */

@@ -12,6 +12,8 @@ import { Login } from "./pages/login";
 import { Nodes } from "./pages/nodes";
 import { health, Overview } from "./pages/overview";
 import { Quotas } from "./pages/quotas";
+import { SubjectPage } from "./pages/subject";
+import { Subjects } from "./pages/subjects";
 import { TopicPage } from "./pages/topic";
 import { Topics } from "./pages/topics";
 import { Users } from "./pages/users";
@@ -22,6 +24,7 @@ import type { Session, Status } from "./types";
 const SECTIONS = [
   ["", "Overview", "M2 10h4l2-6 4 12 2-6h4"],
   ["topics", "Topics", "M3 5h14M3 10h14M3 15h8"],
+  ["schemas", "Schemas", "M7.5 3C5 3 5.5 5 5.5 7S5 10 3 10c2 0 2.5 1 2.5 3s-.5 4 2 4m5-14c2.5 0 2 2 2 4s.5 3 2.5 3c-2 0-2.5 1-2.5 3s.5 4-2 4"],
   ["groups", "Groups", "M7 9a2.5 2.5 0 1 0 0-5 2.5 2.5 0 0 0 0 5zm-5 7a5 4 0 0 1 10 0m2-7a2.5 2.5 0 0 0 0-5m1 8.5c2 .5 3 2 3 3.5"],
   ["nodes", "Nodes", "M3 3h14v6H3zm0 8h14v6H3zm3-5h.1M6 14h.1"],
   ["access", "Access", "M4 9h12v8H4zm3 0V6a3 3 0 0 1 6 0v3"],
@@ -99,6 +102,7 @@ function App() {
 function Content({ path: [section, name, tab], status }: { path: string[]; status: Polled<Status> }) {
   if (section === "") return <Overview status={status} />;
   if (section === "topics") return name ? <TopicPage key={name} name={name} tab={tab ?? ""} /> : <Topics />;
+  if (section === "schemas") return name ? <SubjectPage key={name} name={name} version={tab ?? ""} /> : <Subjects />;
   if (section === "groups") return name ? <GroupPage key={name} name={name} /> : <Groups />;
   if (section === "nodes") return <Nodes status={status} />;
   if (section === "access") return name === "acls" ? <Acls /> : name === "quotas" ? <Quotas /> : <Users />;

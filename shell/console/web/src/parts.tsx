@@ -46,6 +46,16 @@ export const Note = ({ tone, children }: { tone: Tone; children: ComponentChildr
   </div>
 );
 
+/** Reasons or warnings, as a list. */
+export const Lines = ({ lines }: { lines: string[] }) =>
+  lines.length === 0 ? null : (
+    <ul class="lines">
+      {lines.map((it) => (
+        <li>{it}</li>
+      ))}
+    </ul>
+  );
+
 export const Card = ({ title, children }: { title: string; children: ComponentChildren }) => (
   <section class="card">
     <h2>{title}</h2>

@@ -144,7 +144,18 @@ export interface Change {
 /** Bytes under a name: as text or in hexadecimal, with their whole size if they were cut. */
 export type Named<N extends string> = { [K in N | `${N}_hex`]?: string | null } & { [K in `${N}_bytes`]?: number };
 
-export interface KafkaRecord extends Named<"key">, Named<"value"> {
+/** The schema that a key or value names. */
+export interface SchemaName {
+  id?: number;
+  guid?: string;
+  type?: string;
+  name?: string;
+}
+
+/** The pages read the decoded JSON as text, and not under `N_decoded`, where the browser has rounded its numbers. */
+type Decoded<N extends string> = { [K in `${N}_json` | `${N}_error`]?: string } & { [K in `${N}_schema`]?: SchemaName };
+
+export interface KafkaRecord extends Named<"key">, Named<"value">, Decoded<"key">, Decoded<"value"> {
   topic: string;
   partition: number;
   offset: number;
@@ -169,6 +180,46 @@ export interface Found {
   after?: (number | null)[];
   skipped?: boolean;
   command?: string;
+}
+
+export interface VersionName {
+  subject: string;
+  version: number;
+}
+
+export interface Version extends VersionName {
+  id: number;
+  type: string;
+  deleted: boolean;
+}
+
+export interface Rules {
+  compatibility: string;
+  source: "subject" | "default";
+  mode: string | null;
+}
+
+export interface Subject extends Rules {
+  versions: number[];
+  deleted: number[];
+}
+
+export interface Schema extends Version, Done {
+  guid: string | null;
+  schema: string;
+  lines: string[];
+  references: (VersionName & { name: string })[];
+  referenced_by: VersionName[];
+}
+
+export interface Difference extends Done, Record<"lines" | "backward" | "forward" | "warnings", string[]> {
+  old: number;
+  new: number;
+}
+
+export interface Checked extends Done, Record<"reasons" | "warnings", string[]> {
+  compatible: boolean;
+  latest: number | null;
 }
 
 export interface Group {

@@ -1,14 +1,15 @@
-// Records as lines that open: key, headers, and the value as JSON, text or bytes.
+// Records as lines that open: key, headers, and the value decoded, or as JSON, text or bytes.
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import { moment, number, size } from "../format";
+import { url, useRare } from "../api";
+import { language, moment, number, size } from "../format";
+import { indented, isJson } from "../json";
 import { CommandLine, Note } from "../parts";
-import type { KafkaRecord, Named } from "../types";
+import type { KafkaRecord, Named, SchemaName, VersionName } from "../types";
+import { VersionLink } from "./subject";
 
 const LINE_CHARACTERS = 240;
-/** Deeper levels are not indented further: 16 KiB of brackets would take 64 MB. */
-const MOST_LEVELS = 16;
 
 interface Bytes {
   text?: string | null;
@@ -20,6 +21,15 @@ interface Bytes {
 function bytesOf<N extends string>(owner: Named<N>, name: N): Bytes {
   const fields = owner as Record<string, never>;
   return { text: fields[name], hex: fields[`${name}_hex`], whole: fields[`${name}_bytes`] };
+}
+
+/** Decoded, if it could be. */
+function best(record: KafkaRecord, part: "key" | "value"): Bytes {
+  const text = record[`${part}_json`];
+  const raw = bytesOf(record, part);
+  if (text) return { text };
+  // Its framing is no text, even where it is UTF-8.
+  return record[`${part}_error`] ? { ...raw, text: null, hex: raw.hex ?? numbers(raw).map(digits).join("") } : raw;
 }
 
 function inline({ text, hex, whole }: Bytes, most = Infinity): ComponentChildren {
@@ -57,8 +67,8 @@ function Line({ record, onOpen }: { record: KafkaRecord; onOpen?: () => void }) 
         <span>
           {record.partition}:{record.offset}
         </span>
-        <span class="key">{inline(bytesOf(record, "key"), LINE_CHARACTERS)}</span>
-        <span>{inline(bytesOf(record, "value"), LINE_CHARACTERS)}</span>
+        <span class="key">{inline(best(record, "key"), LINE_CHARACTERS)}</span>
+        <span>{inline(best(record, "value"), LINE_CHARACTERS)}</span>
       </summary>
       {isOpen && <Detail record={record} />}
     </details>
@@ -67,7 +77,8 @@ function Line({ record, onOpen }: { record: KafkaRecord; onOpen?: () => void }) 
 
 function Detail({ record }: { record: KafkaRecord }) {
   const value = bytesOf(record, "value");
-  const forms = value.text == null ? (value.hex ? ["Bytes"] : []) : [...(isJson(value.text) ? ["JSON"] : []), "Text", "Bytes"];
+  const raw = value.text == null ? (value.hex ? ["Bytes"] : []) : [...(isJson(value.text) ? ["JSON"] : []), "Text", "Bytes"];
+  const forms = record.value_json ? ["Decoded", "Bytes"] : record.value_error ? ["Bytes"] : raw;
   const [form, setForm] = useState(forms[0]);
   const { topic, partition, offset } = record;
   return (
@@ -76,7 +87,9 @@ function Detail({ record }: { record: KafkaRecord }) {
         <dt>Time</dt>
         <dd>{record.timestamp}</dd>
         <dt>Key</dt>
-        <dd>{inline(bytesOf(record, "key"))}</dd>
+        <dd>{inline(best(record, "key"))}</dd>
+        {record.key_schema && <SchemaRow name="Key schema" schema={record.key_schema} subject={`${topic}-key`} />}
+        {record.value_schema && <SchemaRow name="Value schema" schema={record.value_schema} subject={`${topic}-value`} />}
         {record.headers.map((it) => (
           <>
             <dt>Header {inline(bytesOf(it, "name"))}</dt>
@@ -85,10 +98,12 @@ function Detail({ record }: { record: KafkaRecord }) {
         ))}
       </dl>
       {record.headers_left_out && <p class="dim">and {number(record.headers_left_out)} more headers</p>}
-      {value.whole && (
+      {record.key_error && <Note tone="warn">The key stays bytes: {record.key_error}.</Note>}
+      {record.value_error && <Note tone="warn">The value stays bytes: {record.value_error}.</Note>}
+      {value.whole && form !== "Decoded" && (
         <Note tone="plain">
           The value has {size(value.whole)}, and this is its beginning. To get all of it:
-          <CommandLine text={`chronik consume -p ${partition} --offset ${offset} -n 1 -f value -- ${topic}`} />
+          <CommandLine text={`chronik consume -p ${partition} --offset ${offset} -n 1 -f value ${record.value_schema ? "--decode " : ""}-- ${topic}`} />
         </Note>
       )}
       {!form && <p class="dim">The value is null. In a compacted topic that deletes the key.</p>}
@@ -102,7 +117,7 @@ function Detail({ record }: { record: KafkaRecord }) {
             ))}
           </div>
           <pre tabIndex={0} role="group" aria-label="Value" class={form === "Bytes" ? "dump" : ""}>
-            {form === "Bytes" ? dump(value) : form === "JSON" ? indented(value.text!) : value.text}
+            {form === "Bytes" ? dump(value) : form === "Text" ? value.text : indented(record.value_json ?? value.text!)}
           </pre>
         </>
       )}
@@ -110,36 +125,35 @@ function Detail({ record }: { record: KafkaRecord }) {
   );
 }
 
-function isJson(text: string): boolean {
-  try {
-    return typeof JSON.parse(text) === "object";
-  } catch {
-    return false;
-  }
+/** It links to the version of `subject` that has the schema, or else to that of another. */
+function SchemaRow({ name, schema, subject }: { name: string; schema: SchemaName; subject: string }) {
+  const id = schema.id ?? schema.guid!;
+  const found = useRare<{ items: VersionName[] }>(schema.type && url`schemas/${id}?subject=${subject}`).data?.items;
+  const version = found?.find((it) => it.subject === subject) ?? found?.[0];
+  const words = [schema.type && language(schema.type), schema.name, `${schema.guid ? "guid" : "id"} ${id}`];
+  return (
+    <>
+      <dt>{name}</dt>
+      <dd>
+        {words.filter(Boolean).join(" \u00b7 ")}
+        {version && " \u00b7 "}
+        {version && <VersionLink to={version} />}
+      </dd>
+    </>
+  );
 }
 
-/** Works on the text, because parsing would round large numbers and drop repeated names. */
-function indented(json: string): ComponentChildren {
-  const tokens = json.match(/"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g) ?? [];
-  let level = 0;
-  const newLine = (change: number) => "\n" + "  ".repeat(Math.min((level += change), MOST_LEVELS));
-  return tokens.map((token, index) => {
-    if (token === "{" || token === "[") return token + newLine(1);
-    if (token === "}" || token === "]") return newLine(-1) + token;
-    if (token === ",") return token + newLine(0);
-    if (token === ":") return ": ";
-    return <span class={tokens[index + 1] === ":" ? "key" : token[0] === '"' ? "" : "literal"}>{token}</span>;
-  });
-}
+const numbers = ({ text, hex }: Bytes) => (hex ? hex.match(/../g)!.map((it) => parseInt(it, 16)) : [...new TextEncoder().encode(text ?? "")]);
 
-function dump({ text, hex }: Bytes): string {
-  const bytes = hex ? hex.match(/../g)!.map((it) => parseInt(it, 16)) : [...new TextEncoder().encode(text ?? "")];
+const digits = (byte: number) => byte.toString(16).padStart(2, "0");
+
+function dump(value: Bytes): string {
+  const bytes = numbers(value);
   const lines = [];
   for (let at = 0; at < bytes.length; at += 16) {
     const line = bytes.slice(at, at + 16);
-    const digits = line.map((it) => it.toString(16).padStart(2, "0")).join(" ");
     const letters = String.fromCharCode(...line.map((it) => (it >= 32 && it < 127 ? it : 46)));
-    lines.push(`${at.toString(16).padStart(4, "0")}  ${digits.padEnd(47)}  ${letters}`);
+    lines.push(`${at.toString(16).padStart(4, "0")}  ${line.map(digits).join(" ").padEnd(47)}  ${letters}`);
   }
   return lines.join("\n");
 }

@@ -1,13 +1,14 @@
 import { useState } from "preact/hooks";
 import { call, url, usePoll } from "../api";
 import { TrafficCharts } from "../chart";
-import { assignments, DeleteDialog, Dialog, Field, optionalNumber } from "../dialog";
+import { DeleteDialog } from "../dialog";
 import { count, duration, NONE, number, size } from "../format";
 import { Action, Badge, Check, Loaded, Missing, Pager, Table, Title } from "../parts";
 import type { Done, Figures, Mirror, Page, Partition, Topic, Traffic } from "../types";
 import { Records } from "./records";
 import { Settings } from "./settings";
 import { Sync } from "./topics";
+import { WriteDialog } from "./write";
 
 const TABS = [
   ["", "Records"],
@@ -115,35 +116,3 @@ function Partitions({ name }: { name: string }) {
     </div>
   );
 }
-
-const WriteDialog = ({ name, onClose }: { name: string; onClose: () => void }) => (
-  <Dialog
-    title={`Write a record to ${name}`}
-    verb="Write"
-    onClose={onClose}
-    submit={async (values) => {
-      const done = await call<Done & { partition: number; base_offset: number }>("POST", url`topics/${name}/records`, {
-        key: values("key") || undefined,
-        value: values("value"),
-        headers: assignments(values("headers")),
-        partition: optionalNumber(values("partition")),
-      });
-      return [`Written to partition ${done.partition} at offset ${done.base_offset}.`, done];
-    }}
-  >
-    <div class="row even">
-      <Field name="Key">
-        <input name="key" autocomplete="off" spellcheck={false} placeholder="none" />
-      </Field>
-      <Field name="Partition">
-        <input name="partition" type="number" min="0" placeholder="by key" />
-      </Field>
-    </div>
-    <Field name="Value">
-      <textarea name="value" rows={6} spellcheck={false} />
-    </Field>
-    <Field name="Headers" hint="name=text, one a line">
-      <textarea name="headers" rows={2} spellcheck={false} />
-    </Field>
-  </Dialog>
-);
