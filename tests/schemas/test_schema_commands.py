@@ -51,14 +51,15 @@ class Node:
     broker: harness.Broker
     url: str
 
-    def run(self, *words: Any, stdin: str = "", status: int = 0) -> tuple[str, str]:
+    def run(self, *words: Any, stdin: str | bytes = "", status: int = 0) -> tuple[str, str]:
         command = [harness.server_binary(), "-X", self.broker.bootstrap, *map(str, words)]
-        done = subprocess.run(command, input=stdin.encode(), capture_output=True, timeout=60, check=False)
+        sent = stdin.encode() if isinstance(stdin, str) else stdin
+        done = subprocess.run(command, input=sent, capture_output=True, timeout=60, check=False)
         out, err = done.stdout.decode("latin-1"), done.stderr.decode()
         assert done.returncode == status, (words, out, err)
         return out, err
 
-    def json(self, *words: Any, stdin: str = "", status: int = 0) -> Any:
+    def json(self, *words: Any, stdin: str | bytes = "", status: int = 0) -> Any:
         return json.loads(self.run("-o", "json", *words, stdin=stdin, status=status)[0])
 
     def create(self, subject: str, schema: Any, *words: str) -> int:
@@ -192,6 +193,7 @@ def test_a_subject_is_checked_compared_configured_and_deleted(node: Node):
     required = json.dumps(ORDER | {"fields": [*FIELDS, {"name": "city", "type": "string"}]})
     out, _ = node.run("schema", "check", subject, "-", stdin=required, status=3)
     assert out.startswith("Order.city: the new field of type string has no default")
+    assert out.endswith("The old schema is version 1\nThe compatibility level is BACKWARD\n")
     assert "(40901)" in node.run("schema", "create", subject, "-", stdin=required, status=1)[1]
     rescaled = json.dumps(ORDER).replace('"scale": 2', '"scale": 3')
     verdict = node.json("schema", "check", subject, "-", stdin=rescaled)
@@ -240,6 +242,91 @@ def test_an_import_keeps_ids_and_can_be_repeated(node: Node, new_broker: BrokerF
     assert target.json("schema", "get", ":.copy:a-value")["id"] == 3
     assert target.json("schema", "get", ":.copy.other:b-value")["id"] == 1
     assert target.json("schema", "diff", ":.copy:a-value", "1")["backward"] == []
+
+
+def test_an_import_copies_the_modes_of_subjects_and_contexts(node: Node, new_broker: BrokerFactory):
+    for subject in ("open", "frozen", ":.old:a"):
+        node.create(subject, '"int"')
+    node.create(":.old:a", '"long"')
+    node.run("schema", "delete", ":.old:a", "--version", "1")
+    node.run("schema", "config", ":.old:", "--set", "FULL")
+    for words in (["frozen", "--set", "READONLY"], [":.old:", "--set", "READONLY_OVERRIDE"], ["--set", "READONLY"]):
+        node.run("schema", "mode", *words)
+    export, target = node.run("schema", "export")[0], start(new_broker)
+    for source in (node.url, "-"):
+        assert "default mode is not taken" in target.run("schema", "import", source, stdin=export)[1]
+        modes = [target.json("schema", "mode", it)[0]["mode"] for it in ("open", "frozen", ":.old:a")]
+        assert modes == ["READWRITE", "READONLY", "READONLY_OVERRIDE"]
+    assert "it is empty" in target.run("schema", "import", "-", status=2)[1]
+    assert "begins with http://" in target.run("schema", "import", node.url.removeprefix("http://"), status=2)[1]
+
+
+def test_files_are_read_as_editors_and_shells_save_them(node: Node):
+    proto = 'syntax = "proto3";\n// Gr\xf6\xdfe\nmessage Town {\n  string name = 1;\n}\n'
+    lines, first = '{"name": "K\xf6ln"}\n\n{"name": "\U0001f600"}\n', node.create("towns-value", proto)
+    export = json.dumps(json.loads(node.run("schema", "export")[0].splitlines()[-1]), ensure_ascii=False) + "\n"
+    forms = [("utf-8", "\r\n"), ("utf-16-le", "\r\n"), ("utf-16-be", "\n")]
+    for encoding, end in forms:
+        proto_saved, lines_saved, export_saved = (
+            f"\ufeff{it}".replace("\n", end).encode(encoding) for it in (proto, lines, export)
+        )
+        assert node.json("schema", "create", encoding, "-", stdin=proto_saved)[0]["id"] == first
+        node.run("produce", "towns", "--schema", "latest", stdin=lines_saved)
+        node.run("schema", "import", "-", stdin=export_saved)
+    out = node.run("consume", "towns", "-b", "-e", "-f", "value", "--decode")[0].encode("latin-1").decode()
+    assert sorted(json.loads(it)["name"] for it in out.splitlines()) == ["K\xf6ln"] * 3 + ["\U0001f600"] * 3
+    for encoding, words in (("latin-1", "line 2: it has another encoding"), ("utf-16-le", "without a byte order mark")):
+        assert words in node.run("schema", "create", "other", "-", stdin=proto.encode(encoding), status=2)[1]
+    indented = json.dumps({"name": "a"}, indent=2)
+    assert "jq -c" in node.run("produce", "towns", "--schema", "latest", stdin=indented, status=2)[1]
+
+
+def test_what_the_commands_print_is_taken_back(node: Node, tmp_path: Path):
+    order, saved = node.create("orders-value", ORDER), tmp_path / "saved.json"
+    saved.write_text(node.run("schema", "get", "orders-value", "--version", "latest", "-o", "json")[0])
+    assert node.json("schema", "create", "copy-value", saved)[0]["id"] == order
+    node.create("maybe-value", ["null", "shop.Order"], "--reference", "shop.Order=orders-value:latest")
+    line = LINE.replace('"a"', '"\\u0085\\u007f"')
+    node.run("produce", "orders", "--schema", "latest", line)
+    assert node.run("consume", "orders", "-b", "-e")[0].endswith(f" -> {line}\n")
+
+
+def test_a_refused_produce_leaves_no_record_and_no_subject(node: Node, tmp_path: Path):
+    (tmp_path / "bill.proto").write_text('syntax = "proto3"; message Bill {}')
+    (tmp_path / "maybe.avsc").write_text('["null", "shop.Order"]')
+    for options, status, words in [
+        (["--registry", node.url], 2, "--registry needs --schema"),
+        (["--schema", tmp_path / "bill.proto", "--message", "Typo"], 2, "no Protobuf message Typo"),
+        (["--schema", tmp_path / "maybe.avsc"], 2, "schema create, which takes --type and --reference"),
+        (["--schema", "latest"], 1, "Name a file with the first schema"),
+    ]:
+        assert words in node.run("produce", "bills", *options, "{}", status=status)[1]
+    assert node.json("schema", "list") == node.json("topic", "list") == []
+
+
+def test_produce_warns_of_a_file_that_changes_old_values(node: Node, tmp_path: Path):
+    node.create("orders-value", ORDER)
+    (tmp_path / "order.avsc").write_text(json.dumps(ORDER).replace('"scale": 2', '"scale": 3'))
+    assert node.run("produce", "orders", "--schema", tmp_path / "order.avsc")[1].startswith("warning: Order.total")
+
+
+def test_client_properties_may_come_through_a_pipe(node: Node, new_broker: BrokerFactory):
+    node.create("orders-value", ORDER)
+    words = ("schema", "list", "--command-config", "/dev/stdin")
+    assert len(start(new_broker).json(*words, stdin=f"schema.registry.url={node.url}\n")) == 1
+
+
+def test_a_topic_without_schemas_is_printed_as_it_was_before_there_was_a_registry(node: Node):
+    """Keys of type long, and these values, begin as records with a schema do."""
+    first = node.create("other-value", '"string"')
+    node.write("plain", {"key": (7).to_bytes(8), "value": framed(first, b"\2a"), "timestamp": 1_000})
+    node.run("produce", "plain", "-p", "0", stdin=b"\xff\xfea\0\r\n")
+    out, err = node.run("consume", "plain", "-b", "-n", "1")
+    key, value = r"\u{0}" * 7 + r"\u{7}", r"\u{0}" * 4 + r"\u{1}\u{2}a"
+    assert (out, err) == (f"plain [0] offset 0  1970-01-01T00:00:01.000Z  {key} -> {value}\n", "")
+    framed_one, marked = node.records("plain")
+    assert set(framed_one) == {"topic", "partition", "offset", "timestamp", "key", "value", "headers"}
+    assert marked["value_hex"] == "fffe61000d"
 
 
 def test_an_outside_registry_gets_its_login(node: Node, new_broker: BrokerFactory, tmp_path: Path):

@@ -104,7 +104,9 @@ fn is_avro(json: &Json) -> bool {
         Some("record" | "enum" | "fixed" | "map") => true,
         Some("int" | "long" | "float" | "double" | "bytes") => true,
         Some("array") => (json.get("items")).is_some_and(|it| it.as_str().is_some() || is_avro(it)),
-        _ => false,
+        Some("object") => false,
+        // A record whose type is misspelled or missing.
+        _ => json.get("fields").is_some(),
     }
 }
 
@@ -124,6 +126,8 @@ mod tests {
         };
         assert_eq!(array(record), Some(Format::Avro));
         assert_eq!(array(r#"{"type":"string"}"#), Some(Format::Json));
+        let untyped = r#"{"name":"R","fields":[]}"#;
+        assert_eq!(guess(Some("json"), untyped), Some(Format::Avro));
         assert_eq!(guess(Some("avsc"), "{"), Some(Format::Avro));
         assert_eq!(guess(None, r#"{"type":"object"}"#), Some(Format::Json));
         assert_eq!(guess(None, "message M {}"), Some(Format::Protobuf));

@@ -64,7 +64,7 @@ impl Session<'_> {
             .json()?;
         let latest = self.latest(subject)?;
         let messages = answer["messages"].as_array().into_iter().flatten();
-        let reasons = messages.filter_map(Value::as_str).map(str::to_owned);
+        let reasons = messages.filter_map(Value::as_str).map(in_words);
         Ok(Verdict {
             compatible: answer["is_compatible"] == true,
             reasons: reasons.collect(),
@@ -172,6 +172,20 @@ impl Session<'_> {
             .into_iter()
             .flat_map(|(new, old)| new.warnings(&old));
         Ok(findings.map(|it| it.to_string()).collect())
+    }
+}
+
+/// Behind its reasons a registry lists two facts in Confluent's notation.
+fn in_words(message: &str) -> String {
+    let fact = message
+        .strip_prefix('{')
+        .and_then(|it| it.strip_suffix('}'));
+    match fact.and_then(|it| it.split_once(": ")) {
+        Some(("oldSchemaVersion", number)) => format!("The old schema is version {number}"),
+        Some(("compatibility", level)) => {
+            format!("The compatibility level is {}", level.trim_matches('\''))
+        }
+        _ => message.to_owned(),
     }
 }
 
