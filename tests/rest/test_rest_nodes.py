@@ -1,7 +1,9 @@
 """Any node of three serves the REST port, also while another dies."""
 
 import json
+import signal
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 
@@ -98,6 +100,29 @@ def test_no_record_is_lost_or_doubled_when_the_other_nodes_die_in_turn(cluster: 
     entries = [entry for partition in cluster.read("orders", len(stored)) for entry in partition]
     assert sorted((int(it.value), it.offset) for it in entries) == sorted(stored.items())
     wait_until("all records", PATIENCE_S, lambda: read() or all(set(it) == set(stored) for it in seen))
+
+
+def test_a_batch_that_has_timed_out_is_not_stored_again(cluster: Cluster, proxies: dict[int, Proxy]):
+    """The leader has the batch, and no follower fetches it until the first attempt is over."""
+    cluster.wait_healed("orders")
+    leader = cluster.leader("orders")
+    write = lambda value: proxies[leader.node_id].produce("orders/partitions/0", [{"value": value}])["offsets"][0]
+    write(0)
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            for node in cluster.others(leader):
+                node.process.send_signal(signal.SIGSTOP)
+            writing = pool.submit(write, 1)
+            # An attempt lasts 12 s.
+            time.sleep(13)
+            assert not writing.done()
+        finally:
+            for node in cluster.others(leader):
+                node.process.send_signal(signal.SIGCONT)
+        told = writing.result(PATIENCE_S)
+    cluster.wait_healed("orders")
+    found = [int(it.value) for it in cluster.read("orders", write(2)["offset"] + 1)[0]]
+    assert (told["error_code"], found) in [(None, [0, 1, 2]), (50003, [0, 1, 2]), (50003, [0, 2])]
 
 
 def test_a_group_goes_on_at_another_node_when_that_of_an_instance_dies(cluster: Cluster, proxies: dict[int, Proxy]):

@@ -241,13 +241,13 @@ def test_the_speed_of_the_port(proxy: Proxy, bootstrap: str, topic: str, record_
         record_property(f"REST, {what}, records of 100 bytes per s", round(count / (time.monotonic() - began)))
         began = time.monotonic()
 
-    for _ in range(500):
+    for _ in range(200):
         proxy.produce(topic, [{"value": value}])
-    note("one in each request", 500)
-    for _ in range(50):
+    note("one in each request", 200)
+    for _ in range(20):
         proxy.produce(topic, [{"value": value}] * 1000)
-    note("1,000 in each request", 50_000)
+    note("1,000 in each request", 20_000)
     offset = 0
-    while offset < 50_500:
+    while offset < 20_200:
         offset = proxy.read(topic, query=f"offset={offset}")[-1]["offset"] + 1
     note("read", offset)

@@ -16,7 +16,7 @@ from quotas import limited
 from registries import basic
 
 from clients.deadline import wait_until
-from clients.harness import ChronikBroker, free_port
+from clients.harness import ChronikBroker
 from clients.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
@@ -107,11 +107,11 @@ def test_an_instance_belongs_to_its_principal_whatever_token_that_has(guarded: G
     assert renewed.error("GET /records") == 40301
 
 
-def test_the_port_has_the_tls_of_the_first_listener_and_a_certificate_names_the_caller(new_broker, tmp_path):
+def test_the_port_has_tls_and_a_certificate_names_the_caller(new_broker, tmp_path):
     server, ca = new_broker(properties=dict(SMALL)), Authority(tmp_path)
     server.properties |= ca.broker_properties(ca.server()) | {
-        "listeners": f"SSL://{server.host}:{free_port()},PLAINTEXT://{server.bootstrap}",
-        "ssl.client.auth": "required",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,REST:SSL",
+        "listener.name.rest.ssl.client.auth": "required",
     }
     url = open_port(server).url.replace("http:", "https:")
     server.start()
