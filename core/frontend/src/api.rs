@@ -163,6 +163,9 @@ pub(crate) enum Outcome {
     Partitions(Vec<(TopicPartition, PartitionOp)>, AfterPartitions),
     /// The same, and how large the volume is that they are on: that is the last answer.
     PartitionsAndVolume(Vec<(TopicPartition, PartitionOp)>, AfterPartitions),
+    /// Ask the shards, and then wait until this node's view has all that the controller has. If no controller says what
+    /// that is, the answers become failures. Later requests of this connection wait.
+    PartitionsThenMetadata(Vec<(TopicPartition, PartitionOp)>, AfterPartitions),
     /// Ask the host for the cluster's status, after it has passed the wish on: that is the only answer.
     Status(Option<Wish>, AfterPartitions),
     /// Put this question to the host's search index: that is the only answer.

@@ -209,6 +209,9 @@ impl Frontend {
             Outcome::PartitionsAndVolume(operations, finish) => {
                 self.start_partitions_and_volume(id, operations, finish, out);
             }
+            Outcome::PartitionsThenMetadata(operations, finish) => {
+                self.start_partitions_then_metadata(id, operations, finish, out);
+            }
             Outcome::Status(wish, finish) => {
                 let ticket = self.await_answers(id, 1, finish);
                 out.push(FrontendOutput::Status(ticket, wish));

@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use chronik_controller::{ControllerReply, ControllerRequest, CreateTopics};
 use chronik_coordinator::{GroupRequest, TxnRequest};
 use chronik_messages::{
-    Asker, ConnectionId, PartitionAnswer, PartitionOp, Permissions, Pieces, ShardId, ShardRequest,
-    Ticket,
+    Asker, ConnectionId, PartitionAnswer, PartitionOp, Permissions, Pieces, QuorumInput, ShardId,
+    ShardRequest, Ticket,
 };
-use chronik_model::{Now, TopicPartition};
+use chronik_model::{ErrorCode, Now, TopicPartition};
 
 use super::fetch::FetchSlot;
 use super::produce::ProduceSlot;
@@ -60,6 +61,8 @@ pub(crate) struct PartitionsSlot {
     /// The reply waits for no other. Nodes find their calls by correlation id, and one transaction that waits must not
     /// hold up the others.
     pub(super) overtakes: bool,
+    /// The controller is asked next.
+    awaits_metadata: bool,
 }
 
 /// What the shard of a partition is asked, and answers once.
@@ -128,6 +131,51 @@ impl Frontend {
         self.ask_partitions(ticket, operations, out);
     }
 
+    /// The request is a barrier from the start, as the controller is asked once the partitions have answered.
+    pub(super) fn start_partitions_then_metadata(
+        &mut self,
+        id: ConnectionId,
+        operations: Vec<(TopicPartition, PartitionOp)>,
+        finish: AfterPartitions,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        assert!(!operations.is_empty(), "nobody would ask the controller");
+        let ticket = self.await_answers(id, operations.len(), finish);
+        if let Some(Slot::Partitions(slot)) = self.slot(ticket) {
+            slot.awaits_metadata = true;
+        }
+        if let Some(connection) = self.connection(id) {
+            assert!(!connection.barrier, "a request has passed a barrier");
+            connection.barrier = true;
+        }
+        self.ask_partitions(ticket, operations, out);
+    }
+
+    /// The request changes nothing. Like any other, it is answered when this node's view has what it was decided on.
+    fn await_metadata(
+        &mut self,
+        ticket: Ticket,
+        mut answers: Vec<PartitionAnswer>,
+        finish: AfterPartitions,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let after = move |context: &Context<'_>, reply| {
+            if !matches!(reply, ControllerReply::CreateTopics(_)) {
+                answers.fill(PartitionAnswer::Failed(ErrorCode::NotController));
+            }
+            finish(context, answers)
+        };
+        let slot = self.slot(ticket).expect("it has just been answered");
+        *slot = Slot::Controller(Box::new(after));
+        let request = ControllerRequest::CreateTopics(CreateTopics {
+            topics: Vec::new(),
+            validate_only: true,
+        });
+        let asker = Asker::Request(ticket);
+        let ask = QuorumInput::Request { asker, request };
+        out.push(FrontendOutput::Quorum(ask));
+    }
+
     pub(super) fn await_answers(
         &mut self,
         id: ConnectionId,
@@ -139,6 +187,7 @@ impl Frontend {
             missing: count,
             finish,
             overtakes: false,
+            awaits_metadata: false,
         };
         let ticket = self.push(id, Slot::Partitions(Box::new(slot)));
         ticket.expect("the request came on this connection in this step")
@@ -190,6 +239,9 @@ impl Frontend {
             "a missing answer would shift those behind it"
         );
         let answers = gathered.answers.into_iter().flatten().collect();
+        if gathered.awaits_metadata {
+            return self.await_metadata(ticket, answers, gathered.finish, out);
+        }
         let finish = |context: &Context<'_>| (gathered.finish)(context, answers).map(Pieces::One);
         let frame = self.with_context(now, ticket.connection, None, finish);
         match (frame, self.connection(ticket.connection)) {

@@ -64,9 +64,10 @@ fn clients_move_between_two_clusters_and_the_seed_decides_how() {
     }
 }
 
+/// In seed 73 the disk of the topic's leader hangs, so that it does not hear of its successor.
 #[test]
 fn the_registries_of_a_cluster_keep_what_they_have_answered() {
-    for seed in 0..3 {
+    for seed in [0, 1, 73] {
         let report = registry(Seed(seed), true, None);
         assert_eq!(report.violation, None, "chronik-sim registry --seed {seed}");
         assert!(report.counters["ids-answered"] > 0, "seed {seed}");

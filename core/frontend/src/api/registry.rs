@@ -3,6 +3,8 @@
 //! - `Call` goes to the host's registry, which checks the client's rights on the subjects.
 //! - `End` and `Append` go to the leader of the topic, from level 1 on. They need ClusterAction.
 //!   UNKNOWN_TOPIC_OR_PARTITION means that the controller has no such topic either.
+//! - In a cluster the leader tells its end only when it has the controller's metadata. A node with a slow or hanging disk
+//!   hears of its successor late, and would deny the ids that this one has answered.
 //! - The topic keeps its one partition and its compaction, whoever asks for something else.
 
 use bytes::Bytes;
@@ -17,7 +19,7 @@ use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::rights::Operation::ClusterAction;
 use chronik_model::{ErrorCode, Form, NodeId, PartitionIndex, TopicPartition, mutant};
 use chronik_protocol::own::registry::{
-    Append, Call, CallAnswer, EndAnswer, Field, RegistryRequest,
+    Append, Call, CallAnswer, End, EndAnswer, Field, RegistryRequest,
 };
 use chronik_protocol::{ApiKey, TopicRef};
 use chronik_security::authorizer::Resource;
@@ -37,6 +39,8 @@ pub(super) fn handle(
         RegistryRequest::End => None,
         RegistryRequest::Append(append) => Some(append),
     };
+    let is_alone = context.view.image.members().is_none();
+    let may_be_deposed = append.is_none() && !is_alone && !mutant!(DeposedEndTold);
     let operation = match operation(context, append) {
         Ok(operation) => operation,
         Err(ErrorCode::UnknownTopicOrPartition) if !mutant!(AbsenceNotConfirmed) => {
@@ -44,12 +48,32 @@ pub(super) fn handle(
         }
         Err(code) => return answer(reply, Err(code)).map(Outcome::Reply),
     };
-    let finish = move |_: &Context<'_>, mut answers: Vec<PartitionAnswer>| match answers.pop() {
-        Some(PartitionAnswer::RegistryEnd(end)) => answer(reply, Ok(*end)),
-        Some(PartitionAnswer::Failed(code)) => answer(reply, Err(code)),
-        Some(_) | None => Err(HandlerError::UnexpectedAnswer),
+    let finish = move |context: &Context<'_>, mut answers: Vec<PartitionAnswer>| {
+        let end = match answers.pop() {
+            Some(PartitionAnswer::RegistryEnd(end))
+                if may_be_deposed && !is_current(context.view, &end) =>
+            {
+                Err(ErrorCode::NotLeaderOrFollower)
+            }
+            Some(PartitionAnswer::RegistryEnd(end)) => Ok(*end),
+            Some(PartitionAnswer::Failed(code)) => Err(code),
+            Some(_) | None => return Err(HandlerError::UnexpectedAnswer),
+        };
+        answer(reply, end)
     };
-    Ok(Outcome::Partitions(vec![operation], Box::new(finish)))
+    let outcome = match may_be_deposed {
+        true => Outcome::PartitionsThenMetadata,
+        false => Outcome::Partitions,
+    };
+    Ok(outcome(vec![operation], Box::new(finish)))
+}
+
+/// Whether the leader that has told an end has no successor.
+fn is_current(view: &ClusterView, end: &End) -> bool {
+    let topic = view.image.topic_by_name(view.registry_topic());
+    let topic = topic.filter(|it| it.id == end.topic_id);
+    let partition = topic.and_then(|it| it.partition(PartitionIndex(0)));
+    partition.is_some_and(|it| it.leader_epoch <= end.leader_epoch)
 }
 
 /// The node that has to answer a request, unless any can.

@@ -119,6 +119,7 @@ impl Cluster {
         let outcome = handle(&self.view, &self.identity, key, version, &body);
         let (Outcome::Partitions(_, after)
         | Outcome::PartitionsAndVolume(_, after)
+        | Outcome::PartitionsThenMetadata(_, after)
         | Outcome::Groups(_, after)) = outcome
         else {
             panic!("nobody is asked")
@@ -134,7 +135,7 @@ impl Cluster {
                 let reply = self.canned.clone().unwrap_or_else(|| self.ask(request));
                 after(&context(&self.view, &self.identity), reply)
             }
-            Outcome::Partitions(ops, after) => {
+            Outcome::Partitions(ops, after) | Outcome::PartitionsThenMetadata(ops, after) => {
                 assert!(!ops.is_empty(), "nobody would finish the reply");
                 let answers = ops
                     .iter()
