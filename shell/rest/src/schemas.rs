@@ -107,7 +107,7 @@ impl Schemas {
         };
         let schema = self.met.entry((part.subject(topic), framed.id()));
         let schema = schema.or_insert_with_key(find).clone()?;
-        let body = framed.body(schema.format());
+        let body = framed.lenient_body(&schema);
         let decoded = body.and_then(|it| schema.decode_native(&it.message, it.payload, out));
         let misfit = |why| format!("it does not fit schema {}: {why}", framed.id());
         decoded.map_err(|why| Refusal::new(KAFKA, misfit(why)))
