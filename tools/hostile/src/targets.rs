@@ -17,6 +17,7 @@ mod mirrors;
 mod properties;
 mod reads;
 mod recovery;
+mod registry;
 mod samples;
 mod schemas;
 mod wire;
@@ -70,6 +71,15 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
         (1, Box::new(schemas::Schemas::new(schemas::Input::Text))),
         (4, Box::new(schemas::Schemas::new(schemas::Input::Payload))),
         (2, Box::new(schemas::Schemas::new(schemas::Input::Value))),
+        (
+            1,
+            Box::new(registry::Registry::new(registry::Input::Record)),
+        ),
+        (2, Box::new(registry::Registry::new(registry::Input::Call))),
+        (
+            1,
+            Box::new(registry::Registry::new(registry::Input::Answer)),
+        ),
     ];
     for kind in recovery::Kind::ALL {
         let directory = match kind {

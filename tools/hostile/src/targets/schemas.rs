@@ -9,9 +9,9 @@ use crate::mutate::mutate;
 use crate::target::{Failure, Handled, Target, handled};
 
 /// A value of two bytes is a node of a tree, which is copied to be printed and is parsed again.
-const TREE_FACTOR: u64 = 256;
+pub(super) const TREE_FACTOR: u64 = 256;
 /// A Protobuf schema brings the descriptors of the files that every schema may import.
-const TREE_BYTES: u64 = 4 << 20;
+pub(super) const TREE_BYTES: u64 = 4 << 20;
 /// Put in place of a word, these damage a text and keep its syntax.
 const WORDS: [&str; 16] = [
     "null",
@@ -197,7 +197,7 @@ fn encode(schema: &Schema, json: &str) -> Result<bool, Failure> {
 }
 
 /// The text with one or two words replaced, by another of its own or by one of [`WORDS`].
-fn with_other_words(rng: &mut Rng, text: &[u8]) -> Vec<u8> {
+pub(super) fn with_other_words(rng: &mut Rng, text: &[u8]) -> Vec<u8> {
     let is_word = |byte: &u8| byte.is_ascii_alphanumeric();
     let mut parts: Vec<&[u8]> = text.chunk_by(|a, b| is_word(a) == is_word(b)).collect();
     let words: Vec<_> = (0..parts.len())
