@@ -2,13 +2,13 @@
 #
 #   suite NAME [--build | CHECK_ID...]
 #
-# NAME is the folder below tests/clients. Modules and compiled packages are kept in target/clients/go for all of them.
+# NAME is the path of its folder from tests/clients. Modules and compiled packages are kept in target/clients/go for all of them.
 
 readonly CLIENTS=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 readonly TOOLCHAIN_MISSING=3
 
 suite() {
-    local name=$1
+    local folder=$CLIENTS/$1 name=${1##*/}
     shift
     command -v go >/dev/null || { echo "$name: go is not installed" >&2; exit "$TOOLCHAIN_MISSING"; }
     mkdir -p "$CLIENTS/../../target/clients/$name"
@@ -18,8 +18,8 @@ suite() {
     local tag=${SECURITY_MECHANISM:+login}
     local program=$target/$name/suite${tag:+-$tag}
     # Modules that may be removed with the rest of target.
-    GOMODCACHE=$target/go/modules GOCACHE=$target/go/build GOFLAGS=-modcacherw CGO_ENABLED=0 \
-        go build -C "$CLIENTS/$name" -buildvcs=false -tags "$tag" -o "$program" . >&2
+    GOMODCACHE=$target/go/modules GOCACHE=$target/go/build GOFLAGS=-modcacherw CGO_ENABLED=${CGO:-0} \
+        go build -C "$folder" -buildvcs=false -tags "$tag" -o "$program" . >&2
     [[ ${1:-} == --build ]] && exit
     exec "$program" "$@"
 }

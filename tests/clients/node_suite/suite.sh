@@ -2,14 +2,14 @@
 #
 #   suite NAME [--build | CHECK_ID...]
 #
-# NAME is the folder below tests/clients. Its packages are kept in target/clients/NAME.
+# NAME is the path of its folder from tests/clients. Its packages are kept in a folder of the same name in target/clients.
 
 readonly CLIENTS=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 readonly TOOLCHAIN_MISSING=3
 readonly OLDEST_NODE=20
 
 suite() {
-    local name=$1
+    local folder=$CLIENTS/$1 name=${1##*/}
     shift
     # Packages with a native part are compiled where no binary for this machine can be fetched.
     require "$name" node npm python3 cc c++ make
@@ -19,9 +19,9 @@ suite() {
     local target
     target=$(cd "$CLIENTS/../../target/clients/$name" && pwd)
     # The stamp is written last, so a broken installation is made again.
-    cmp -s "$CLIENTS/$name/package-lock.json" "$target/installed" || install "$name" "$target" >&2
+    cmp -s "$folder/package-lock.json" "$target/installed" || install "$folder" "$target" >&2
     [[ ${1:-} == --build ]] && exit
-    NODE_PATH=$target/node_modules exec node "$CLIENTS/$name/main.js" "$@"
+    NODE_PATH=$target/node_modules exec node "$folder/main.js" "$@"
 }
 
 require() {
@@ -38,11 +38,11 @@ missing() {
 }
 
 install() {
-    local name=$1 target=$2
-    cp "$CLIENTS/$name/package.json" "$CLIENTS/$name/package-lock.json" "$target"
+    local folder=$1 target=$2
+    cp "$folder/package.json" "$folder/package-lock.json" "$target"
     # Builds that start as many compilers as there are files wait for each other.
     # No check needs a fast librdkafka, and to optimize it takes longer than all of them.
     CFLAGS="-O0 -g0" CXXFLAGS="-O0 -g0" MAKEFLAGS=-l$(nproc) \
         npm ci --prefix "$target" --cache "$target/cache" --foreground-scripts
-    cp "$CLIENTS/$name/package-lock.json" "$target/installed"
+    cp "$folder/package-lock.json" "$target/installed"
 }
