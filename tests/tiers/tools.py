@@ -43,10 +43,14 @@ def kafka_jars(shell: Shell) -> None:
 
 
 def schema_peers(shell: Shell) -> None:
-    """Apache Avro's library for Java, and the program through which tests ask `chronik-schema`."""
+    """Apache Avro's library for Java, the program through which tests ask `chronik-schema`, and the serializers."""
     if not any(TARGET.glob("avro/lib/avro-*.jar")):
         shell.run("mvn", "--quiet", "--batch-mode", "-f", "tests/schemas/java/pom.xml", "package")
     shell.run("cargo", "build", "--locked", "--example=schema_driver")
+    protoc = ("--constraint", REQUIREMENTS, "-r", REPOSITORY / "tests/schemas/requirements.txt")
+    shell.run(PYTHON, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *protoc)
+    for language in ("go", "node"):
+        shell.run(f"tests/schemas/serializers_{language}/run", "--build")
 
 
 def console_packages(shell: Shell) -> None:
