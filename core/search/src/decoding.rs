@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_model::TopicName;
 use chronik_model::batch::RecordView;
 use chronik_schema::framing::{KEY_HEADER, VALUE_HEADER};
-use chronik_schema::{Budget, Framed, Guid, JsonWriter, Picker, Schema, SchemaId};
+use chronik_schema::{Framed, Guid, JsonWriter, Picker, Schema, SchemaId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -365,10 +365,10 @@ fn decode(
     };
     tell("type", schema.format().name());
     let body = framed.lenient_body(schema).map_err(misfit)?;
-    if let Some(name) = schema.record_name(&body.message) {
+    if let Some(name) = schema.record_name_of(&body.message, body.payload) {
         tell("name", &name);
     }
-    let (mut text, mut budget) = (Vec::new(), Budget::for_payload(body.payload.len()));
+    let (mut text, mut budget) = (Vec::new(), schema.budget(body.payload));
     let mut writer = JsonWriter::new(&mut text, most_bytes.min(budget.output_bytes()));
     let walked = schema.walk(&body.message, body.payload, &mut budget, &mut writer);
     if text.len() > most_bytes {

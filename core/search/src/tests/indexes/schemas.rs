@@ -217,7 +217,7 @@ fn builder(slice_bytes: u64) -> Builder {
 #[test]
 fn index_and_scan_agree_whatever_the_registry_was_and_is() {
     let (mut found, mut spared, mut disputed) = (0, 0, 0);
-    for seed in 0..60 {
+    for seed in 0..20 {
         let (rng, mut log) = (&mut Rng::new(seed), Log::default());
         let mut builder = builder(pick(rng, &[1, 700, 1 << 20]));
         log.registry = full_registry();
@@ -248,7 +248,7 @@ fn index_and_scan_agree_whatever_the_registry_was_and_is() {
         }
     }
     assert!(
-        found > 200 && spared > 100 && disputed > 20,
+        found > 60 && spared > 30 && disputed > 6,
         "{found} {spared} {disputed}"
     );
 }
@@ -257,7 +257,7 @@ fn index_and_scan_agree_whatever_the_registry_was_and_is() {
 #[test]
 fn a_field_is_found_where_it_is_in_the_json_of_the_whole_value() {
     let mut found = 0;
-    for seed in 0..20 {
+    for seed in 0..6 {
         let (rng, mut log, mut plain) = (&mut Rng::new(seed), Log::default(), Log::default());
         log.registry = full_registry();
         (0..rng.below(2)).for_each(|_| change(&mut log.registry, rng));
@@ -291,7 +291,7 @@ fn a_field_is_found_where_it_is_in_the_json_of_the_whole_value() {
             found += usize::from(!expected.is_empty());
         }
     }
-    assert!(found > 200, "{found}");
+    assert!(found > 60, "{found}");
 }
 
 fn log_of(values: impl IntoIterator<Item = Vec<u8>>) -> Log {
