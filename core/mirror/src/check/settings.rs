@@ -52,6 +52,7 @@ pub fn settings_to_try(settings: &Settings) -> Settings {
 }
 
 pub(super) fn of_topics(survey: &Survey, found: &mut Findings) -> String {
+    let has_schemas = survey.source.topics.iter().any(|it| it.name == "_schemas");
     for topic in &survey.source.topics {
         let settings = found.needed(&topic.settings, "the settings of some topics");
         for (key, value) in settings.into_iter().flatten() {
@@ -60,7 +61,13 @@ pub(super) fn of_topics(survey: &Survey, found: &mut Findings) -> String {
                 it.effect == Effect::AcceptedNoEffect && it.default != Some(value.as_str())
             });
             let refusal = check_topic_update(key, value).err();
-            let finding = if !survey.is_by_backup {
+            let is_switch = key.ends_with(".schema.validation") || key.ends_with(".id.validation");
+            let finding = if is_switch && value == "true" && refusal.is_none() && !has_schemas {
+                found.warning(
+                    "schema validation refuses the records of producers unless Chronik has their schemas",
+                    "Bring the topic _schemas along, import the schemas, or set registry.url.",
+                )
+            } else if !survey.is_by_backup {
                 match refusal {
                     Some(error) => found.warning(
                         &format!("a mirror leaves out a setting that Chronik refuses ({error})"),

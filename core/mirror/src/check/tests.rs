@@ -286,17 +286,18 @@ fn a_transaction_hangs_if_it_is_old_and_no_coordinator_has_it() {
 #[test]
 fn every_refused_or_idle_setting_of_a_topic_is_named() {
     let odd = settings(&[
+        ("confluent.tier.enable", "true"),
         ("confluent.value.schema.validation", "true"),
         ("flush.messages", "10000"),
         ("max.message.bytes", "5"),
         ("preallocate", "true"),
         ("remote.storage.enable", "true"),
     ]);
-    assert!(
-        settings_to_try(&odd)
-            .keys()
-            .eq(["flush.messages", "preallocate"])
-    );
+    assert!(settings_to_try(&odd).keys().eq([
+        "confluent.value.schema.validation",
+        "flush.messages",
+        "preallocate"
+    ]));
     let change = |it: &mut Survey| {
         it.source
             .topics
@@ -309,13 +310,10 @@ fn every_refused_or_idle_setting_of_a_topic_is_named() {
     check(
         change,
         &[
-            (
-                "Problem settings",
-                "confluent.value.schema.validation",
-                &["a", "b"],
-            ),
+            ("Problem settings", "confluent.tier.enable", &["a", "b"]),
             ("Problem settings", "tiered storage", &["a", "b"]),
             ("Problem settings", "a conflict", &["b"]),
+            ("Warning settings", "schema validation", &["a", "b"]),
             ("Warning settings", "flush.messages", &["a", "b"]),
             ("Warning settings", "preallocate", &["a", "b"]),
         ],

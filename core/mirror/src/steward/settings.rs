@@ -252,14 +252,7 @@ fn edits(present: &Settings, wanted: &Settings, is_fenced: bool) -> Edits {
 
 /// Whether a key is about the brokers of one cluster. A move must not switch syncing off, for one.
 fn is_local(key: &str) -> bool {
-    const PREFIXES: [&str; 6] = [
-        "confluent.",
-        "flush.",
-        "local.retention.",
-        "redpanda.",
-        "remote.",
-        "min.insync.",
-    ];
+    const PREFIXES: [&str; 4] = ["flush.", "local.retention.", "remote.", "min.insync."];
     key.ends_with(".throttled.replicas") || PREFIXES.iter().any(|it| key.starts_with(it))
 }
 
@@ -294,6 +287,13 @@ mod tests {
             .into_iter()
             .map(|(key, value)| format!("{key}={}", value.unwrap_or_default()));
         assert_eq!(words.collect::<Vec<_>>().join(" "), expected);
+    }
+
+    #[test]
+    fn of_the_settings_of_vendors_only_validation_is_copied() {
+        let on = "confluent.value.schema.validation=true";
+        let own = format!("{on} confluent.tier.enable=true redpanda.remote.read=true");
+        check(&own, "", "", on);
     }
 
     #[test]
