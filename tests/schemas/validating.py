@@ -1,0 +1,97 @@
+"""Topics with schema validation, and Produce requests by hand that show all of an answer."""
+
+import gzip
+import json
+import struct
+import subprocess
+import time
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from crc32c import crc32c
+
+from clients import raw, wire
+from clients.harness import Broker, server_binary
+
+PATIENCE_S = 60.0
+INVALID_RECORD, REQUEST_TIMED_OUT = 87, 7
+# The first version with errors of records, and the last without tagged fields.
+VERSION = 8
+ANSWER = [["s", ["i", "h", "q", "q", "q", ["i", "s"], "s"]], "i"]
+VALUES = {"confluent.value.schema.validation": "true"}
+SMALL = {"chronik.journal.bytes": str(32 << 20), "offsets.topic.num.partitions": "3"}
+NOTE = {"schema": json.dumps({"type": "record", "name": "shop.Note", "fields": [{"name": "text", "type": "string"}]})}
+
+
+class Told(NamedTuple):
+    code: int
+    offset: int
+    records: dict[int, str]
+    message: str | None
+
+
+def level(name: str) -> dict[str, str]:
+    return VALUES | {"chronik.schema.validation": name}
+
+
+def framing(number: int) -> bytes:
+    return struct.pack(">bi", 0, number)
+
+
+def note(number: int, text: str = "hi") -> bytes:
+    """A value of `NOTE`, if that has this id."""
+    return framing(number) + wire.varint(len(text)) + text.encode()
+
+
+def batch(values: Sequence[bytes | None], zipped: bool = False, producer: tuple[int, int, int] = (-1, -1, -1)) -> bytes:
+    """Of records without keys. `producer` is id, epoch and sequence."""
+    records = []
+    for index, value in enumerate(values):
+        sized = wire.varint(-1) if value is None else wire.varint(len(value)) + value
+        body = b"\0\0" + wire.varint(index) + wire.varint(-1) + sized + b"\0"
+        records.append(wire.varint(len(body)) + body)
+    payload, now_ms = b"".join(records), int(time.time() * 1_000)
+    rest = raw.BATCH_REST.pack(int(zipped), len(values) - 1, now_ms, now_ms, *producer, len(values))
+    rest += gzip.compress(payload) if zipped else payload
+    length = raw.BATCH_PREFIX.size - raw.LENGTH_COVERS_FROM + len(rest)
+    return raw.BATCH_PREFIX.pack(0, length, -1, 2, crc32c(rest)) + rest
+
+
+def request(topic: str, records: bytes, acks: int = -1, version: int = VERSION) -> bytes:
+    """A framed Produce for partition 0."""
+    body = struct.pack(">hhii", -1, acks, raw.TIMEOUT_MS, 1) + wire.string(topic)
+    return wire.request(wire.PRODUCE, version, 1, body + struct.pack(">iii", 1, 0, len(records)) + records)
+
+
+def connect(broker: Broker) -> wire.Connection:
+    return wire.Connection(broker.port, PATIENCE_S, broker.host)
+
+
+def receive(connection: wire.Connection) -> Told:
+    [[_, [[_, code, offset, _, _, records, message]]]], _ = wire.decode(ANSWER, connection.receive()[1])
+    return Told(code, offset, dict(records), message)
+
+
+def send(broker: Broker, topic: str, *values: bytes | None, zipped: bool = False) -> Told:
+    with connect(broker) as connection:
+        connection.sock.sendall(request(topic, batch(values, zipped)))
+        return receive(connection)
+
+
+def verdict(broker: Broker, topic: str, *values: bytes | None, zipped: bool = False) -> Told:
+    """Sends again while a busy registry is late, as a producer does."""
+    deadline = time.monotonic() + PATIENCE_S
+    while (told := send(broker, topic, *values, zipped=zipped)).code == REQUEST_TIMED_OUT:
+        assert time.monotonic() < deadline, told
+        time.sleep(0.1)
+    return told
+
+
+def command(broker: Broker, *words: str) -> subprocess.CompletedProcess[str]:
+    line = [server_binary(), *words, "--brokers", broker.bootstrap]
+    return subprocess.run(line, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+
+
+def run(broker: Broker, *words: str) -> None:
+    done = command(broker, *words)
+    assert done.returncode == 0, done.stdout + done.stderr
