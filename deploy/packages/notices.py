@@ -23,6 +23,10 @@ The program chronik contains this software of others, unchanged.
 - GCC's runtime library, under the GPL 3 or later with the GCC Runtime Library Exception.
 - Rust's standard library, under MIT or Apache-2.0.
 - Preact, under MIT.
+- Protobuf definitions, which alone are changed: they lack their comments and most options.
+  google/protobuf is of Protocol Buffers, under BSD-3-Clause.
+  google/type is of googleapis, Copyright Google LLC, under Apache-2.0.
+  confluent is of confluent-kafka-python, Copyright Confluent Inc., under Apache-2.0.
 - The crates below. The source of each is at https://crates.io/crates/NAME/VERSION.
 
 """
@@ -40,6 +44,10 @@ def write(out: Path) -> Path:
         owners[_text(file)].append("The GNU C Library")
     page = _text(REPOSITORY / "shell/console/web/dist/index.html")
     owners[page.split("/*! Contains Preact.\n")[1].partition("*/")[0].strip()].append("Preact")
+    head = _text(REPOSITORY / "core/schema/src/protobuf/builtin.txt").partition("\n\n// file ")[0]
+    bsd = re.sub(r"(?m)^// ?", "", head.split("under this licence:\n")[1]).strip()
+    owners[bsd].append("google/protobuf")
+    owners[_text(REPOSITORY / "LICENSE").partition("END OF TERMS")[0].strip()] += ["google/type", "confluent"]
     for name, licence, folder in _crates():
         notices += f"{name}: {licence}\n"
         # Those below the top are of C libraries and tables that the crate brings.

@@ -61,6 +61,7 @@ def test_the_archive_has_completions_and_licences(bare: Terminal):
     notices = (bare.home / "root/THIRD-PARTY-NOTICES").read_text()
     for text in ("GNU LESSER GENERAL PUBLIC", "Mozilla Public License", "Microsoft", "Meta Platforms", "Jason Miller"):
         assert text in notices
+    assert "Copyright 2008 Google Inc." in notices and "Confluent Inc." in notices
     assert "rdkafka" not in notices and "proptest" not in notices
 
 

@@ -8,11 +8,11 @@ import os
 import random
 import subprocess
 import sys
+import sysconfig
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-import grpc_tools
 import pytest
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto, FileDescriptorSet
@@ -22,7 +22,7 @@ from schema_driver import SEED, Case, ask
 
 from clients.harness import REPOSITORY
 
-PACKAGES = Path(grpc_tools.__file__).parents[1]
+PACKAGES = Path(sysconfig.get_path("purelib"))
 BUILT_IN = REPOSITORY / "core/schema/src/protobuf/builtin.txt"
 OF_PROTOBUF = "any source_context type api descriptor duration empty field_mask struct timestamp wrappers"
 BUILT_IN_HEAD = """\
@@ -53,6 +53,7 @@ def descriptor_of(module: str) -> FileDescriptorProto:
 
 def protoc(folder: Path, texts: dict[str, str]) -> Files:
     """The descriptors of `texts` and of their imports, each after those that it imports."""
+    pytest.importorskip("grpc_tools", reason="run pip install -r tests/schemas/requirements.txt")
     meta = descriptor_of("confluent_kafka.schema_registry.confluent.meta_pb2")
     for name, text in {**texts, meta.name: ask([case(as_base64(meta))])[0]["text"]}.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
