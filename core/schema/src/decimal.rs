@@ -6,26 +6,32 @@ const MAX_BYTES: usize = 512;
 pub(crate) const MAX_DIGITS: u32 = 1_200;
 const BILLION: u64 = 1_000_000_000;
 
-/// The digits of `unscaled / 10^scale`, with all `scale` places. `None` for no bytes, and beyond the limits.
-pub(crate) fn format(unscaled: &[u8], scale: u32) -> Option<String> {
+/// Appends the digits of `unscaled / 10^scale`, with all `scale` places. `None` for no bytes, and beyond the limits.
+pub(crate) fn write(unscaled: &[u8], scale: u32, out: &mut Vec<u8>) -> Option<()> {
     let negative = *unscaled.first()? >= 0x80;
     if unscaled.len() > MAX_BYTES || scale > MAX_DIGITS {
         return None;
     }
-    let mut magnitude = unscaled.to_vec();
-    if negative {
-        negate(&mut magnitude);
+    out.extend(negative.then_some(b'-'));
+    let (start, scale) = (out.len(), scale as usize);
+    if unscaled.len() <= size_of::<i128>() {
+        let number = unscaled
+            .iter()
+            .fold(-i128::from(negative), |all, it| all << 8 | i128::from(*it));
+        serde_json::to_writer(&mut *out, &number.unsigned_abs()).ok()?;
+    } else {
+        let mut magnitude = unscaled.to_vec();
+        if negative {
+            negate(&mut magnitude);
+        }
+        out.extend(digits_of(&magnitude).trim_start_matches('0').bytes());
     }
-    let digits = digits_of(&magnitude);
-    let (scale, width) = (scale as usize, scale as usize + 1);
-    let mut text = format!("{:0>width$}", digits.trim_start_matches('0'));
+    let zeros = (start + scale + 1).saturating_sub(out.len());
+    out.splice(start..start, std::iter::repeat_n(b'0', zeros));
     if scale > 0 {
-        text.insert(text.len() - scale, '.');
+        out.insert(out.len() - scale, b'.');
     }
-    if negative {
-        text.insert(0, '-');
-    }
-    Some(text)
+    Some(())
 }
 
 /// The sign and the digits of `number * 10^scale`, without leading zeros: none for 0.
@@ -78,12 +84,6 @@ pub(crate) fn unscaled(negative: bool, digits: &str) -> Vec<u8> {
 
 /// The digits of an unsigned number, perhaps behind zeros.
 fn digits_of(magnitude: &[u8]) -> String {
-    if magnitude.len() <= size_of::<u128>() {
-        let bytes = magnitude.iter();
-        return bytes
-            .fold(0, |all, it| all << 8 | u128::from(*it))
-            .to_string();
-    }
     // Groups of nine digits, the lowest first.
     let mut groups: Vec<u64> = Vec::new();
     for byte in magnitude {

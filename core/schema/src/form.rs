@@ -8,7 +8,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use crate::error::PayloadError;
 use crate::framing::Guid;
 use crate::walk::{Leaf, Visitor};
-use crate::{decimal, time};
+use crate::{Unit, decimal, time};
 
 /// Writes what it visits as one line of JSON.
 ///
@@ -65,11 +65,35 @@ impl<'a> JsonWriter<'a> {
         written(serde_json::to_writer(&mut *self.out, text));
     }
 
-    fn time(&mut self, text: Option<String>, count: i128) {
-        match text {
-            Some(text) => self.text(&text),
-            None => self.raw(&count.to_string()),
+    fn bytes(&mut self, bytes: &[u8]) {
+        let start = self.out.len() + 1;
+        self.out
+            .resize(start + 4 * bytes.len().div_ceil(3) + 1, b'"');
+        let encoded = STANDARD.encode_slice(bytes, self.out.split_at_mut(start).1);
+        assert!(encoded.is_ok(), "three bytes give four");
+    }
+
+    /// The string that `write` makes, or else the plain `count`.
+    fn time(&mut self, count: i128, write: impl FnOnce(&mut Vec<u8>) -> Option<()>) {
+        let start = self.out.len();
+        self.out.push(b'"');
+        if write(self.out).is_some() {
+            return self.out.push(b'"');
         }
+        self.out.truncate(start);
+        written(serde_json::to_writer(&mut *self.out, &count));
+    }
+
+    fn timestamp(&mut self, count: i128, unit: Unit) {
+        let is_native = self.is_native;
+        self.time(count, |out| {
+            time::write_timestamp(count, unit, out)?;
+            if is_native && out.ends_with(b".000") {
+                out.truncate(out.len() - ".000".len());
+            }
+            out.push(b'Z');
+            Some(())
+        });
     }
 }
 
@@ -92,24 +116,19 @@ impl Visitor for JsonWriter<'_> {
             Leaf::Double(it) => self.text(not_finite(it)),
             Leaf::Number(it) => self.raw(it),
             Leaf::Text(it) => self.text(it),
-            Leaf::Bytes(it) => self.text(&STANDARD.encode(it)),
-            Leaf::Decimal { unscaled, scale } => match decimal::format(unscaled, scale) {
-                Some(digits) => self.raw(&digits),
-                None => self.text(&STANDARD.encode(unscaled)),
-            },
-            Leaf::Date(days) => self.time(time::format_date(days), days.into()),
-            Leaf::Time(count, unit) => self.time(time::format_time(count, unit), count.into()),
-            Leaf::Timestamp(count, unit) => {
-                let text = time::format_timestamp(count, unit).map(|it| match self.is_native {
-                    true => it.trim_end_matches(".000").to_owned() + "Z",
-                    false => it + "Z",
-                });
-                self.time(text, count);
+            Leaf::Bytes(it) => self.bytes(it),
+            Leaf::Decimal { unscaled, scale } => {
+                decimal::write(unscaled, scale, out).unwrap_or_else(|| self.bytes(unscaled))
             }
-            Leaf::LocalTimestamp(count, unit) => {
-                self.time(time::format_timestamp(count.into(), unit), count.into());
+            Leaf::Date(days) => self.time(days.into(), |out| time::write_date(days, out)),
+            Leaf::Time(count, unit) => {
+                self.time(count.into(), |out| time::write_time(count, unit, out))
             }
-            Leaf::Uuid(it) => self.text(&Guid(*it).to_string()),
+            Leaf::Timestamp(count, unit) => self.timestamp(count, unit),
+            Leaf::LocalTimestamp(count, unit) => self.time(count.into(), |out| {
+                time::write_timestamp(count.into(), unit, out)
+            }),
+            Leaf::Uuid(it) => written(serde_json::to_writer(out, &format_args!("{}", Guid(*it)))),
         }
         self.end()
     }

@@ -20,6 +20,9 @@ pub const KEY_HEADER: &str = "__key_schema_id";
 /// The header with the framing of the value. The last one counts.
 pub const VALUE_HEADER: &str = "__value_schema_id";
 
+/// A record of one of the first messages of a file borrows its indexes here.
+static FIRST_INDEXES: [u32; 16] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15];
+
 /// A key or value that names a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Framed<'a> {
@@ -162,7 +165,12 @@ fn indexes(reader: &mut Reader<'_>) -> Option<Cow<'static, [u32]>> {
     let mut next = || u32::try_from(reader.long().ok()?).ok();
     match next()? as usize {
         0 => Some(Cow::Borrowed(&[0])),
-        count @ 1..=MAX_DEPTH => (0..count).map(|_| next()).collect(),
+        1 => {
+            let index = next()?;
+            let known = FIRST_INDEXES.get(index as usize).map(std::slice::from_ref);
+            Some(known.map_or_else(|| Cow::Owned(vec![index]), Cow::Borrowed))
+        }
+        count @ 2..=MAX_DEPTH => (0..count).map(|_| next()).collect(),
         _ => None,
     }
 }

@@ -1,18 +1,34 @@
 //! JSON that keeps the order of its keys and the digits of its numbers. `serde_json` does either only with a feature, which
 //! would change it for every crate of the workspace.
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
+mod parser;
+mod tree;
+
 use std::fmt::{self, Write};
 
+pub(crate) use self::parser::Syntax;
+use self::parser::{Parser, Stop};
+use self::tree::Tree;
 use crate::error::{PayloadError, shortened};
-use crate::walk::{Budget, Leaf, MAX_DEPTH, Visitor, deeper};
+use crate::walk::Visitor;
 
-/// The most arrays and objects inside each other. One level of an Avro schema takes four.
-const MAX_NESTING: usize = 4 * MAX_DEPTH + 8;
+/// The most values of a text that is held as a tree, and what to say of more.
+const MAX_VALUES: (usize, &str) = (250_000, "it has more than 250000 values");
+/// The same for a schema and its imports together.
+const MAX_SCHEMA_VALUES: (usize, &str) = (
+    100_000,
+    "a schema and its references have at most 100000 values",
+);
+
+/// Parses the texts of one schema and of its imports, within one limit.
+#[derive(Debug, Clone)]
+pub(crate) struct SchemaTexts {
+    syntax: Syntax,
+    values_left: usize,
+}
 
 /// A JSON value. `{}` prints it without spaces, and `{:#}` indented. Strings are escaped as Java's Jackson does it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Json {
     /// `null`.
     Null,
@@ -44,14 +60,16 @@ impl Json {
     /// Parses one value.
     ///
     /// # Errors
-    /// The text is anything else, or nests too deep.
+    /// The text is anything else, nests too deep, or has more than 250,000 values.
     pub fn parse(text: &str) -> Result<Self, JsonError> {
-        Parser::run(text, false)
+        let mut tree = Tree::new(MAX_VALUES.0, MAX_VALUES.1);
+        grow(&mut tree, text, Syntax::Strict).map(|()| tree.finish())
     }
 
-    /// As [`Self::parse`], with `//` and `/* */` comments, which Avro's parser for Java takes.
-    pub(crate) fn parse_with_comments(text: &str) -> Result<Self, JsonError> {
-        Parser::run(text, true)
+    /// As [`Self::parse`], for a record.
+    pub(crate) fn of_payload(payload: &[u8]) -> Result<Self, PayloadError> {
+        let mut tree = Tree::new(MAX_VALUES.0, MAX_VALUES.1);
+        walk(payload, &mut tree).map(|()| tree.finish())
     }
 
     /// The value under `key`, if this is an object. It looks at each key in turn.
@@ -118,41 +136,6 @@ impl Json {
         }
     }
 
-    /// Hands this value, which is at `depth`, to `visitor`.
-    pub(crate) fn walk(
-        &self,
-        depth: usize,
-        budget: &mut Budget,
-        visitor: &mut impl Visitor,
-    ) -> Result<(), PayloadError> {
-        budget.spend(1)?;
-        match self {
-            Self::Null => visitor.leaf(Leaf::Null),
-            Self::Bool(it) => visitor.leaf(Leaf::Bool(*it)),
-            Self::Number(it) => visitor.leaf(Leaf::Number(it)),
-            Self::Text(it) => visitor.leaf(Leaf::Text(it)),
-            Self::Array(items) => {
-                let depth = deeper(depth)?;
-                visitor.begin_array()?;
-                for (index, item) in items.iter().enumerate() {
-                    let walked = item.walk(depth, budget, visitor);
-                    walked.map_err(|it| it.in_item(index))?;
-                }
-                visitor.end_array()
-            }
-            Self::Object(members) => {
-                let depth = deeper(depth)?;
-                visitor.begin_object()?;
-                for (key, value) in members {
-                    visitor.key(key)?;
-                    let walked = value.walk(depth, budget, visitor);
-                    walked.map_err(|it| it.in_field(key))?;
-                }
-                visitor.end_object()
-            }
-        }
-    }
-
     fn print(&self, depth: usize, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Null => out.write_str("null"),
@@ -167,6 +150,22 @@ impl Json {
                 print_parts(['{', '}'], parts, depth, out)
             }
         }
+    }
+}
+
+impl SchemaTexts {
+    pub(crate) const fn new(syntax: Syntax) -> Self {
+        Self {
+            syntax,
+            values_left: MAX_SCHEMA_VALUES.0,
+        }
+    }
+
+    pub(crate) fn parse(&mut self, text: &str) -> Result<Json, JsonError> {
+        let mut tree = Tree::new(self.values_left, MAX_SCHEMA_VALUES.1);
+        grow(&mut tree, text, self.syntax)?;
+        self.values_left = tree.limit().0;
+        Ok(tree.finish())
     }
 }
 
@@ -189,6 +188,26 @@ impl From<JsonError> for PayloadError {
             _ => error.to_string(),
         })
     }
+}
+
+/// Hands a record to `visitor` as it is read. A key that comes twice is visited twice.
+pub(crate) fn walk(payload: &[u8], visitor: &mut impl Visitor) -> Result<(), PayloadError> {
+    let text = str::from_utf8(payload)
+        .map_err(|it| PayloadError::new(format!("byte {} is not UTF-8", it.valid_up_to())))?;
+    let mut parser = Parser::new(text, Syntax::Payload, visitor);
+    parser.run().map_err(|stop| match stop {
+        Stop::Syntax(reason) => parser.error(reason).into(),
+        Stop::Refused(error) => error,
+    })
+}
+
+fn grow(tree: &mut Tree, text: &str, syntax: Syntax) -> Result<(), JsonError> {
+    let (_, too_many) = tree.limit();
+    let mut parser = Parser::new(text, syntax, tree);
+    parser.run().map_err(|stop| match stop {
+        Stop::Syntax(reason) => parser.error(reason),
+        Stop::Refused(_) => parser.error(too_many),
+    })
 }
 
 fn print_parts<'a>(
@@ -235,184 +254,4 @@ fn print_text(text: &str, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         }?;
     }
     out.write_char('"')
-}
-
-struct Parser<'a> {
-    rest: &'a str,
-    comments: bool,
-}
-
-type Parsed<T> = Result<T, &'static str>;
-
-impl<'a> Parser<'a> {
-    fn run(text: &'a str, comments: bool) -> Result<Json, JsonError> {
-        let mut parser = Self {
-            rest: text,
-            comments,
-        };
-        let value = parser.value(0).and_then(|value| {
-            parser.skip_space();
-            let whole = parser.rest.is_empty();
-            whole.then_some(value).ok_or("text follows the value")
-        });
-        value.map_err(|reason| {
-            let before = text.split_at(text.len() - parser.rest.len()).0;
-            JsonError {
-                line: before.split('\n').count(),
-                column: before.chars().rev().take_while(|it| *it != '\n').count() + 1,
-                reason,
-            }
-        })
-    }
-
-    fn value(&mut self, depth: usize) -> Parsed<Json> {
-        if depth > MAX_NESTING {
-            return Err("it has too many levels");
-        }
-        self.skip_space();
-        match self.rest.as_bytes().first() {
-            Some(b'{') => self.object(depth + 1),
-            Some(b'[') => self.array(depth + 1),
-            Some(b'"') => Ok(Json::Text(self.text()?.into_owned())),
-            Some(b'-' | b'0'..=b'9') => self.number(),
-            _ if self.take("null") => Ok(Json::Null),
-            _ if self.take("true") => Ok(Json::Bool(true)),
-            _ if self.take("false") => Ok(Json::Bool(false)),
-            Some(_) => Err("expected a value"),
-            None => Err("the text ends early"),
-        }
-    }
-
-    fn array(&mut self, depth: usize) -> Parsed<Json> {
-        self.take("[");
-        let mut items = Vec::new();
-        while !self.take("]") {
-            if !items.is_empty() && !self.take(",") {
-                return Err("expected , or ]");
-            }
-            items.push(self.value(depth)?);
-        }
-        Ok(Json::Array(items))
-    }
-
-    fn object(&mut self, depth: usize) -> Parsed<Json> {
-        self.take("{");
-        let mut members: Vec<(String, Json)> = Vec::new();
-        let mut places = BTreeMap::new();
-        while !self.take("}") {
-            if !members.is_empty() && !self.take(",") {
-                return Err("expected , or }");
-            }
-            let key = self.text()?;
-            if !self.take(":") {
-                return Err("expected :");
-            }
-            let value = self.value(depth)?;
-            let place = *places.entry(key.clone()).or_insert(members.len());
-            match members.get_mut(place) {
-                Some(member) => member.1 = value,
-                None => members.push((key.into_owned(), value)),
-            }
-        }
-        Ok(Json::Object(members))
-    }
-
-    fn text(&mut self) -> Parsed<Cow<'a, str>> {
-        if !self.take("\"") {
-            return Err("expected a key in double quotes");
-        }
-        let mut text = String::new();
-        loop {
-            let special = |it: u8| matches!(it, b'"' | b'\\' | ..b' ');
-            let end = self.rest.bytes().position(special);
-            let (plain, rest) = self.rest.split_at(end.ok_or("the string has no end")?);
-            self.rest = rest;
-            if let Some(rest) = rest.strip_prefix('"') {
-                self.rest = rest;
-                return Ok(match text.is_empty() {
-                    true => Cow::Borrowed(plain),
-                    false => Cow::Owned(text + plain),
-                });
-            }
-            self.rest = rest
-                .strip_prefix('\\')
-                .ok_or("a control character needs an escape")?;
-            text.push_str(plain);
-            text.push(self.escape().ok_or("a wrong escape")?);
-        }
-    }
-
-    fn escape(&mut self) -> Option<char> {
-        let (letter, rest) = self.rest.split_at_checked(1)?;
-        self.rest = rest;
-        Some(match letter {
-            "\"" | "\\" | "/" => letter.chars().next()?,
-            "n" => '\n',
-            "r" => '\r',
-            "t" => '\t',
-            "b" => '\u{8}',
-            "f" => '\u{c}',
-            "u" => {
-                let first = self.code_unit()?;
-                char::from_u32(first.into()).or_else(|| {
-                    self.rest = self.rest.strip_prefix("\\u")?;
-                    char::decode_utf16([first, self.code_unit()?]).next()?.ok()
-                })?
-            }
-            _ => return None,
-        })
-    }
-
-    fn code_unit(&mut self) -> Option<u16> {
-        let (digits, rest) = self.rest.split_at_checked(4)?;
-        self.rest = rest;
-        let unit = u16::from_str_radix(digits, 16).ok();
-        unit.filter(|_| !digits.starts_with('+'))
-    }
-
-    fn number(&mut self) -> Parsed<Json> {
-        fn digits(text: &str) -> Parsed<&str> {
-            let rest = text.trim_start_matches(|it: char| it.is_ascii_digit());
-            (rest.len() < text.len())
-                .then_some(rest)
-                .ok_or("a wrong number")
-        }
-        let rest = self.rest.strip_prefix('-').unwrap_or(self.rest);
-        let mut rest = rest.strip_prefix('0').map_or_else(|| digits(rest), Ok)?;
-        if let Some(fraction) = rest.strip_prefix('.') {
-            rest = digits(fraction)?;
-        }
-        if let Some(exponent) = rest.strip_prefix(['e', 'E']) {
-            rest = digits(exponent.strip_prefix(['+', '-']).unwrap_or(exponent))?;
-        }
-        let (number, rest) = self.rest.split_at(self.rest.len() - rest.len());
-        self.rest = rest;
-        Ok(Json::Number(number.to_owned()))
-    }
-
-    /// Skips space, and then `word` if it is there.
-    fn take(&mut self, word: &str) -> bool {
-        self.skip_space();
-        let rest = self.rest.strip_prefix(word);
-        self.rest = rest.unwrap_or(self.rest);
-        rest.is_some()
-    }
-
-    fn skip_space(&mut self) {
-        loop {
-            self.rest = self.rest.trim_start_matches([' ', '\t', '\n', '\r']);
-            if !self.comments {
-                return;
-            }
-            let block = self
-                .rest
-                .strip_prefix("/*")
-                .and_then(|it| it.split_once("*/"));
-            self.rest = match (block, self.rest.strip_prefix("//")) {
-                (Some((_, rest)), _) => rest,
-                (None, Some(line)) => line.split_once('\n').map_or("", |it| it.1),
-                (None, None) => return,
-            };
-        }
-    }
 }

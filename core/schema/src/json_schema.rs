@@ -14,11 +14,8 @@ mod tests;
 mod validate;
 
 use self::node::Graph;
-use crate::json::Json;
-use crate::walk::Ignore;
-use crate::{
-    Budget, Direction, Finding, Import, PayloadError, Policy, Rules, SchemaError, Visitor,
-};
+use crate::json::{Json, SchemaTexts, Syntax};
+use crate::{Budget, Direction, Finding, Import, PayloadError, Policy, Rules, SchemaError};
 
 /// One document, with the parts of its imports that it reaches.
 #[derive(Debug)]
@@ -35,13 +32,16 @@ impl Schema {
         imports: &[Import<'_>],
         rules: Rules,
     ) -> Result<Self, SchemaError> {
-        let mut root = Json::parse(text).map_err(|it| SchemaError(it.to_string()))?;
+        let mut texts = SchemaTexts::new(Syntax::Strict);
+        let mut root = texts
+            .parse(text)
+            .map_err(|it| SchemaError(it.to_string()))?;
         let text = root.to_string();
         root.sort_keys();
         let mut imported = Vec::new();
         for Import { name, text } in imports {
             let fault = |it| SchemaError(format!("in {}: {it}", crate::error::shortened(name)));
-            let mut json = Json::parse(text).map_err(fault)?;
+            let mut json = texts.parse(text).map_err(fault)?;
             json.sort_keys();
             imported.push((*name, json));
         }
@@ -78,42 +78,22 @@ impl Schema {
         compare::refusals(&self.graph, &writer.graph, direction, policy)
     }
 
-    pub(crate) fn walk(
-        &self,
-        payload: &[u8],
-        budget: &mut Budget,
-        visitor: &mut impl Visitor,
-    ) -> Result<(), PayloadError> {
-        parse_payload(payload)?.walk(0, budget, visitor)
-    }
-
     pub(crate) fn encode(
         &self,
         json: &str,
         budget: &mut Budget,
         out: &mut Vec<u8>,
     ) -> Result<(), PayloadError> {
-        let json = Json::parse(json)?;
-        out.extend(json.to_string().into_bytes());
-        self.check(json, budget)
+        let compact = Json::parse(json)?.to_string();
+        out.extend_from_slice(compact.as_bytes());
+        self.validate(compact.as_bytes(), budget)
     }
 
     pub(crate) fn validate(&self, payload: &[u8], budget: &mut Budget) -> Result<(), PayloadError> {
-        self.check(parse_payload(payload)?, budget)
-    }
-
-    fn check(&self, mut json: Json, budget: &mut Budget) -> Result<(), PayloadError> {
-        json.walk(0, budget, &mut Ignore)?;
+        let mut json = Json::of_payload(payload)?;
         json.sort_keys();
         validate::payload(&self.graph, &json, budget)
     }
-}
-
-fn parse_payload(payload: &[u8]) -> Result<Json, PayloadError> {
-    let text = str::from_utf8(payload);
-    let text =
-        text.map_err(|it| PayloadError::new(format!("byte {} is not UTF-8", it.valid_up_to())))?;
-    Ok(Json::parse(text)?)
 }
 
 /// The value under `key`, in an object whose keys are sorted.

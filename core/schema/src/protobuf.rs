@@ -25,6 +25,7 @@ use prost::Message as _;
 use self::descriptor::File;
 use self::options::Options;
 use self::print::Style;
+use self::read::Parts;
 use self::types::{MessageId, Types};
 use crate::json::Json;
 use crate::{Budget, Direction, Finding, Import, PayloadError, Rules, SchemaError, Visitor};
@@ -46,15 +47,17 @@ impl Schema {
         rules: Rules,
     ) -> Result<Self, SchemaError> {
         // A descriptor is stored as text. To start from that text makes it the same schema now and after a restart.
-        let text = match read::descriptor(text)? {
+        let mut parts = Parts::default();
+        let text = match read::descriptor(text, &mut parts)? {
             Some(mut file) => {
-                let (_, options) = resolve(&mut file, imports, rules)?;
+                let (_, options) = resolve(&mut file, imports, rules, parts)?;
                 print::file(&file, &options, Style::AsDeclared)?
             }
             None => text.to_owned(),
         };
-        let mut file = read::text(&text)?;
-        let (types, options) = resolve(&mut file, imports, rules)?;
+        let mut parts = Parts::default();
+        let mut file = read::text(&text, &mut parts)?;
+        let (types, options) = resolve(&mut file, imports, rules, parts)?;
         file.move_map_entries_last();
         file.each_options(&mut |target, scope, bytes| options.interpret(target, scope, bytes));
         Ok(Self {
@@ -86,7 +89,11 @@ impl Schema {
     }
 
     pub(crate) fn record_name(&self, message: &[u32]) -> Option<String> {
-        Some(self.types[self.types.at(message)?].name.clone())
+        Some(self.types[*self.types.at(message).first()?].name.clone())
+    }
+
+    pub(crate) fn record_name_of(&self, message: &[u32], payload: &[u8]) -> Option<String> {
+        Some(self.types[self.root(message, payload).ok()?].name.clone())
     }
 
     pub(crate) fn message(&self, name: &str) -> Option<Vec<u32>> {
@@ -108,7 +115,13 @@ impl Schema {
         budget: &mut Budget,
         visitor: &mut impl Visitor,
     ) -> Result<(), PayloadError> {
-        walk::payload(&self.types, self.root(message)?, payload, budget, visitor)
+        walk::payload(
+            &self.types,
+            self.root(message, payload)?,
+            payload,
+            budget,
+            visitor,
+        )
     }
 
     pub(crate) fn encode(
@@ -118,17 +131,33 @@ impl Schema {
         budget: &mut Budget,
         out: &mut Vec<u8>,
     ) -> Result<(), PayloadError> {
-        let root = self.root(message)?;
+        let root = *self
+            .types
+            .at(message)
+            .first()
+            .ok_or_else(|| no_such(message))?;
         encode::payload(&self.types, root, &Json::parse(json)?, budget, out)
     }
 
-    fn root(&self, message: &[u32]) -> Result<MessageId, PayloadError> {
-        self.types.at(message).ok_or_else(|| {
-            PayloadError::new(format!(
-                "the schema has no message with the indexes {message:?}"
-            ))
-        })
+    /// The message of a record. If its indexes can mean several, it is the first that has all fields of the payload.
+    fn root(&self, message: &[u32], payload: &[u8]) -> Result<MessageId, PayloadError> {
+        match self.types.at(message).as_slice() {
+            [] => Err(no_such(message)),
+            [only] => Ok(*only),
+            all @ [first, ..] => {
+                let fitting = all
+                    .iter()
+                    .find(|it| walk::fits_exactly(&self.types, **it, payload));
+                Ok(*fitting.unwrap_or(first))
+            }
+        }
     }
+}
+
+fn no_such(message: &[u32]) -> PayloadError {
+    PayloadError::new(format!(
+        "the schema has no message with the indexes {message:?}"
+    ))
 }
 
 /// Writes full names into `file`. Gives the types of its payloads, and those of its options.
@@ -136,8 +165,9 @@ fn resolve(
     file: &mut File,
     imports: &[Import<'_>],
     rules: Rules,
+    parts: Parts,
 ) -> Result<(Types, Options), SchemaError> {
-    let mut imported = read::imports(file, imports, rules)?;
+    let mut imported = read::imports(file, imports, rules, parts)?;
     let (types, _) = link::link(file, &mut imported, rules)?;
     let mut has_options = false;
     file.each_options(&mut |_, _, _| has_options = true);

@@ -6,13 +6,13 @@ use crate::compatibility::{Direction, Finding, Policy};
 use crate::error::{PayloadError, SchemaError};
 use crate::form::JsonWriter;
 use crate::walk::{Budget, Ignore, Visitor};
-use crate::{avro, json_schema, protobuf};
+use crate::{avro, json, json_schema, protobuf};
 pub use pick::Picker;
 
 /// The longest text of one schema.
 pub const MAX_SCHEMA_BYTES: usize = 1 << 20;
 /// The most text in all imports of one schema together.
-pub const MAX_IMPORTED_BYTES: usize = 8 << 20;
+pub const MAX_IMPORTED_BYTES: usize = 4 << 20;
 
 /// A parsed schema with all that it imports. Threads can share it.
 #[derive(Debug)]
@@ -148,6 +148,15 @@ impl Schema {
         }
     }
 
+    /// As [`Self::record_name`], for a record. Clients count nested messages in different ways, so the payload can decide.
+    #[must_use]
+    pub fn record_name_of(&self, message: &[u32], payload: &[u8]) -> Option<String> {
+        match &self.0 {
+            Parsed::Protobuf(it) => it.record_name_of(message, payload),
+            Parsed::Avro(_) | Parsed::Json(_) => self.record_name(message),
+        }
+    }
+
     /// The indexes of the Protobuf message with this name, which may lack the package.
     #[must_use]
     pub fn message(&self, name: &str) -> Option<Vec<u32>> {
@@ -210,7 +219,7 @@ impl Schema {
         match &self.0 {
             Parsed::Avro(it) => it.walk(payload, budget, visitor),
             Parsed::Protobuf(it) => it.walk(message, payload, budget, visitor),
-            Parsed::Json(it) => it.walk(payload, budget, visitor),
+            Parsed::Json(_) => json::walk(payload, visitor),
         }
     }
 
@@ -219,7 +228,7 @@ impl Schema {
     /// # Errors
     /// As [`Self::walk`].
     pub fn validate(&self, message: &[u32], payload: &[u8]) -> Result<(), PayloadError> {
-        let budget = &mut Budget::for_payload(payload.len());
+        let budget = &mut self.budget(payload);
         match &self.0 {
             Parsed::Json(it) => it.validate(payload, budget),
             Parsed::Avro(_) | Parsed::Protobuf(_) => {
@@ -239,7 +248,7 @@ impl Schema {
         out: &mut Vec<u8>,
     ) -> Result<(), PayloadError> {
         let start = out.len();
-        let budget = &mut Budget::for_payload(payload.len());
+        let budget = &mut self.budget(payload);
         let mut writer = JsonWriter::new(out, budget.output_bytes());
         self.walk(message, payload, budget, &mut writer)
             .inspect_err(|_| out.truncate(start))
@@ -257,7 +266,7 @@ impl Schema {
         out: &mut Vec<u8>,
     ) -> Result<(), PayloadError> {
         let start = out.len();
-        let budget = &mut Budget::for_payload(payload.len());
+        let budget = &mut self.budget(payload);
         let mut writer = JsonWriter::new(out, budget.output_bytes());
         writer.is_native = true;
         self.walk(message, payload, budget, &mut writer)
@@ -294,6 +303,15 @@ impl Schema {
             return Err(PayloadError::new("Avro's JSON needs an Avro schema"));
         };
         it.encode_avro_json(json, &Budget::for_payload(json.len()), out)
+    }
+
+    /// The budget for a [`Self::walk`] over `payload`.
+    #[must_use]
+    pub fn budget(&self, payload: &[u8]) -> Budget {
+        match self.0 {
+            Parsed::Avro(_) => Budget::for_avro(payload.len()),
+            Parsed::Protobuf(_) | Parsed::Json(_) => Budget::for_payload(payload.len()),
+        }
     }
 }
 

@@ -1,9 +1,23 @@
 //! What all formats share: JSON, numbers, times, framing and levels.
 
+mod levels;
+
 use proptest::prelude::*;
 
 use crate::json::Json;
-use crate::{Check, Format, Framed, Guid, Level, Rules, Schema, SchemaId, Unit, decimal, time};
+use crate::{Format, Framed, Guid, Import, Rules, Schema, SchemaId, Unit, decimal, time};
+
+/// What `write` appends. If it refuses, it appends nothing.
+fn written(write: impl FnOnce(&mut Vec<u8>) -> Option<()>) -> Option<String> {
+    let mut out = Vec::new();
+    let done = write(&mut out);
+    assert_eq!(done.is_none(), out.is_empty());
+    done.map(|()| String::from_utf8(out).unwrap())
+}
+
+fn digits(unscaled: &[u8], scale: u32) -> Option<String> {
+    written(|out| decimal::write(unscaled, scale, out))
+}
 
 #[test]
 fn json_keeps_order_and_digits() {
@@ -49,18 +63,36 @@ fn numbers_are_scaled_only_without_loss() {
         assert_eq!(scaled(wrong, 2), None, "{wrong}");
     }
     assert_eq!(decimal::integer("-1.0e3"), Some(-1_000));
-    assert_eq!(decimal::format(&[0xfb], 3).unwrap(), "-0.005");
-    assert_eq!(decimal::format(&[1; 513], 0), None);
+    assert_eq!(digits(&[0xfb], 3).unwrap(), "-0.005");
+    assert_eq!(digits(&[1; 513], 0), None);
 }
 
 #[test]
 fn times_have_the_digits_of_their_unit() {
-    let micros = |count| time::format_timestamp(count, Unit::Micros);
+    let micros = |count| written(|out| time::write_timestamp(count, Unit::Micros, out));
     assert_eq!(micros(-1).unwrap(), "1969-12-31T23:59:59.999999");
     assert_eq!(micros(i64::MAX.into()), None);
-    assert_eq!(time::format_date(-719_162).unwrap(), "0001-01-01");
-    assert_eq!(time::format_date(-719_163), None);
-    assert_eq!(time::format_time(86_400_000, Unit::Millis), None);
+    assert_eq!(
+        written(|out| time::write_date(-719_162, out)).unwrap(),
+        "0001-01-01"
+    );
+    assert_eq!(written(|out| time::write_date(-719_163, out)), None);
+    assert_eq!(
+        written(|out| time::write_date(2_932_896, out)).unwrap(),
+        "9999-12-31"
+    );
+    assert_eq!(written(|out| time::write_date(2_932_897, out)), None);
+    for count in [-1, 86_400_000] {
+        assert_eq!(
+            written(|out| time::write_time(count, Unit::Millis, out)),
+            None
+        );
+    }
+    // Every day of four centuries, each at another time.
+    for ms in (0..146_097).map(|day| day * 86_400_000 + day * 591) {
+        let ours = written(|out| time::write_timestamp(ms.into(), Unit::Millis, out));
+        assert_eq!(ours.unwrap() + "Z", chronik_model::calendar::format(ms));
+    }
     let parse = |text| time::parse_timestamp(text, Unit::Millis);
     assert_eq!(parse("1970-01-01 02:00:01.5000+02:00"), Some(1_500));
     assert_eq!(parse("1970-01-01T00:00:00.0001Z"), None);
@@ -101,6 +133,12 @@ fn framing_is_before_the_payload_or_in_a_header() {
         Format::Protobuf,
         Some("7 [2] [0, 9]"),
     );
+    check(
+        None,
+        &[0, 0, 0, 0, 7, 2, 32],
+        Format::Protobuf,
+        Some("7 [16] []"),
+    );
     check(None, &[0, 0, 0, 0, 7], Format::Protobuf, None);
     check(None, &[0, 0, 0, 0, 7, 1], Format::Protobuf, None);
     check(
@@ -122,30 +160,22 @@ fn a_guid_has_its_dashes_in_place() {
 }
 
 #[test]
-fn a_level_says_which_versions_object() {
-    let schema =
-        |name| Schema::parse(Format::Avro, &format!("\"{name}\""), &[], Rules::New).unwrap();
-    let objector = |level, earlier: [&'static str; 2]| {
-        let check = Check {
-            level,
-            ..Check::default()
-        };
-        check
-            .refusal(&schema("long"), earlier.map(schema))
-            .map(|it| it.0)
-    };
-    let all = |earlier| Level::ALL.map(|level| objector(level, earlier));
-    let (no, first, second) = (None, Some(0), Some(1));
-    assert_eq!(all(["long", "int"]), [no, no, no, no, second, no, second]);
-    assert_eq!(all(["long", "float"]), [no, no, second, no, no, no, second]);
-    assert_eq!(
-        all(["int", "float"]),
-        [no, no, second, first, first, first, first]
-    );
-    assert_eq!(
-        Level::from_name("full_transitive"),
-        Some(Level::FullTransitive)
-    );
+fn a_schema_and_its_references_share_one_limit_of_values() {
+    let text = format!(r#"{{"type":"null","x":[{}0]}}"#, "0,".repeat(60_000));
+    for format in [Format::Avro, Format::Json] {
+        let parse = |imports| Schema::parse(format, &text, imports, Rules::Stored);
+        let imports = [Import {
+            name: "a",
+            text: &text,
+        }];
+        assert!(parse(&[]).is_ok());
+        assert!(
+            parse(&imports)
+                .unwrap_err()
+                .0
+                .ends_with("have at most 100000 values")
+        );
+    }
 }
 
 #[test]
@@ -170,12 +200,12 @@ proptest! {
     #[test]
     fn decimals_come_back(number: i128, shift in 0..127_u32, scale in 0..45_u32) {
         let number = number >> shift;
-        let text = decimal::format(&number.to_be_bytes(), scale).unwrap();
+        let text = digits(&number.to_be_bytes(), scale).unwrap();
         let wide = [&[if number < 0 { 0xff } else { 0 }][..], &number.to_be_bytes()].concat();
-        prop_assert_eq!(&decimal::format(&wide, scale).unwrap(), &text);
+        prop_assert_eq!(&digits(&wide, scale).unwrap(), &text);
         prop_assert_eq!(text.replace('.', "").parse(), Ok(number));
-        let (negative, digits) = decimal::scaled(&text, scale).unwrap();
-        let bytes = decimal::unscaled(negative, &digits);
+        let (negative, scaled) = decimal::scaled(&text, scale).unwrap();
+        let bytes = decimal::unscaled(negative, &scaled);
         let bits = 129 - (if number < 0 { !number } else { number }).leading_zeros() as usize;
         prop_assert_eq!(&bytes, &number.to_be_bytes()[16 - bits.div_ceil(8)..]);
     }

@@ -3,8 +3,8 @@
 use chronik_model::calendar;
 
 const DAY_S: i64 = 86_400;
-/// The seconds since 1970 of the years 1 to 9999.
-const YEARS_S: std::ops::Range<i64> = -62_135_596_800..253_402_300_800;
+/// The days since 1970 of the years 1 to 9999.
+const YEARS_DAYS: std::ops::Range<i32> = -719_162..2_932_897;
 
 /// What a time counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,25 +36,51 @@ impl Unit {
     }
 }
 
-/// `2026-12-24T10:00:00.000` with the digits of the unit, and without a zone. `None` outside the years 1 to 9999.
-pub(crate) fn format_timestamp(count: i128, unit: Unit) -> Option<String> {
-    let seconds = i64::try_from(count.div_euclid(unit.per_second())).ok();
-    let text = calendar::format(seconds.filter(|it| YEARS_S.contains(it))? * 1_000);
-    let (whole, _) = text.split_once('.')?;
-    let (fraction, digits) = (count.rem_euclid(unit.per_second()), unit.digits());
-    Some(format!("{whole}.{fraction:0digits$}"))
+/// Appends `2026-12-24T10:00:00.000` with the digits of the unit, and without a zone. `None` outside the years 1 to 9999.
+pub(crate) fn write_timestamp(count: i128, unit: Unit, out: &mut Vec<u8>) -> Option<()> {
+    let per_day = i128::from(DAY_S) * unit.per_second();
+    let days = i32::try_from(count.div_euclid(per_day)).ok()?;
+    write_date(days, out)?;
+    out.push(b'T');
+    write_time(
+        i64::try_from(count - i128::from(days) * per_day).ok()?,
+        unit,
+        out,
+    )
 }
 
-/// `2026-12-24`.
-pub(crate) fn format_date(days: i32) -> Option<String> {
-    let text = format_timestamp(i128::from(i64::from(days) * DAY_S * 1_000), Unit::Millis)?;
-    Some(text.split_once('T')?.0.to_owned())
+/// Appends `2026-12-24`. `None` outside the years 1 to 9999.
+pub(crate) fn write_date(days: i32, out: &mut Vec<u8>) -> Option<()> {
+    // Days since 0000-03-01, so that the leap day ends a year. Four centuries have 146,097 days, and four years 1,461.
+    let days = i64::from(Some(days).filter(|it| YEARS_DAYS.contains(it))?) + 719_468;
+    let (century, day) = ((4 * days + 3) / 146_097, (4 * days + 3) % 146_097 / 4);
+    let (year, day) = ((4 * day + 3) / 1_461, (4 * day + 3) % 1_461 / 4);
+    let (month, day) = ((5 * day + 2) / 153 + 2, (5 * day + 2) % 153 / 5);
+    write_digits("", 100 * century + year + month / 12, 4, out);
+    write_digits("-", month % 12 + 1, 2, out);
+    write_digits("-", day + 1, 2, out);
+    Some(())
 }
 
-/// `10:00:00.000`. `None` outside of one day.
-pub(crate) fn format_time(count: i64, unit: Unit) -> Option<String> {
-    let text = format_timestamp(count.into(), unit)?;
-    Some(text.strip_prefix("1970-01-01T")?.to_owned())
+/// Appends `10:00:00.000`. `None` outside of one day.
+pub(crate) fn write_time(count: i64, unit: Unit, out: &mut Vec<u8>) -> Option<()> {
+    let per_second = i64::try_from(unit.per_second()).ok()?;
+    let seconds = Some(count.div_euclid(per_second)).filter(|it| (0..DAY_S).contains(it))?;
+    write_digits("", seconds / 3_600, 2, out);
+    write_digits(":", seconds / 60 % 60, 2, out);
+    write_digits(":", seconds % 60, 2, out);
+    write_digits(".", count % per_second, unit.digits(), out);
+    Some(())
+}
+
+#[inline]
+fn write_digits(before: &str, mut number: i64, width: usize, out: &mut Vec<u8>) {
+    out.extend_from_slice(before.as_bytes());
+    out.resize(out.len() + width, b'0');
+    for digit in out.iter_mut().rev().take(width) {
+        *digit += (number % 10).to_le_bytes()[0];
+        number /= 10;
+    }
 }
 
 /// The units since 1970 of `2026-12-24T10:00:00.5+02:00`. Without a zone it is UTC. `None` also if digits would be lost.

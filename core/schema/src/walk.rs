@@ -8,6 +8,8 @@ pub const MAX_DEPTH: usize = 64;
 
 /// Every payload may take so many steps: nulls, empty records and defaults have no bytes.
 const BASE_STEPS: u64 = 1 << 16;
+/// The same in Avro, which has no defaults in a payload. A batch can hold 100,000 records that each take them all.
+const AVRO_BASE_STEPS: u64 = 1 << 10;
 const STEPS_PER_BYTE: u64 = 64;
 const BASE_OUTPUT_BYTES: usize = 1 << 20;
 /// A byte can stand for a field with a long name, and a symbol.
@@ -109,6 +111,18 @@ impl Budget {
             steps: BASE_STEPS.saturating_add((bytes as u64).saturating_mul(STEPS_PER_BYTE)),
             output_bytes: BASE_OUTPUT_BYTES + output_bytes.min(MAX_OUTPUT_BYTES),
         }
+    }
+
+    /// The budget for an Avro payload of this length.
+    pub(crate) fn for_avro(bytes: usize) -> Self {
+        let mut budget = Self::for_payload(bytes);
+        budget.steps -= BASE_STEPS - AVRO_BASE_STEPS;
+        budget
+    }
+
+    /// The steps that are left.
+    pub(crate) const fn steps(&self) -> u64 {
+        self.steps
     }
 
     /// The most bytes that may be made of the payload.

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::logical::Logical;
 use super::{Body, Definition, Field, Kind, Name, Node, Primitive, Properties, Schema};
 use crate::error::{PayloadError, SchemaError, shortened};
-use crate::json::Json;
-use crate::schema::{Import, MAX_IMPORTED_BYTES, Rules};
+use crate::json::{Json, SchemaTexts, Syntax};
+use crate::schema::{Import, Rules};
 use crate::walk::MAX_DEPTH;
 
 /// The most bytes in all full names that a schema spells or implies. Each short name repeats its namespace.
-const MAX_NAME_BYTES: usize = MAX_IMPORTED_BYTES;
+const MAX_NAME_BYTES: usize = 2 << 20;
 const TYPE_KEYS: [&str; 10] = [
     "type",
     "name",
@@ -30,6 +30,7 @@ type Parsed<T> = Result<T, PayloadError>;
 
 struct Parser {
     rules: Rules,
+    texts: SchemaTexts,
     /// The index of each name that was used or defined.
     indexes: BTreeMap<Name, usize>,
     /// The definitions that have ended. A name may be used before.
@@ -52,6 +53,7 @@ impl Schema {
     ) -> Result<Self, SchemaError> {
         let mut parser = Parser {
             rules: Rules::Stored,
+            texts: SchemaTexts::new(Syntax::Comments),
             indexes: BTreeMap::new(),
             definitions: BTreeMap::new(),
             name_bytes: 0,
@@ -68,7 +70,7 @@ impl Schema {
                 imported.push(index);
             }
         }
-        let first_own = parser.indexes.len();
+        let (first_own, after_imports) = (parser.indexes.len(), parser.texts.clone());
         parser.rules = rules;
         let root = parser.document(text)?;
         let schema = Self {
@@ -79,14 +81,16 @@ impl Schema {
         if rules == Rules::New {
             schema.check_defaults(first_own)?;
         }
-        schema.check_printable(rules)?;
+        schema.check_printable(rules, &after_imports)?;
         Ok(schema)
     }
 }
 
 impl Parser {
     fn document(&mut self, text: &str) -> Result<Node, SchemaError> {
-        let mut json = Json::parse_with_comments(text)
+        let mut json = self
+            .texts
+            .parse(text)
             .map_err(|error| SchemaError(format!("the schema is {error}")))?;
         super::print::respell_numbers(&mut json);
         let top = Place {

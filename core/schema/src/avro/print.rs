@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::logical::Logical;
 use super::{Body, Definition, Field, Kind, Name, Node, Properties, Schema};
 use crate::error::SchemaError;
-use crate::json::Json;
+use crate::json::{Json, SchemaTexts};
 use crate::schema::{MAX_SCHEMA_BYTES, Rules};
 use crate::walk::MAX_DEPTH;
 
@@ -38,7 +38,11 @@ impl Schema {
 
     /// A type is written out where it is first used. So the text can be deeper and longer than what was parsed, and a
     /// registry must not store what it can not load.
-    pub(super) fn check_printable(&self, rules: Rules) -> Result<(), SchemaError> {
+    pub(super) fn check_printable(
+        &self,
+        rules: Rules,
+        texts: &SchemaTexts,
+    ) -> Result<(), SchemaError> {
         let too_deep = || SchemaError(format!("the schema has more than {MAX_DEPTH} levels"));
         for normalize in [false]
             .into_iter()
@@ -51,7 +55,10 @@ impl Schema {
                     text.len()
                 )));
             }
-            Json::parse(&text).ok().ok_or_else(too_deep)?;
+            let again = texts.clone().parse(&text);
+            again.map_err(|it| {
+                SchemaError(format!("the schema can not be stored: {}", it.reason))
+            })?;
         }
         Ok(())
     }

@@ -202,16 +202,15 @@ impl<'a> Resolver<'a> {
         self.spend(ENTRY_STEPS * (symbols.len() + written.len()));
         let known: BTreeSet<_> = symbols.iter().collect();
         let missing = written.iter().filter(|it| !known.contains(it));
-        let missing = shortened(&missing.map(|it| &**it).collect::<Vec<_>>().join(", "));
-        if written.iter().all(|it| known.contains(it))
-            || default.is_some_and(|it| known.contains(it))
-        {
+        let missing: Vec<_> = missing.take(MAX_FINDINGS).map(|it| shortened(it)).collect();
+        if missing.is_empty() || default.is_some_and(|it| known.contains(it)) {
             return None;
         }
         let advice = match self.direction {
             Direction::Backward => "keep the symbols, or give the enum a \"default\"",
             Direction::Forward => "first register the old symbols with a \"default\" for the enum",
         };
+        let missing = shortened(&missing.join(", "));
         let reason = format!("the {} enum lacks {missing}", self.direction.words().0);
         Some(self.finding("MISSING_ENUM_SYMBOLS", reason, advice))
     }

@@ -392,6 +392,8 @@ fn a_few_bytes_can_not_cause_much_work() {
         "{'type':'array','items':'null'}",
         &[128, 128, 128, 128, 128, 128, 128, 128, 128, 1],
     );
+    // 60,000 nulls, in each record of a batch.
+    is_over("{'type':'array','items':'null'}", &[0xc0, 0xa9, 7, 0]);
     is_over(LIST, &[2; 10_000]);
     is_over(&field("'R'"), &[]);
     let long = record(&format!(

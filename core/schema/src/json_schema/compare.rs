@@ -16,7 +16,9 @@ use crate::{Direction, Finding, Policy};
 /// The most work of one comparison. A step is a look at a verdict, a name or a value.
 const MAX_STEPS: u64 = 4_000_000;
 /// What a pair costs that is judged. It bounds their count, and so the memory.
-const STEPS_PER_PAIR: u64 = 16;
+const STEPS_PER_PAIR: u64 = 48;
+/// What it costs to note that a pair relies on another.
+const STEPS_PER_ASKER: u64 = 7;
 /// Pairs that lie deeper wait in a queue, so the stack does not grow with the schema.
 const MAX_RECURSION: usize = 24;
 /// A longer path of a finding loses its start.
@@ -128,7 +130,10 @@ impl<'a> Search<'a> {
             }
         }
         match self.verdicts.get_mut(&pair) {
-            Some(Some(askers)) => askers.push(asker),
+            Some(Some(askers)) => {
+                askers.push(asker);
+                self.spend(STEPS_PER_ASKER);
+            }
             Some(None) => return false,
             None => {}
         }

@@ -8,6 +8,8 @@ use crate::json::Json;
 
 const MAX_RESOURCES: usize = 10_000;
 const MAX_URI_BYTES: usize = 2_048;
+/// A short `$id` repeats the URI of the part around it.
+const MAX_BYTES_OF_ALL_URIS: usize = 1 << 20;
 
 /// The keywords that hold a schema or a list of them.
 const HOLD_SCHEMAS: [&str; 16] = [
@@ -68,6 +70,7 @@ pub(super) struct Documents<'a> {
     anchors: BTreeMap<usize, BTreeMap<&'a str, Place<'a>>>,
     /// Each `$dynamicAnchor`, and `$recursiveAnchor` under the empty name.
     dynamic: Vec<(&'a str, Place<'a>)>,
+    uri_bytes: usize,
 }
 
 impl<'a> Documents<'a> {
@@ -130,6 +133,13 @@ impl<'a> Documents<'a> {
         self.follow(start, pointer).or_else(older)
     }
 
+    /// Whether the `$schema` of `root` is an import whose vocabularies leave out the keywords that validate.
+    pub(super) fn only_annotates(&self, root: Place<'a>) -> bool {
+        let dialect = member(root.json, "$schema").and_then(|it| self.find(root, it.as_str()?));
+        let vocabularies = dialect.and_then(|it| member(it.json, "$vocabulary")?.as_object());
+        vocabularies.is_some_and(|all| !all.iter().any(|it| it.0.ends_with("/vocab/validation")))
+    }
+
     /// The URI and the JSON pointer of `json`, for an error. It searches all documents.
     pub(super) fn locate(&self, json: &Json) -> String {
         let mut found = self.resources.iter().enumerate();
@@ -168,9 +178,13 @@ impl<'a> Documents<'a> {
             .and_then(Draft::of)
             .unwrap_or(outer);
         let uri = join(&base, id(json, draft).0);
-        if self.resources.len() == MAX_RESOURCES || uri.len() > MAX_URI_BYTES {
+        self.uri_bytes += uri.len();
+        if self.resources.len() == MAX_RESOURCES
+            || uri.len() > MAX_URI_BYTES
+            || self.uri_bytes > MAX_BYTES_OF_ALL_URIS
+        {
             return Err(SchemaError(format!(
-                "a schema has at most {MAX_RESOURCES} parts with an $id, of at most {MAX_URI_BYTES} bytes each"
+                "a schema has at most {MAX_RESOURCES} parts with an $id, of at most {MAX_URI_BYTES} bytes each and {MAX_BYTES_OF_ALL_URIS} together"
             )));
         }
         let place = Place {

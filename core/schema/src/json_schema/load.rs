@@ -10,11 +10,13 @@ use super::node::{
     Arrays, Bounds, Combine, Graph, Id, Node, Numbers, Objects, Rest, Slot, Texts, canonical,
 };
 use super::number::Number;
-use super::pattern::Pattern;
+
 use crate::json::Json;
 use crate::{Rules, SchemaError, decimal};
 
-const MAX_NODES: usize = 100_000;
+const MAX_NODES: usize = 40_000;
+/// The most text of all values of `enum` and `const`. A `$ref` into one of them makes it count again.
+const MAX_VALUE_BYTES: usize = 2 << 20;
 const MAX_PATTERNS: usize = 2_000;
 /// The longest limit of a number. The highest double has 309 digits.
 const MAX_NUMBER_BYTES: usize = 400;
@@ -75,6 +77,21 @@ const KEYWORDS: [(&str, Draft, &[&str]); 9] = [
         &["minLength", "maxLength", "pattern"],
     ),
 ];
+/// The keywords that can ask something of a value, and that validation leaves out.
+const UNCHECKED: [&str; 3] = ["format", "contentEncoding", "contentMediaType"];
+/// The vocabulary "validation" has these, and all that begin with `min` or `max`.
+const VALIDATING: [&str; 10] = [
+    "type",
+    "enum",
+    "const",
+    "multipleOf",
+    "exclusiveMinimum",
+    "exclusiveMaximum",
+    "pattern",
+    "uniqueItems",
+    "required",
+    "dependentRequired",
+];
 const TYPES: [&str; 7] = [
     "array", "boolean", "integer", "null", "number", "object", "string",
 ];
@@ -99,6 +116,9 @@ pub(super) fn graph(
         patterns: BTreeMap::new(),
         open: Vec::new(),
         place: root,
+        is_partial: false,
+        only_annotates: documents.only_annotates(root),
+        value_bytes: 0,
         fault: None,
     };
     loader.id(root);
@@ -113,9 +133,13 @@ pub(super) fn graph(
     }
     while let Some((id, place)) = loader.open.pop() {
         loader.load(id, place);
-        if loader.graph.slots.len() > MAX_NODES || loader.patterns.len() > MAX_PATTERNS {
-            let reason =
-                format!("a schema has at most {MAX_NODES} parts and {MAX_PATTERNS} patterns");
+        if loader.graph.slots.len() > MAX_NODES
+            || loader.patterns.len() > MAX_PATTERNS
+            || loader.value_bytes > MAX_VALUE_BYTES
+        {
+            let reason = format!(
+                "a schema has at most {MAX_NODES} parts, {MAX_PATTERNS} patterns, and {MAX_VALUE_BYTES} bytes in enum and const"
+            );
             return Err(SchemaError(reason));
         }
     }
@@ -134,6 +158,10 @@ struct Loader<'a> {
     open: Vec<(Id, Place<'a>)>,
     /// The schema in hand.
     place: Place<'a>,
+    /// See [`Slot::is_partial`]. It is about the schema in hand.
+    is_partial: bool,
+    only_annotates: bool,
+    value_bytes: usize,
     /// The first value that is wrong. A stored schema loads as if it were not there.
     fault: Option<(&'a Json, String)>,
 }
@@ -164,6 +192,7 @@ impl<'a> Loader<'a> {
 
     fn load(&mut self, id: Id, place: Place<'a>) {
         self.place = place;
+        self.is_partial = UNCHECKED.iter().any(|it| self.get(it).is_some());
         let mut parts = self.parts();
         let mut node = match parts.len() {
             0 | 1 => parts.pop().unwrap_or_default(),
@@ -186,6 +215,7 @@ impl<'a> Loader<'a> {
             resource: place.resource,
             has_default: self.get("default").is_some(),
             is_connect_bytes: self.get("connect.type").and_then(Json::as_str) == Some("bytes"),
+            is_partial: self.is_partial,
         };
         if let Some(it) = self.graph.slots.get_mut(id.0 as usize) {
             *it = slot;
@@ -210,18 +240,15 @@ impl<'a> Loader<'a> {
             );
         }
         let values = self.typed("enum", "an array", Json::as_array);
-        parts.extend(values.map(|it| Node::Enum(it.iter().map(canonical).collect())));
+        parts.extend(values.map(|it| Node::Enum(it.iter().map(|it| self.value(it)).collect())));
         for combine in [Combine::All, Combine::Any, Combine::One] {
-            parts.extend(
-                self.schemas(combine.keyword())
-                    .map(|it| Node::Combined(combine, it)),
-            );
+            parts.extend(self.combined(combine));
         }
         parts.extend(self.schema("not").map(Node::Not));
         parts.extend(
             self.get("const")
                 .filter(|_| draft > Draft::Four)
-                .map(|it| Node::Const(canonical(it))),
+                .map(|it| Node::Const(self.value(it))),
         );
         let types = self.types();
         let mut typed: Vec<_> = types.iter().map(|it| self.of_type(it, true)).collect();
@@ -249,6 +276,25 @@ impl<'a> Loader<'a> {
         parts
     }
 
+    /// A part that is spelled twice counts once, unless that makes a `oneOf` take it.
+    fn combined(&mut self, combine: Combine) -> Option<Node> {
+        let parts = self.typed(combine.keyword(), "an array of schemas", Json::as_array)?;
+        let mut seen = BTreeSet::new();
+        let parts = parts
+            .iter()
+            .filter(|it| combine == Combine::One || seen.insert(*it));
+        Some(Node::Combined(
+            combine,
+            parts.map(|it| self.child(it)).collect(),
+        ))
+    }
+
+    fn value(&mut self, json: &Json) -> String {
+        let text = canonical(json);
+        self.value_bytes += text.len();
+        text
+    }
+
     fn reference(&mut self, keyword: &str) -> Option<Node> {
         let reference = self.typed(keyword, "a string", Json::as_str)?;
         let Some(target) = self
@@ -257,6 +303,7 @@ impl<'a> Loader<'a> {
             .filter(|it| is_schema(it.json))
         else {
             // A draft's own schema is known to Confluent. Here it accepts everything.
+            self.is_partial = true;
             if Draft::of(reference).is_none() {
                 let reason = "leads to no part of the schema or its references. Nothing is fetched: register another schema, and add a reference with its name";
                 self.refuse(self.get(keyword)?, |it| format!("{} {reason}", it.quoted()));
@@ -420,10 +467,10 @@ impl<'a> Loader<'a> {
 
     fn pattern(&mut self, source: &'a str) -> usize {
         let patterns = &mut self.graph.patterns;
-        *self.patterns.entry(source).or_insert_with(|| {
-            patterns.push(Pattern::new(source));
-            patterns.len() - 1
-        })
+        *self
+            .patterns
+            .entry(source)
+            .or_insert_with(|| patterns.push(source))
     }
 
     fn schemas(&mut self, keyword: &str) -> Option<Vec<Id>> {
@@ -475,10 +522,16 @@ impl<'a> Loader<'a> {
     }
 
     fn get(&self, keyword: &str) -> Option<&'a Json> {
-        member(self.place.json, keyword)
+        let validates = || {
+            VALIDATING.contains(&keyword)
+                || keyword.starts_with("min")
+                || keyword.starts_with("max")
+        };
+        member(self.place.json, keyword).filter(|_| !(self.only_annotates && validates()))
     }
 
     fn refuse(&mut self, json: &'a Json, reason: impl FnOnce(&Json) -> String) {
+        self.is_partial = true;
         self.fault.get_or_insert_with(|| (json, reason(json)));
     }
 }

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::ops::Index;
 
 use super::number::Number;
-use super::pattern::Pattern;
+use super::pattern::Patterns;
 use crate::json::Json;
 
 /// The place of a node in its graph.
@@ -21,7 +21,7 @@ const MAX_CHAIN: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct Graph {
     pub slots: Vec<Slot>,
-    pub patterns: Vec<Pattern>,
+    pub patterns: Patterns,
     /// For each `$dynamicAnchor`, its node in each resource that has it. `$recursiveAnchor` has the empty name.
     pub dynamic: BTreeMap<String, BTreeMap<usize, Id>>,
 }
@@ -34,6 +34,8 @@ pub(super) struct Slot {
     pub has_default: bool,
     /// Kafka Connect has written its bytes with several types, which read each other.
     pub is_connect_bytes: bool,
+    /// It has a keyword that validation leaves out, such as `format`. A value that passes may not satisfy it.
+    pub is_partial: bool,
 }
 
 #[derive(Debug, Default)]

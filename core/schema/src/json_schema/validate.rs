@@ -1,4 +1,7 @@
-//! Whether a value satisfies a schema. `format` and the keywords about content are notes, and are not checked.
+//! Whether a value satisfies a schema.
+//!
+//! `format` and some patterns are not checked. A value passes them with a doubt. `not`, `oneOf`, `if` and `maxContains` can
+//! refuse a value because it passes a part, and do so only without a doubt. So no valid value is refused.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +10,7 @@ use super::node::{
     Arrays, Bounds, Combine, Graph, Id, Node, Numbers, Objects, ROOT, Texts, canonical,
 };
 use super::number::Number;
-use super::pattern::Pattern;
+
 use crate::error::shortened;
 use crate::json::Json;
 use crate::{Budget, MAX_DEPTH, PayloadError};
@@ -23,6 +26,7 @@ pub(super) fn payload(graph: &Graph, json: &Json, budget: &mut Budget) -> Checke
         graph,
         budget,
         open: Vec::new(),
+        doubts: 0,
     }
     .check(ROOT, json, &mut [])
 }
@@ -32,6 +36,16 @@ struct Validator<'a> {
     budget: &'a mut Budget,
     /// The resource of each node that is being checked, the outermost first.
     open: Vec<usize>,
+    /// How often a value has passed something that was not checked.
+    doubts: u64,
+}
+
+/// Whether a value satisfies a part.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Yes,
+    Perhaps,
+    No,
 }
 
 type Checked = Result<(), PayloadError>;
@@ -50,6 +64,7 @@ impl Validator<'_> {
         if !fits_type(&self.graph[id].node, json) {
             return Err(self.expected(id, json));
         }
+        self.doubts += u64::from(self.graph[id].is_partial);
         self.open.push(self.graph[id].resource);
         let checked = self.node(&self.graph[id].node, json, seen);
         self.open.pop();
@@ -69,13 +84,13 @@ impl Validator<'_> {
             (Node::Const(value), _) => require(*value == self.canonical(json)?, || {
                 format!("expected {}, and found {}", shortened(value), json.quoted())
             }),
-            (Node::Not(id), _) => require(!passes(self.check(*id, json, &mut []))?, || {
-                format!("the schema rules out {} with \"not\"", json.quoted())
-            }),
+            (Node::Not(id), _) => {
+                require(self.verdict(*id, json, &mut [])? != Verdict::Yes, || {
+                    format!("the schema rules out {} with \"not\"", json.quoted())
+                })
+            }
             (Node::Conditional([Some(when), then, otherwise]), _) => {
-                let holds = passes(self.attempt(*when, json, seen))?;
-                let branch = if holds { then } else { otherwise };
-                branch.map_or(Ok(()), |id| self.check(id, json, seen))
+                self.conditional(*when, [*then, *otherwise], json, seen)
             }
             (Node::Combined(Combine::All, parts), _) => {
                 parts.iter().try_for_each(|id| self.check(*id, json, seen))
@@ -104,25 +119,63 @@ impl Validator<'_> {
         }
     }
 
-    /// A check that may fail without harm. Then it has seen nothing.
+    /// A check that may fail without harm. Then it has seen nothing, and leaves no doubt.
     fn attempt(&mut self, id: Id, json: &Json, seen: &mut Seen) -> Checked {
         self.spend_bytes(seen.len())?;
-        let mut own = seen.to_vec();
-        self.check(id, json, &mut own)?;
+        let (mut own, doubts) = (seen.to_vec(), self.doubts);
+        self.check(id, json, &mut own)
+            .inspect_err(|_| self.doubts = doubts)?;
         seen.copy_from_slice(&own);
         Ok(())
     }
 
+    /// A budget that ran out is no verdict.
+    fn verdict(&mut self, id: Id, json: &Json, seen: &mut Seen) -> Result<Verdict, PayloadError> {
+        let doubts = self.doubts;
+        match self.attempt(id, json, seen) {
+            Ok(()) if self.doubts == doubts => Ok(Verdict::Yes),
+            Ok(()) => Ok(Verdict::Perhaps),
+            Err(error) if error.is_over_budget() => Err(error),
+            Err(_) => Ok(Verdict::No),
+        }
+    }
+
+    fn conditional(
+        &mut self,
+        when: Id,
+        [then, otherwise]: [Option<Id>; 2],
+        json: &Json,
+        seen: &mut Seen,
+    ) -> Checked {
+        let branch = match self.verdict(when, json, seen)? {
+            Verdict::Yes => then,
+            Verdict::No => otherwise,
+            Verdict::Perhaps => {
+                let other =
+                    otherwise.map_or(Ok(Verdict::Yes), |id| self.verdict(id, json, seen))?;
+                if other != Verdict::No {
+                    return then.map_or(Ok(()), |id| self.verdict(id, json, seen).map(drop));
+                }
+                then
+            }
+        };
+        branch.map_or(Ok(()), |id| self.check(id, json, seen))
+    }
+
     fn choice(&mut self, combine: Combine, parts: &[Id], json: &Json, seen: &mut Seen) -> Checked {
-        let (graph, mut matches, mut nearest) = (self.graph, 0, None::<PayloadError>);
+        let (graph, mut nearest) = (self.graph, None::<PayloadError>);
+        let (mut matches, mut sure) = (0, 0);
         for id in parts {
             self.budget.spend(1)?;
             if !fits_type(&graph[graph.target(*id)].node, json) && graph.dynamic.is_empty() {
                 continue;
             }
+            let doubts = self.doubts;
             match self.attempt(*id, json, seen) {
                 Ok(()) if combine == Combine::Any && seen.is_empty() => return Ok(()),
-                Ok(()) => matches += 1,
+                Ok(()) => {
+                    (matches, sure) = (matches + 1, sure + usize::from(self.doubts == doubts))
+                }
                 Err(error) if error.is_over_budget() => return Err(error),
                 Err(error)
                     if nearest
@@ -140,8 +193,8 @@ impl Validator<'_> {
                     json.quoted()
                 ))
             })),
-            _ => require(matches == 1 || combine == Combine::Any, || {
-                format!("the value fits {matches} schemas of a oneOf, and may fit only one")
+            _ => require(sure <= 1 || combine == Combine::Any, || {
+                format!("the value fits {sure} schemas of a oneOf, and may fit only one")
             }),
         }
     }
@@ -256,7 +309,7 @@ impl Validator<'_> {
             return Ok(());
         };
         require(self.matches(pattern, text)? != Some(false), || {
-            let source = self.graph.patterns.get(pattern).map_or("", Pattern::source);
+            let source = self.graph.patterns.source(pattern);
             format!(
                 "\"{}\" does not match {}",
                 shortened(text),
@@ -265,17 +318,18 @@ impl Validator<'_> {
         })
     }
 
-    /// `None` if the pattern can not be run.
+    /// `None` if the pattern can not be run, or if it would take most of the budget.
     fn matches(&mut self, pattern: usize, text: &str) -> Result<Option<bool>, PayloadError> {
-        let all = &self.graph.patterns;
-        let prepared = all.get(pattern).and_then(|it| it.prepare(text, all.len()));
+        let prepared = self.graph.patterns.prepare(pattern, text);
+        let prepared = prepared.filter(|it| it.1 <= self.budget.steps() / 2);
         self.budget.spend(prepared.map_or(1, |it| it.1))?;
+        self.doubts += u64::from(prepared.is_none());
         Ok(prepared.map(|it| it.0.is_match(text)))
     }
 
     fn array(&mut self, rules: &Arrays, items: &[Json], seen: &mut Seen) -> Checked {
         within(rules.length, items.len(), "items")?;
-        let (mut contained, mut places) = (0, BTreeMap::new());
+        let (mut contained, mut sure, mut places) = (0, 0, BTreeMap::new());
         for (index, item) in items.iter().enumerate() {
             self.budget.spend(1)?;
             let schema = match &rules.tuple {
@@ -286,12 +340,13 @@ impl Validator<'_> {
                 self.check(id, item, &mut [])
                     .map_err(|it| it.in_item(index))?;
             }
-            let counts = rules
+            let verdict = rules
                 .contains
-                .map_or(Ok(false), |id| passes(self.check(id, item, &mut [])))?;
-            contained += usize::from(counts);
+                .map_or(Ok(Verdict::No), |id| self.verdict(id, item, &mut []))?;
+            contained += usize::from(verdict != Verdict::No);
+            sure += usize::from(verdict == Verdict::Yes);
             if let Some(seen) = seen.get_mut(index) {
-                *seen |= counts || schema.is_some();
+                *seen |= verdict != Verdict::No || schema.is_some();
             }
             if rules.is_unique
                 && let Some(first) = places.insert(self.canonical(item)?, index)
@@ -303,14 +358,9 @@ impl Validator<'_> {
             }
         }
         let min = rules.contained.min.or_else(|| rules.contains.map(|_| 1));
-        within(
-            Bounds {
-                min,
-                ..rules.contained
-            },
-            contained,
-            "items that fit \"contains\"",
-        )
+        let (max, what) = (rules.contained.max, "items that fit \"contains\"");
+        within(Bounds { min, max: None }, contained, what)?;
+        within(Bounds { min: None, max }, sure, what)
     }
 
     fn object(
@@ -395,14 +445,6 @@ fn fits_type(node: &Node, json: &Json) -> bool {
         (Node::Array(it), _) => !it.typed || matches!(json, Json::Array(_)),
         (Node::Object(it), _) => !it.typed || matches!(json, Json::Object(_)),
         _ => true,
-    }
-}
-
-/// The verdict of a check. A budget that ran out is none.
-fn passes(checked: Checked) -> Result<bool, PayloadError> {
-    match checked {
-        Err(error) if error.is_over_budget() => Err(error),
-        _ => Ok(checked.is_ok()),
     }
 }
 

@@ -23,7 +23,9 @@ type Parsed = OnceLock<Option<File>>;
 /// The built-in file of this name.
 pub(super) fn file(name: &str) -> Option<File> {
     let (_, text, parsed) = FILES.iter().find(|it| it.0 == name)?;
-    let file = parsed.get_or_init(|| read::text(text).ok()).clone()?;
+    let file = parsed
+        .get_or_init(|| read::text(text, &mut read::Parts::default()).ok())
+        .clone()?;
     Some(File {
         name: name.to_owned(),
         ..file

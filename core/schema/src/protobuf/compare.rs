@@ -156,32 +156,32 @@ impl<'a> Comparison<'a> {
                 self.refuse("REQUIRED_FIELD_ADDED", &path(reader, read), reason, advice);
             }
         }
-        let mut origins: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut before: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for read in fields(reader) {
             if let (Some(oneof), Some(written)) =
                 (reader.oneof_name(read), find(writer, read.number))
             {
-                origins.entry(oneof).or_default().push(written.oneof);
+                before.entry(oneof).or_default().push(written.oneof);
             }
         }
-        for (oneof, origins) in origins {
-            self.oneof(&format!("{}.{oneof}", reader.local_name()), &origins);
+        for (oneof, before) in before {
+            self.oneof(&format!("{}.{oneof}", reader.local_name()), &before);
         }
     }
 
     /// A oneof of the reader, and the writer's oneof of each member that both have. It keeps only one of their values.
-    fn oneof(&mut self, path: &str, origins: &[Option<usize>]) {
+    fn oneof(&mut self, path: &str, before: &[Option<usize>]) {
         let reason = self.differs("them in one oneof", "fields that can be set together");
         let advice = self.advice(
             "give the members of the oneof new numbers",
             "keep the oneof",
         );
-        match origins.iter().filter(|it| it.is_none()).count() {
+        match before.iter().filter(|it| it.is_none()).count() {
             2.. => self.refuse("MULTIPLE_FIELDS_MOVED_TO_ONEOF", path, reason, advice),
-            1 if origins.len() > 1 => {
+            1 if before.len() > 1 => {
                 self.refuse("FIELD_MOVED_TO_EXISTING_ONEOF", path, reason, advice)
             }
-            _ if origins.iter().any(|it| Some(it) != origins.first()) => {
+            _ if before.iter().any(|it| Some(it) != before.first()) => {
                 self.warn("ONEOFS_MERGED", path, reason, advice)
             }
             _ => {}

@@ -199,24 +199,6 @@ impl File {
             open.extend(&mut message.messages);
         }
     }
-
-    /// The count of its messages, fields, enums and symbols.
-    pub(super) fn definitions(&self) -> usize {
-        let of_enums = |enums: &[Enum]| enums.iter().map(|it| 1 + it.symbols.len()).sum::<usize>();
-        let mut count = self.extensions.len() + of_enums(&self.enums);
-        count += self
-            .services
-            .iter()
-            .map(|it| 1 + it.methods.len())
-            .sum::<usize>();
-        let mut open: Vec<_> = self.messages.iter().collect();
-        while let Some(it) = open.pop() {
-            count += 1 + it.fields.len() + it.extensions.len() + it.oneofs.len();
-            count += of_enums(&it.enums);
-            open.extend(&it.messages);
-        }
-        count
-    }
 }
 
 impl Message {

@@ -10,6 +10,8 @@ use super::wire::{MAX_NUMBER, Scalar};
 use crate::error::shortened;
 use crate::{MAX_DEPTH, Rules, SchemaError};
 
+/// The most bytes in all full names that a file and its imports declare or use. Each repeats its package.
+const MAX_BYTES_OF_ALL_NAMES: usize = 2 << 20;
 /// The number of the option `packed`.
 const PACKED: u32 = 2;
 
@@ -117,6 +119,7 @@ struct Linker {
     is_strict: bool,
     is_proto3: bool,
     package_bytes: usize,
+    name_bytes: usize,
 }
 
 impl Linker {
@@ -180,6 +183,7 @@ impl Linker {
     /// Declares a type. It hides one of the same name in an earlier file.
     fn name(&mut self, scope: &str, name: &str, kind: Kind) -> Result<String, SchemaError> {
         let name = full_name(scope, name)?;
+        self.count(&name)?;
         let is_new = self.declared.insert(name.clone());
         self.require(is_new, &name, "this name is used twice")?;
         self.names.types.insert(name.clone(), kind);
@@ -273,8 +277,9 @@ impl Linker {
         Ok(())
     }
 
-    fn field(&self, it: &mut descriptor::Field, scope: &str) -> Result<Field, SchemaError> {
+    fn field(&mut self, it: &mut descriptor::Field, scope: &str) -> Result<Field, SchemaError> {
         let place = full_name(scope, &it.name)?;
+        self.count(&place)?;
         let number = u32::try_from(it.number)
             .ok()
             .filter(|it| (1..=MAX_NUMBER).contains(it));
@@ -327,7 +332,12 @@ impl Linker {
     }
 
     /// Finds the type `name`, which `place` uses, and makes the name a full one.
-    fn resolve(&self, scope: &str, name: &mut String, place: &str) -> Result<Kind, SchemaError> {
+    fn resolve(
+        &mut self,
+        scope: &str,
+        name: &mut String,
+        place: &str,
+    ) -> Result<Kind, SchemaError> {
         let kind = self.names.kind(scope, name).unwrap_or(Kind::Unknown);
         match kind {
             Kind::Enum(id) => *name = format!(".{}", self.types[id].name),
@@ -338,7 +348,17 @@ impl Linker {
                 self.require(false, place, &reason)?;
             }
         }
-        Ok(kind)
+        self.count(name).map(|()| kind)
+    }
+
+    fn count(&mut self, name: &str) -> Result<(), SchemaError> {
+        self.name_bytes += name.len();
+        match self.name_bytes {
+            ..=MAX_BYTES_OF_ALL_NAMES => Ok(()),
+            _ => Err(SchemaError(format!(
+                "the full names have more than {MAX_BYTES_OF_ALL_NAMES} bytes together"
+            ))),
+        }
     }
 
     /// A rule for new schemas. Stored ones may break it.

@@ -17,7 +17,9 @@ use super::wire::{Reader, Scalar, Wire};
 use crate::{Leaf, MAX_DEPTH, SchemaError};
 
 /// The most work for the options of one file: a step is a byte of text, or a name that is compared.
-const MAX_STEPS: usize = 16 << 20;
+const MAX_STEPS: usize = 4 << 20;
+/// What a value costs beside its text.
+const STEPS_PER_VALUE: usize = 32;
 
 /// The types that the options of one file can have.
 #[derive(Debug, Default)]
@@ -148,8 +150,11 @@ impl Options {
             let (_, wires) = found.entry(number).or_insert_with(|| (field, Vec::new()));
             let mut items = Reader(wire.bytes());
             match field.packed(wire) {
-                Some(wire_type) => wires.extend(std::iter::from_fn(|| items.value(wire_type).ok())),
-                None => wires.push(wire),
+                Some(wire_type) => wires.extend(std::iter::from_fn(|| {
+                    self.spend(STEPS_PER_VALUE)
+                        .and_then(|()| items.value(wire_type).ok())
+                })),
+                None => wires.extend(self.spend(STEPS_PER_VALUE).map(|()| wire)),
             }
         }
         let spelled = found.into_values().map(|(field, wires)| {
@@ -179,7 +184,7 @@ impl Options {
 
     fn value(&self, field: &Field, wire: Wire<'_>, depth: usize) -> Option<String> {
         self.spend(if depth < MAX_DEPTH {
-            field.name.len() + 32
+            field.name.len() + STEPS_PER_VALUE
         } else {
             usize::MAX
         })?;

@@ -11,7 +11,7 @@ use super::wire::{MAX_NUMBER, Scalar};
 use crate::{MAX_SCHEMA_BYTES, SchemaError};
 
 /// Full names make a text longer than the one that it was made of.
-const MAX_PRINTED_BYTES: usize = 8 * MAX_SCHEMA_BYTES;
+const MAX_PRINTED_BYTES: usize = 4 * MAX_SCHEMA_BYTES;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Style {

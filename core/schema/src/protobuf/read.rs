@@ -7,6 +7,7 @@ use prost::Message;
 use super::builtin;
 use super::descriptor::File;
 use super::tokens::Tokens;
+use super::wire::Reader;
 use crate::error::shortened;
 use crate::form::parse_bytes;
 use crate::{Import, MAX_SCHEMA_BYTES, Rules, SchemaError};
@@ -14,9 +15,13 @@ use crate::{Import, MAX_SCHEMA_BYTES, Rules, SchemaError};
 /// The longest full name.
 pub(super) const MAX_NAME_BYTES: usize = 512;
 /// The most words and signs of one file. The parser holds some hundred bytes for each.
-const MAX_TOKENS: usize = 200_000;
-/// The most messages, fields, enums and symbols of a file and its imports together.
-const MAX_DEFINITIONS: usize = 100_000;
+const MAX_TOKENS: usize = 50_000;
+/// So many dots, and signs `#` that the parser has an error for, count as one more.
+const MARKS_PER_TOKEN: usize = 3;
+/// The most parts of a file and its imports together: messages, fields, symbols, ranges and so on.
+const MAX_PARTS: usize = 20_000;
+/// So many bytes of a descriptor count as one more.
+const BYTES_PER_PART: usize = 512;
 /// The most bytes of options that `extensions 1, 2, 3 [options];` copies for its ranges, in one file.
 const MAX_COPIED_BYTES: usize = 64 << 10;
 /// What Confluent calls a file that came as text.
@@ -24,11 +29,47 @@ const FILE_NAME: &str = "default";
 
 const NO_EDITIONS: &str = "editions of Protobuf are not supported; use proto3 or proto2";
 
+/// The parts that were read of a file and its imports.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct Parts(usize);
+
+impl Parts {
+    /// Counts the parts of a descriptor before it is decoded. There a part has two bytes, and decoded some hundred.
+    fn add(&mut self, file: &[u8]) -> Result<(), SchemaError> {
+        // Where a file and a message have their messages, and their enums or services.
+        const OF_FILE: (u32, &[u32]) = (4, &[5, 6]);
+        const OF_MESSAGE: (u32, &[u32]) = (3, &[4]);
+        const NAME: u32 = 1;
+        self.0 += file.len() / BYTES_PER_PART;
+        let mut open = vec![(file, OF_FILE)];
+        while let Some((bytes, (messages, others))) = open.pop() {
+            for (number, wire) in Reader(bytes)
+                .map_while(Result::ok)
+                .filter(|it| it.0 != NAME)
+            {
+                self.0 += 1;
+                if number == messages && self.0 <= MAX_PARTS {
+                    open.push((wire.bytes(), OF_MESSAGE));
+                } else if others.contains(&number) {
+                    self.0 += Reader(wire.bytes()).count();
+                }
+            }
+        }
+        match self.0 {
+            ..=MAX_PARTS => Ok(()),
+            _ => Err(SchemaError(format!(
+                "the schema and its imports have more than {MAX_PARTS} fields and types"
+            ))),
+        }
+    }
+}
+
 /// The file, if `text` is a descriptor in base64.
-pub(super) fn descriptor(text: &str) -> Result<Option<File>, SchemaError> {
+pub(super) fn descriptor(text: &str, parts: &mut Parts) -> Result<Option<File>, SchemaError> {
     let Some(bytes) = parse_bytes(text.trim()).filter(|it| !it.is_empty()) else {
         return Ok(None);
     };
+    parts.add(&bytes)?;
     let file = File::decode(bytes.as_slice()).map_err(|_broken| {
         let reason = "the schema is neither Protobuf text nor a FileDescriptorProto in base64";
         SchemaError(reason.to_owned())
@@ -40,7 +81,7 @@ pub(super) fn descriptor(text: &str) -> Result<Option<File>, SchemaError> {
 }
 
 /// The file that `text` spells.
-pub(super) fn text(text: &str) -> Result<File, SchemaError> {
+pub(super) fn text(text: &str, parts: &mut Parts) -> Result<File, SchemaError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     check_size(text)?;
     let mut parsed = protox_parse::parse(FILE_NAME, text).map_err(|error| {
@@ -63,6 +104,7 @@ pub(super) fn text(text: &str) -> Result<File, SchemaError> {
     parsed.source_code_info = None;
     let bytes = parsed.encode_to_vec();
     drop(parsed);
+    parts.add(&bytes)?;
     File::decode(bytes.as_slice()).map_err(|it| SchemaError(it.to_string()))
 }
 
@@ -71,25 +113,15 @@ pub(super) fn imports(
     file: &File,
     given: &[Import<'_>],
     rules: Rules,
+    mut parts: Parts,
 ) -> Result<Vec<File>, SchemaError> {
-    let mut definitions = 0;
-    let mut count =
-        |file: &File| {
-            definitions += file.definitions();
-            (definitions <= MAX_DEFINITIONS).then_some(()).ok_or_else(|| {
-            SchemaError(format!(
-                "the schema and its imports have more than {MAX_DEFINITIONS} fields and types"
-            ))
-        })
-        };
-    count(file)?;
     let mut files = Vec::new();
     for import in given {
-        let read = check_length(import.text).and_then(|()| descriptor(import.text));
-        let read = read.and_then(|it| it.map_or_else(|| text(import.text), Ok));
+        let read = check_length(import.text).and_then(|()| descriptor(import.text, &mut parts));
+        let read = read.and_then(|it| it.map_or_else(|| text(import.text, &mut parts), Ok));
         let name = import.name.to_owned();
         let read = read.map_err(|it| SchemaError(format!("in {}: {it}", shortened(&name))))?;
-        count(&read)?;
+
         files.push(File { name, ..read });
     }
     let mut known: BTreeSet<_> = given.iter().map(|it| it.name.to_owned()).collect();
@@ -131,7 +163,7 @@ pub(super) fn check_size(text: &str) -> Result<(), SchemaError> {
     if Tokens(text).next() == Some("edition") {
         return refuse(NO_EDITIONS.to_owned());
     }
-    if Tokens(text).nth(MAX_TOKENS).is_some() {
+    if Tokens(text).count() + text.matches(['.', '#']).count() / MARKS_PER_TOKEN > MAX_TOKENS {
         return refuse(format!(
             "the schema has more than {MAX_TOKENS} words and signs"
         ));

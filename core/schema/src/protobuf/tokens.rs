@@ -19,7 +19,8 @@ impl<'a> Iterator for Tokens<'a> {
             quote @ ('"' | '\'') => {
                 let mut escaped = true;
                 let closes = |it: char| {
-                    let closes = it == quote && !escaped;
+                    // The parser goes on after a string that a line ends.
+                    let closes = (it == quote && !escaped) || it == '\n';
                     escaped = it == '\\' && !escaped;
                     closes
                 };

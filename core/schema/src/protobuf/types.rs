@@ -2,7 +2,15 @@
 
 use std::ops::{Index, IndexMut};
 
+use smallvec::SmallVec;
+
 use super::wire::{Scalar, Wire};
+
+/// The most messages that are tried for the indexes of one record.
+const MAX_MEANINGS: usize = 8;
+
+/// The messages that indexes can mean, the likeliest first.
+pub(super) type Meanings = SmallVec<[MessageId; MAX_MEANINGS]>;
 
 /// The place of a message in [`Types`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -105,18 +113,40 @@ pub(super) struct Enum {
 }
 
 impl Types {
-    /// The message of a record's indexes.
-    ///
-    /// They count the messages that the text declares, as Confluent's deserializer for Java does. Generated code also counts
-    /// the entries of maps, so that order is tried next.
-    pub(super) fn at(&self, indexes: &[u32]) -> Option<MessageId> {
+    /// The messages that a record's indexes can mean. Clients differ in whether they count the entries of maps among the
+    /// nested messages: those for Python and Go do, that for Node does not, and that for Java does unless it normalizes.
+    pub(super) fn at(&self, indexes: &[u32]) -> Meanings {
         let (first, rest) = indexes.split_first().unwrap_or((&0, &[]));
-        let top = *self.top.get(*first as usize)?;
-        rest.iter().try_fold(top, |id, index| {
-            let nested = &self[id].nested;
-            let declared = self.declared(nested).nth(*index as usize);
-            declared.or_else(|| nested.get(*index as usize).copied())
-        })
+        let mut found = Meanings::from_iter(self.top.get(*first as usize).copied());
+        for index in rest {
+            let outer = std::mem::take(&mut found);
+            for id in outer
+                .iter()
+                .flat_map(|it| self.nested_at(&self[*it].nested, *index as usize))
+            {
+                if found.len() < MAX_MEANINGS && !found.contains(&id) {
+                    found.push(id);
+                }
+            }
+        }
+        found
+    }
+
+    /// First as the text declares them, which Confluent's deserializer for Java goes by. Then as protoc orders them. Then with
+    /// any count of the entries before it, as a client's file can have its maps in other places than the text.
+    fn nested_at<'a>(
+        &'a self,
+        nested: &'a [MessageId],
+        index: usize,
+    ) -> impl Iterator<Item = MessageId> + 'a {
+        let is_plain = |id: &MessageId| self[*id].form != Form::Entry;
+        let plain = nested.iter().copied().filter(is_plain);
+        let entries = nested.len() - plain.clone().count();
+        let others = plain
+            .take(index.saturating_add(1))
+            .skip(index.saturating_sub(entries));
+        let likely = [self.declared(nested).nth(index), nested.get(index).copied()];
+        likely.into_iter().flatten().filter(is_plain).chain(others)
     }
 
     /// The indexes of a message, with or without its package.

@@ -7,10 +7,12 @@
 mod pick;
 
 use std::collections::BTreeMap;
+use std::fmt::{self, Write};
 use std::ops::Range;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use smallvec::{SmallVec, smallvec};
 
 use super::types::{Field, Form, Kind, Label, Message, MessageId, Types};
 use super::wire::{Reader, Scalar, Wire};
@@ -22,6 +24,8 @@ const YEARS_S: Range<i64> = -62_135_596_800..253_402_300_800;
 pub(super) const NANOS_PER_SECOND: i64 = 1_000_000_000;
 /// The widest `Decimal` that is shown as a number.
 const MAX_DECIMAL_BYTES: usize = 256;
+/// The most records of all open messages. Each takes 32 bytes here and two in a payload, so any payload of 1 MiB fits.
+const MAX_RECORDS: usize = 1 << 19;
 /// In place of a field: a later member of its oneof has replaced the record.
 const REPLACED: usize = usize::MAX;
 
@@ -32,28 +36,37 @@ pub(super) fn payload(
     budget: &mut Budget,
     visitor: &mut impl Visitor,
 ) -> Result<(), PayloadError> {
-    let mut records = Vec::with_capacity(32);
-    records.push((0, Wire::Bytes(payload)));
     Walker {
         types,
-        records,
+        records: smallvec![(0, Wire::Bytes(payload))],
         budget,
         visitor,
     }
     .message(&types[root], 0..1, 0)
 }
 
-struct Walker<'a, V> {
+/// Whether `payload` is a message `root`, and has none but its fields.
+pub(super) fn fits_exactly(types: &Types, root: MessageId, bytes: &[u8]) -> bool {
+    let is_known = |(number, wire)| types[root].find(number).is_some_and(|it| it.1.takes(wire));
+    let budget = &mut Budget::for_payload(bytes.len());
+    Reader(bytes).all(|it| it.is_ok_and(is_known))
+        && payload(types, root, bytes, budget, &mut Ignore).is_ok()
+}
+
+struct Walker<'a, 'b, V> {
     types: &'a Types,
     /// The place of the field and the value, for each record of the messages that are open.
-    records: Vec<(usize, Wire<'a>)>,
-    budget: &'a mut Budget,
-    visitor: &'a mut V,
+    records: SmallVec<[(usize, Wire<'a>); 64]>,
+    budget: &'b mut Budget,
+    visitor: &'b mut V,
 }
 
 /// Some of [`Walker::records`].
 type Run = Range<usize>;
 type Walked = Result<(), PayloadError>;
+
+/// The text of a number, on the stack.
+struct Digits(SmallVec<[u8; 64]>);
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Key<'a> {
@@ -64,7 +77,7 @@ enum Key<'a> {
     Bytes(&'a [u8]),
 }
 
-impl<'a, V: Visitor> Walker<'a, V> {
+impl<'a, V: Visitor> Walker<'a, '_, V> {
     /// Visits the message that the records `parts` are together.
     fn message(&mut self, message: &'a Message, parts: Run, depth: usize) -> Walked {
         let run = self.collect(message, parts, depth)?;
@@ -92,19 +105,24 @@ impl<'a, V: Visitor> Walker<'a, V> {
         depth: usize,
     ) -> Result<Run, PayloadError> {
         let start = self.records.len();
-        let (mut in_oneofs, mut is_sorted, mut last) = (0, true, 0);
+        // A bit for each oneof that has a record, and for each that may have two.
+        let (mut once, mut twice, mut is_sorted, mut last) = (0_u64, 0, true, 0);
         for part in parts {
             for record in Reader(self.wire(part).bytes()) {
                 let (number, wire) = record?;
                 self.budget.spend(1)?;
+                if self.records.len() > MAX_RECORDS {
+                    return Err(too_many_records());
+                }
                 if let Some((place, field)) = message.find(number).filter(|it| it.1.takes(wire)) {
-                    in_oneofs += usize::from(field.oneof.is_some());
+                    let bit = field.oneof.map_or(0, |it| 1 << (it % 64));
+                    (once, twice) = (once | bit, twice | (once & bit));
                     (is_sorted, last) = (is_sorted && last <= place, place);
                     self.records.push((place, wire));
                 }
             }
         }
-        let replaced = if in_oneofs > 1 {
+        let replaced = if twice != 0 {
             self.settle_oneofs(message, start, depth)?
         } else {
             0
@@ -141,17 +159,17 @@ impl<'a, V: Visitor> Walker<'a, V> {
     }
 
     /// Checks a value that is not shown. A consumer's parser reads it all the same.
+    #[cold]
     fn check(&mut self, field: &'a Field, at: usize, depth: usize) -> Walked {
-        let records = vec![(0, self.wire(at))];
         let mut walker = Walker {
             types: self.types,
-            records,
+            records: std::mem::take(&mut self.records),
             budget: self.budget,
             visitor: &mut Ignore,
         };
-        walker
-            .single(field, 0..1, deeper(depth)?)
-            .map_err(|it| it.in_field(&field.name))
+        let checked = deeper(depth).and_then(|depth| walker.single(field, at..at + 1, depth));
+        self.records = walker.records;
+        checked.map_err(|it| it.in_field(&field.name))
     }
 
     fn object(&mut self, message: &'a Message, mut run: Run, depth: usize) -> Walked {
@@ -276,7 +294,7 @@ impl<'a, V: Visitor> Walker<'a, V> {
         run: Run,
         depth: usize,
     ) -> Walked {
-        let mut entries = Vec::with_capacity(run.len());
+        let mut entries = SmallVec::<[_; 8]>::with_capacity(run.len());
         for at in run {
             let mut values = self.collect(entry, at..at + 1, depth)?;
             let keys = self.take(&mut values, 0);
@@ -299,9 +317,14 @@ impl<'a, V: Visitor> Walker<'a, V> {
                 values.try_for_each(|at| self.check(value, at, depth - 1))?;
                 continue;
             }
+            let digits;
             let name = match key {
-                Key::Bool(it) => &it.to_string(),
-                Key::Integer(it) => &it.to_string(),
+                Key::Bool(true) => "true",
+                Key::Bool(false) => "false",
+                Key::Integer(it) => {
+                    digits = Digits::of(format_args!("{it}"));
+                    digits.text()
+                }
                 Key::Text(it) => it,
                 Key::Bytes(it) => &STANDARD.encode(it),
             };
@@ -338,10 +361,11 @@ impl<'a, V: Visitor> Walker<'a, V> {
         } else if form == Form::Duration && seconds.signum() * nanos.signum() >= 0 {
             let sign = if seconds < 0 || nanos < 0 { "-" } else { "" };
             let (whole, fraction) = (seconds.unsigned_abs(), nanos.abs() / nanos_per_unit);
-            self.visitor.leaf(Leaf::Text(&match nanos {
-                0 => format!("{sign}{whole}s"),
-                _ => format!("{sign}{whole}.{fraction:0digits$}s"),
-            }))?;
+            let spelled = match nanos {
+                0 => Digits::of(format_args!("{sign}{whole}s")),
+                _ => Digits::of(format_args!("{sign}{whole}.{fraction:0digits$}s")),
+            };
+            self.visitor.leaf(Leaf::Text(spelled.text()))?;
         } else {
             return Ok(false);
         }
@@ -391,6 +415,25 @@ impl<'a, V: Visitor> Walker<'a, V> {
     }
 }
 
+impl Digits {
+    fn of(number: fmt::Arguments<'_>) -> Self {
+        let mut digits = Self(SmallVec::new());
+        _ = digits.write_fmt(number);
+        digits
+    }
+
+    fn text(&self) -> &str {
+        str::from_utf8(&self.0).unwrap_or_default()
+    }
+}
+
+impl Write for Digits {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.0.extend_from_slice(text.as_bytes());
+        Ok(())
+    }
+}
+
 #[inline]
 fn integer(scalar: Scalar, wire: Wire<'_>) -> i64 {
     if let Leaf::Int(it) = scalar.leaf(wire) {
@@ -403,4 +446,11 @@ fn integer(scalar: Scalar, wire: Wire<'_>) -> i64 {
 #[cold]
 fn not_utf8() -> PayloadError {
     PayloadError::new("the string is not UTF-8")
+}
+
+#[cold]
+fn too_many_records() -> PayloadError {
+    PayloadError::over_budget(format!(
+        "the message has more than {MAX_RECORDS} fields and items"
+    ))
 }

@@ -1,5 +1,7 @@
 //! Protobuf's bytes: records of a field number and a value, and the scalars that they hold.
 
+use smallvec::SmallVec;
+
 use crate::{Leaf, MAX_DEPTH, PayloadError};
 
 /// The highest number of a field.
@@ -177,7 +179,7 @@ impl<'a> Reader<'a> {
     }
 
     fn group(&mut self, number: u32) -> Result<Wire<'a>, PayloadError> {
-        let (start, mut open) = (self.0, vec![number]);
+        let (start, mut open) = (self.0, SmallVec::<[u32; 8]>::from_slice(&[number]));
         loop {
             let body = start.split_at(start.len() - self.0.len()).0;
             match self.tag()? {

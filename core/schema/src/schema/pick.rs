@@ -2,7 +2,6 @@
 
 use super::{Parsed, Schema};
 use crate::form::JsonWriter;
-use crate::walk::Budget;
 
 /// A schema in which each path of names means one field.
 #[derive(Debug)]
@@ -50,7 +49,7 @@ impl Picker {
         out: &mut Vec<u8>,
     ) -> bool {
         out.clear();
-        let budget = &mut Budget::for_payload(payload.len());
+        let budget = &mut self.schema.budget(payload);
         let writer = &mut JsonWriter::new(out, budget.output_bytes());
         let picked = match &self.schema.0 {
             _ if !self.has_plain_names => None,

@@ -180,10 +180,7 @@ impl Judge<'_, '_> {
 
     fn unlisted_property(&mut self, graph: &Graph, object: &Objects, name: &str) -> Unlisted {
         for (pattern, id) in &object.patterns {
-            let prepared = graph
-                .patterns
-                .get(*pattern)
-                .and_then(|it| it.prepare(name, graph.patterns.len()));
+            let prepared = graph.patterns.prepare(*pattern, name);
             if !self.search.spend(prepared.map_or(1, |it| it.1)) {
                 return Unlisted::Open;
             }

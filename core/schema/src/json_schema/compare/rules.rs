@@ -8,7 +8,7 @@ use std::mem::discriminant;
 
 use super::super::node::{Bounds, Combine, Graph, Id, Node, Numbers, Texts};
 use super::super::number::Number;
-use super::super::pattern::Pattern;
+
 use super::{Objection, Pair, Search};
 use crate::error::shortened;
 use crate::{Direction, Finding};
@@ -206,8 +206,7 @@ impl<'s, 'a> Judge<'s, 'a> {
             ("maxLength", "MAX_LENGTH_ADDED", "MAX_LENGTH_DECREASED"),
         ];
         self.bounds(limits, read.length, written.length);
-        let source =
-            |graph: &'a Graph, it: &Texts| graph.patterns.get(it.pattern?).map(Pattern::source);
+        let source = |graph: &'a Graph, it: &Texts| Some(graph.patterns.source(it.pattern?));
         let (read, written) = (source(self.reader, read), source(self.writer, written));
         self.search.spend(
             read.into_iter()
@@ -224,12 +223,15 @@ impl<'s, 'a> Judge<'s, 'a> {
     }
 
     fn combined(&mut self, (read, reads): (Combine, &[Id]), (written, writes): (Combine, &[Id])) {
-        let (one_read, one_written) = (reads.len() == 1, writes.len() == 1);
-        let is_wider = read == written
-            || read == Combine::Any
-            || (one_written && (one_read || read == Combine::One))
-            || (one_read && written == Combine::All);
-        if !is_wider {
+        // With a single part, the three keywords mean the same.
+        let keywords_fit = match (read, reads) {
+            (Combine::Any, _) => true,
+            _ if read == written => true,
+            (Combine::One, [_, _, ..] | []) => writes.len() == 1,
+            (_, [_]) => writes.len() == 1 || written == Combine::All,
+            (Combine::All, _) => false,
+        };
+        if !keywords_fit {
             return self.refuse(
                 "COMBINED_TYPE_CHANGED",
                 "",

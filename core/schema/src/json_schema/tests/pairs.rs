@@ -179,6 +179,7 @@ fn changes_have_confluents_verdicts_in_both_directions() {
         ("{'oneOf': [{'type': 'null'}, {'type': 'string'}]}", "{'anyOf': [{'type': 'string'}, {'type': 'null'}]}", "", "COMBINED_TYPE_CHANGED"),
         ("{'oneOf': [{'type': 'null'}]}", "{'oneOf': [{'type': 'string'}, {'type': 'null'}]}", "", "SUM_TYPE_NARROWED"),
         ("{'allOf': [{'minimum': 1}, {'maxLength': 1}]}", "{'allOf': [{'minimum': 1}]}", "", "PRODUCT_TYPE_EXTENDED"),
+        ("{'anyOf': [{'const': 1}, {'const': 2}, {'const': 1}]}", "{'anyOf': [{'const': 2}, {'const': 1}]}", "", ""),
         ("{'anyOf': [{'type': 'integer'}, {'type': 'number'}]}", "{'anyOf': [{'type': 'number'}, {'type': 'integer'}]}", "", ""),
         ("{'properties': {'a': {}}}", "{'properties': {'a': {'default': 1}}, 'required': ['a']}", "", ""),
         ("{'additionalProperties': false}", "{'properties': {'a': {}}, 'required': ['a']}", "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL ADDITIONAL_PROPERTIES_REMOVED"),

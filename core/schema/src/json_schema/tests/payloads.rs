@@ -142,15 +142,13 @@ fn a_stored_schema_may_break_rules_that_a_new_one_may_not() {
 
 #[test]
 fn a_schema_that_asks_for_endless_work_ends_at_the_budget() {
-    let long = format!("\"{}\"", "a".repeat(10_000));
     #[rustfmt::skip]
     let cases = [
         (schema("{'$ref': '#'}"), "1"),
         (schema("{'not': {'anyOf': [{'if': {'$ref': '#'}}]}}"), "1"),
         (schema("{'dependencies': {'a': {'$ref': '#'}}}"), "{\"a\": 1}"),
-        (chain(64, "{'allOf': [NEXT, NEXT]}", "{}"), "1"),
-        (chain(64, "{'anyOf': [NEXT, NEXT]}", "false"), "1"),
-        (schema("{'pattern': '((a?){100}){100}b'}"), &long),
+        (chain(64, "{'allOf': [NEXT, {'allOf': [NEXT]}]}", "{}"), "1"),
+        (chain(64, "{'anyOf': [NEXT, {'allOf': [NEXT]}]}", "false"), "1"),
         (schema("{}"), &format!("{}{}", "[".repeat(65), "]".repeat(65))),
     ];
     for (schema, value) in cases {
@@ -163,4 +161,81 @@ fn a_schema_that_asks_for_endless_work_ends_at_the_budget() {
             schema.text()
         );
     }
+}
+
+#[test]
+fn what_is_not_checked_refuses_no_value() {
+    #[rustfmt::skip]
+    let around = [
+        ("{'not': PART}", "'a'", ""),
+        ("{'not': {'not': PART}}", "'a'", ""),
+        ("{'oneOf': [PART, {'type': 'string'}]}", "'a'", ""),
+        ("{'if': PART, 'then': false}", "'a'", ""),
+        ("{'if': PART, 'else': false}", "'a'", ""),
+        ("{@2020, 'contains': PART, 'maxContains': 1}", "['a', 'b']", ""),
+        ("{'if': PART, 'then': false, 'else': false}", "'a'", "the schema allows nothing here"),
+        ("{'oneOf': [PART, {}, true]}", "'a'", "the value fits 2 schemas of a oneOf, and may fit only one"),
+        ("{'not': {'anyOf': [{'allOf': [PART, false]}, {}]}}", "'a'", "the schema rules out \"a\" with \"not\""),
+    ];
+    for part in [
+        "{'format': 'date'}",
+        "{'pattern': '^(?!a)'}",
+        "{'pattern': '(b)\\\\1'}",
+        "{'$ref': 'http://json-schema.org/draft-07/schema#'}",
+    ] {
+        for (text, value, reason) in around {
+            let text = text.replace("PART", part);
+            assert_eq!(fault(&schema(&text), value), reason, "{text}");
+        }
+    }
+    let slow = schema("{'pattern': '^[a-z]{1,5500}$'}");
+    assert_eq!(fault(&slow, &format!("'{}'", "a".repeat(5_500))), "");
+    assert_ne!(fault(&slow, "'A'"), "");
+}
+
+#[test]
+fn classes_mean_what_they_do_in_ecmascript() {
+    for (pattern, good, bad) in [
+        (r"^[+-\\d]+$", "-1+", "A"),
+        (r"^[+--]+$", "+,-", "A"),
+        (r"^[--/]+$", "-./", "A"),
+        (r"^[^]*[a]$", r"\na", "b"),
+        (r"^(a|[]|[b])$", "b", "]"),
+        (r"^\\S$", r"\u0085", r"\ufeff"),
+    ] {
+        let schema = schema(&format!("{{'pattern': '{pattern}'}}"));
+        let passes = |text| fault(&schema, &format!("'{text}'")).is_empty();
+        assert_eq!([passes(good), passes(bad)], [true, false], "{pattern}");
+    }
+}
+
+#[test]
+fn a_dialect_can_leave_out_the_keywords_that_validate() {
+    let text = "{'$schema': 'urn:mine', 'properties': {'a': {'minimum': 5}, 'b': false}}";
+    let dialect =
+        "{'$vocabulary': {'https://json-schema.org/draft/2020-12/vocab/applicator': true}}";
+    let schema = parse(text, &[("urn:mine", dialect)], Rules::New).unwrap();
+    assert_eq!(
+        fault(&schema, "{'a': 1, 'b': 1}"),
+        "b: the schema allows nothing here"
+    );
+}
+
+#[test]
+fn half_of_a_surrogate_pair_is_read_and_not_written() {
+    let (schema, mut out) = (schema("{'maxLength': 2}"), Vec::new());
+    let text = r#""\ud83d\u0041""#;
+    schema.validate(&[], text.as_bytes()).unwrap();
+    schema.decode(&[], text.as_bytes(), &mut out).unwrap();
+    assert_eq!(out, "\"\u{fffd}A\"".as_bytes());
+    assert!(schema.encode(&[], text, &mut out).is_err());
+}
+
+#[test]
+fn a_payload_of_too_many_values_for_a_tree_is_still_decoded() {
+    let (schema, mut out) = (schema("{}"), Vec::new());
+    let payload = format!("[{}0]", "0,".repeat(250_000)).into_bytes();
+    assert!(schema.validate(&[], &payload).unwrap_err().is_over_budget());
+    schema.decode(&[], &payload, &mut out).unwrap();
+    assert!(out == payload);
 }

@@ -126,6 +126,8 @@ fn deep_and_wide_payloads_end_at_the_budget() {
     for payload in [nested(65, b""), nested(3_000, b"\x10\x01")] {
         assert!(chain.validate(&[0], &payload).unwrap_err().is_over_budget());
     }
+    let many = chain.validate(&[0], &b"\x10\x01".repeat(600_000));
+    assert!(many.unwrap_err().is_over_budget());
     let fields: String = (2..2_000)
         .map(|it| format!("int32 f{it} = {it};"))
         .collect();

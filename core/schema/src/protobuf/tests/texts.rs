@@ -156,6 +156,35 @@ fn indexes_count_the_declared_messages_and_then_as_generated_code_does() {
 }
 
 #[test]
+fn the_payload_tells_whether_a_client_has_counted_the_entries_of_maps() {
+    let (map, nested) = (
+        "map<int32, bool> m = 1;",
+        "message B { int32 b = 1; } message C { string c = 1; }",
+    );
+    let map_first = schema(&format!("message A {{ {map} {nested} }}"));
+    let map_last = schema(&format!("message A {{ {nested} {map} }}"));
+    let mut file = descriptor(&map_first);
+    file.messages[0].messages.rotate_right(1);
+    let with_entry = from_descriptor(&file).unwrap();
+    let (b, c) = (
+        ("A.B", &b"\x08\x07"[..], r#"{"b":7}"#),
+        ("A.C", &b"\x0a\x01x"[..], r#"{"c":"x"}"#),
+    );
+    for schema in [&map_first, &map_last, &with_entry] {
+        for (index, (name, payload, json)) in [(0, b), (1, b), (1, c), (2, c)] {
+            let mut out = Vec::new();
+            schema.decode(&[0, index], payload, &mut out).unwrap();
+            assert_eq!(out, json.as_bytes());
+            assert_eq!(schema.record_name_of(&[0, index], payload).unwrap(), name);
+        }
+        assert_eq!(schema.record_name(&[0, 3]), None);
+    }
+    // A payload that fits both is of the message that the text has there.
+    assert_eq!(map_first.record_name_of(&[0, 1], b"").unwrap(), "A.C");
+    assert_eq!(with_entry.record_name_of(&[0, 1], b"").unwrap(), "A.B");
+}
+
+#[test]
 fn a_descriptor_keeps_its_indexes_as_text() {
     let mut file = descriptor(&schema(
         "message A { map<int32, B> m = 1; message B {} message C {} }",
@@ -252,7 +281,10 @@ fn what_is_no_schema_gets_one_line() {
         ("edition = \"2023\";".to_owned(), "editions of Protobuf are not supported"),
         ("abcd".to_owned(), "the schema is neither Protobuf text nor a FileDescriptorProto"),
         ("message A {".repeat(10_000), "line 1, column 3"),
-        (";".repeat(300_000), "the schema has more than 200000 words and signs"),
+        (";".repeat(60_000), "the schema has more than 50000 words and signs"),
+        (format!("option a = \"\n{}", ";".repeat(60_000)), "the schema has more than 50000 words and signs"),
+        (format!("option {}a = 1;", "a.".repeat(200_000)), "the schema has more than 50000 words and signs"),
+        ("IgAiACIA".repeat(10_000), "the schema and its imports have more than 20000 fields and types"),
         (format!("package {};", "a".repeat(600)), "aaaa"),
         (format!("extend {} a {{}}", "a . ".repeat(300)), "a name has more than 512 bytes"),
         (format!("message A {{ extensions {ranges} 400 [(a) = \"{}\"]; }}", "a".repeat(200)), "the ranges of extensions have too many options"),
@@ -284,7 +316,7 @@ fn an_import_and_a_normalized_text_keep_the_limits_of_a_schema() {
     );
     let wide = schema(&format!(
         "enum A {{ B = 0; reserved {} 1; }}",
-        "1,".repeat(67_000)
+        "1,".repeat(18_000)
     ));
     assert!(wide.normalized() == wide.text());
 }

@@ -1,9 +1,11 @@
 //! The way to one field: past the records of the others, without a look at their values.
 
+use smallvec::SmallVec;
+
 use super::super::Schema;
 use super::super::types::{Field, Form, Label};
 use super::super::wire::{Reader, Wire};
-use super::Walker;
+use super::{MAX_RECORDS, Walker};
 use crate::{Budget, JsonWriter, Visitor};
 
 impl Schema {
@@ -28,7 +30,8 @@ impl Schema {
         writer: &mut JsonWriter<'_>,
     ) -> Option<()> {
         let types = &self.types;
-        let mut message = Some(&types[types.at(message)?]).filter(|it| it.form == Form::Object)?;
+        let mut message =
+            Some(&types[self.root(message, payload).ok()?]).filter(|it| it.form == Form::Object)?;
         let (field, (first, others)) = loop {
             // The name of an extension has dots of its own.
             let (name, rest) = path.split_first().filter(|it| !it.0.starts_with('['))?;
@@ -52,7 +55,7 @@ impl Schema {
         };
         let mut walker = Walker {
             types,
-            records: Vec::new(),
+            records: SmallVec::new(),
             budget,
             visitor: writer,
         };
@@ -76,7 +79,7 @@ fn records_of<'a>(field: &Field, payload: &'a [u8]) -> Option<(Option<Wire<'a>>,
         match first {
             _ if number != field.number || !field.takes(wire) => {}
             None => first = Some(wire),
-            Some(_) if field.oneof.is_some() => return None,
+            Some(_) if field.oneof.is_some() || others.len() == MAX_RECORDS => return None,
             Some(_) => others.push(wire),
         }
     }
