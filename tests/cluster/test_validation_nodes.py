@@ -68,7 +68,7 @@ def test_a_silent_leader_of_the_registry_stops_only_new_ids(cluster: Cluster):
 def test_an_idempotent_producer_loses_nothing_when_the_leader_of_the_registry_dies(
     cluster: Cluster, tmp_path: Path, client
 ):
-    """The partitions keep their leaders. After a lost answer, clients themselves send a batch again under a new epoch."""
+    """The partitions keep their leaders. After a lost answer, a client may repeat a batch under a new epoch."""
     registry = Registry(cluster.node(1))
     cluster.start()
     cluster.create(NewTopic("_schemas", 1, replica_assignment=[[3, 1, 2]], config={"cleanup.policy": "compact"}))

@@ -251,7 +251,8 @@ def test_a_transaction_with_a_bad_record_is_aborted_and_its_producer_goes_on(sta
             producer.commit_transaction(PATIENCE_S)
             break
         except KafkaException as error:
-            assert error.args[0].code() == KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER
+            if error.args[0].code() != KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER:
+                raise
             producer.abort_transaction(PATIENCE_S)
     assert wait_until("the marker", PATIENCE_S, lambda: stored(broker, "t")) == [note(number, "committed")]
 
@@ -359,13 +360,12 @@ def test_the_keys_need_level_1(start: Start):
     assert send(broker, "t", b"plain").code == 0
 
 
-def order_batch(number: int, note_bytes: int) -> bytes:
-    """About 1 MB of records of `ORDER`."""
+def order(number: int, note_bytes: int) -> bytes:
+    """A value of `ORDER`, if that has this id."""
     text = lambda it: wire.varint(len(it)) + it.encode()
     item = text("sku-4711-blue") + wire.varint(3) + bytes(8)
     fields = [wire.varint(1_234_567_890_123), text("Customer 4711"), wire.varint(1), wire.varint(2) + item * 2 + b"\0"]
-    value = b"".join([framing(number), *fields, wire.varint(1) + text("x" * note_bytes)])
-    return batch([value] * (1_000_000 // (len(value) + 10)))
+    return b"".join([framing(number), *fields, wire.varint(1) + text("x" * note_bytes)])
 
 
 def record_type(name: str, **fields: object) -> dict:
@@ -385,18 +385,20 @@ ORDER = record_type(
 @pytest.mark.alone
 @pytest.mark.parametrize("note_bytes", [20, 920], ids=["100-bytes", "1-kb"])
 def test_the_speed_of_each_level(start: Start, note_bytes: int, record_property):
-    """Megabytes for a second of the server's CPU time, which the disk and the client disturb least. The best turn counts."""
+    """Megabytes by the server's CPU time, which disk and client disturb least. The best turn counts."""
     registry = start({"chronik.journal.bytes": str(256 << 20)})
     broker, best = registry.broker, {}
     configs = {"plain": {}, "id": VALUES, "payload": level("payload")}
     for name in configs:
         number = registry.register(f"{name}-value", {"schema": json.dumps(ORDER)})
-    records, until = order_batch(number, note_bytes), time.monotonic() + 20
+    value = order(number, note_bytes)
+    records, until = batch([value] * (1_000_000 // (len(value) + 10))), time.monotonic() + 20
     cpu_s = lambda: sum(int(it.split()[0]) for it in of_threads(broker.pid, "schedstat").values()) / 1e9
     while time.monotonic() < until:
         for name, config in configs.items():
             create_topic(broker.bootstrap, name, 1, config)
             frame, count = request(name, records), 100
+            assert verdict(broker, name, value).code == 0
             with connect(broker) as connection, ThreadPoolExecutor() as sender:
                 before = cpu_s(), time.monotonic()
                 sender.submit(lambda it=frame, n=count: [connection.sock.sendall(it) for _ in range(n)])
