@@ -60,11 +60,11 @@ class Registry:
         return self.get(f"POST /subjects/{subject}/versions", body, **headers)["id"]
 
 
-def send_call(connection: wire.Connection, line: str, body: dict | bytes = b"") -> None:
+def call_frame(line: str, body: dict | bytes = b"") -> bytes:
     """The same request as at the port, in Kafka's protocol."""
     method, path = line.split(" ")
     raw = json.dumps(body).encode() if isinstance(body, dict) else body
-    connection.send(REGISTRY_API, 0, 1, b"\0" + wire.string(method) + wire.string(path) + wire.nullable_bytes(raw))
+    return wire.request(REGISTRY_API, 0, 1, b"\0" + wire.string(method) + wire.string(path) + wire.nullable_bytes(raw))
 
 
 def receive_call(connection: wire.Connection) -> tuple[int, Any]:
@@ -74,7 +74,7 @@ def receive_call(connection: wire.Connection) -> tuple[int, Any]:
 
 def call(broker: ChronikBroker, line: str, body: dict | bytes = b"") -> tuple[int, Any]:
     with wire.Connection(broker.port, PATIENCE_S, broker.host) as connection:
-        send_call(connection, line, body)
+        connection.sock.sendall(call_frame(line, body))
         return receive_call(connection)
 
 

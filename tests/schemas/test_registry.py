@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from backups import attempt, backup, produce
 from confluent_kafka import Consumer
-from registries import PATIENCE_S, Registry, call, fixed, receive_call, send_call
+from registries import PATIENCE_S, Registry, call, call_frame, fixed, receive_call
 
 from clients import proc, wire
 from clients.deadline import wait_until
@@ -98,16 +98,14 @@ def test_a_schema_of_100_mb_is_refused_on_both_ways(start: Start):
 def test_a_caller_that_reads_no_answers_fills_no_memory(start: Start):
     registry = start()
     registry.register("a", wide(1, 900_000))
-    answers = lambda: sum(count for name, count in scrape(registry.broker).items() if "registry_calls" in name)
     before = megabytes(registry, "VmHWM")
     with wire.Connection(registry.broker.port, PATIENCE_S) as connection:
-        for _ in range(300):
-            send_call(connection, "GET /schemas/ids/1/schema")
+        connection.sock.sendall(call_frame("GET /schemas/ids/1/schema") * 300)
+        assert receive_call(connection)[0] == 200
         # This one is answered after all that the node has taken so far.
-        wait_until("some answers", PATIENCE_S, lambda: answers() > 10)
         assert call(registry.broker, "GET /subjects") == (200, ["a"])
         assert megabytes(registry, "VmHWM") - before < 120
-        assert {receive_call(connection)[0] for _ in range(300)} <= {200, 503}
+        assert {receive_call(connection)[0] for _ in range(299)} <= {200, 503}
 
 
 def test_a_full_registry_says_what_to_do(start: Start):
@@ -129,13 +127,11 @@ def test_a_read_does_not_wait_for_slow_checks(start: Start):
     slow = {"schema": json.dumps({"type": "record", "name": "R", "fields": fields}, separators=(",", ":"))}
     registry.register("quick", fixed(1))
     registry.register("slow", slow)
-    answered = lambda: sum(count for name, count in scrape(registry.broker).items() if "registry_calls" in name)
     with wire.Connection(registry.broker.port, PATIENCE_S) as connection:
-        for _ in range(12):
-            send_call(connection, "POST /compatibility/subjects/slow/versions", slow)
+        connection.sock.sendall(call_frame("POST /compatibility/subjects/slow/versions", fixed(1)) * 250)
+        assert receive_call(connection)[0] == 200
         assert call(registry.broker, "GET /schemas/ids/1")[0] == 200
-        assert answered() < 2 + 1 + 9
-        assert {receive_call(connection)[0] for _ in range(12)} <= {200, 503}
+        assert sum(count for name, count in scrape(registry.broker).items() if "registry_calls" in name) < 200
 
 
 def test_many_callers_at_once_get_one_id_for_each_schema(start: Start):

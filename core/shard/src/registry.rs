@@ -19,7 +19,7 @@ impl Replicas {
         append: Option<&Append>,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
         let led = self.led(slot);
-        if !led.is_open() && !(mutant!(DeposedEndTold) && append.is_none()) {
+        if !(led.is_open() || (mutant!(DeposedEndTold) && append.is_none())) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let mut end = End {

@@ -33,13 +33,8 @@ pub(crate) fn run(
     let mut notes = Vec::new();
     let (number, previous) = newest(backup, &cluster_id, &mut notes)?;
     let (groups, groups_missing) = read_groups(cluster, args.allow_missing)?;
-    let (found, unselected) = select(args, cluster, &mut notes)?;
     let registry_topic = cluster.registry_topic();
-    if unselected.contains(&registry_topic) {
-        notes.push(format!(
-            "the snapshot leaves out {registry_topic}, which holds the schema registry. Records that name a schema can not be read without it"
-        ));
-    }
+    let (found, unselected) = select(args, cluster, &registry_topic, &mut notes)?;
     let time_ms = now_ms();
     // Asked first, so that only an open transaction makes a high watermark lie behind a stable end.
     let high_watermarks = cluster.offsets(&found, LogMark::uncommitted(LATEST), false);
@@ -171,6 +166,7 @@ fn read_groups(
 fn select(
     args: &CreateArgs,
     cluster: &mut Cluster,
+    registry_topic: &str,
     notes: &mut Vec<String>,
 ) -> Result<(Vec<chronik_client::Topic>, Vec<String>), BackupError> {
     let mut topics = cluster.topics()?;
@@ -186,7 +182,12 @@ fn select(
         return Err(BackupError::Usage(advice));
     }
     let others = topics.extract_if(.., |it| !args.topics.has(it.name.as_str()));
-    let others = others.map(|it| it.name.to_string()).collect();
+    let others: Vec<_> = others.map(|it| it.name.to_string()).collect();
+    if others.iter().any(|it| it == registry_topic) {
+        notes.push(format!(
+            "the snapshot leaves out {registry_topic}, which holds the schema registry. Records that name a schema can not be read without it"
+        ));
+    }
     Ok((topics, others))
 }
 
