@@ -121,7 +121,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "registry-service",
         &[
             "model", "protocol", "security", "registry", "node", "client", "http", "runtime",
-            "settings",
+            "settings", "metrics", "schema",
         ],
     ),
     (
@@ -200,6 +200,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "controller",
             "coordinator",
             "security",
+            "registry",
             "node",
             "tls",
         ],
