@@ -86,6 +86,7 @@ impl SchemaValidation {
 
 /// How a serializer names the subject of a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+#[expect(clippy::enum_variant_names, reason = "they are Confluent's names")]
 pub enum SubjectStrategy {
     /// `TOPIC-key` or `TOPIC-value`.
     #[default]
