@@ -160,6 +160,7 @@ def test_a_subject_from_its_first_version_to_its_end(registry: Registry, visit):
     person.click("Delete version")
     person.fill(Type_its_name="shop/50% paid?")
     person.click("Delete")
+    person.sees("Deleted version 2 of shop/50% paid?")
     person.sees("Version 2 deletedVersion 1 latest", person.page.get_by_role("navigation", name="Versions"))
     person.click("Delete subject")
     person.fill(Type_its_name="shop/50% paid?")
