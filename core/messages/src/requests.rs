@@ -435,7 +435,7 @@ pub enum PartitionAnswer {
     /// The answer to `FrontendOutput::Registry`.
     Registry(Box<RegistryAnswer>),
     /// The answer to `FrontendOutput::Schemas`.
-    Schemas(Box<Vec<crate::SchemaVerdict>>),
+    Schemas(Box<[crate::SchemaVerdict]>),
     /// Refused.
     Failed(ErrorCode),
 }

@@ -227,7 +227,7 @@ impl Validation {
             let verdict = verdict.unwrap_or(SchemaVerdict::Unchecked);
             tally.settle(&job.question, batch, verdict)
         });
-        let answer = PartitionAnswer::Schemas(Box::new(told.collect()));
+        let answer = PartitionAnswer::Schemas(told.collect());
         drop(tally);
         self.node.reply(job.ticket, answer);
     }

@@ -118,7 +118,7 @@ impl Frontend {
         let mut verdicts = Vec::new().into_iter();
         // A host without a registry answers with a failure.
         if let PartitionAnswer::Schemas(told) = answer {
-            verdicts = told.into_iter();
+            verdicts = told.into_vec().into_iter();
         }
         // If the request has timed out or its client has left, the client sends the batches again.
         let is_awaited = matches!(self.slot(ticket), Some(Slot::Produce(_)));

@@ -210,7 +210,7 @@ fn body<'a>(
         Err(_) => Format::Avro,
     };
     let body = framed.body(format).ok();
-    let body = body.ok_or(Fault::NoMessage(framed.id()))?;
+    let body = body.ok_or_else(|| Fault::NoMessage(framed.id()))?;
     Ok((body.message, body.payload))
 }
 

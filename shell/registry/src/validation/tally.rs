@@ -49,10 +49,10 @@ impl Tally {
             SchemaVerdict::Passed(_) => {}
             SchemaVerdict::Unchecked => counted.unchecked_batches += 1,
             SchemaVerdict::Refused(error) => {
-                let (records, reason) = match error {
-                    BatchError::Refused(all) => (all.count(), all.first_reason()),
-                    _ => (1, None),
-                };
+                let (mut records, mut reason) = (1, None);
+                if let BatchError::Refused(all) = error {
+                    (records, reason) = (all.count(), all.first_reason());
+                }
                 match is_audit {
                     true => counted.audited_records += records as u64,
                     false => counted.refused_records += records as u64,

@@ -86,7 +86,7 @@ fn request(acks: i16, batches: &[(&'static str, Bytes)]) -> FrontendInput {
 }
 
 fn verdicts(ticket: Ticket, verdicts: Vec<SchemaVerdict>) -> FrontendInput {
-    let answer = PartitionAnswer::Schemas(Box::new(verdicts));
+    let answer = PartitionAnswer::Schemas(verdicts.into());
     FrontendInput::Shard(vec![ShardReply::Partition { ticket, answer }])
 }
 
