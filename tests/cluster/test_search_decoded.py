@@ -2,11 +2,12 @@
 
 import pytest
 from clusters import Cluster
+from confluent_kafka.admin import NewTopic
 from indexing import INDEXED, set_config, wait_indexed
 from nodes import PATIENCE_S
-from orders import FORMATS, LITTLE_BYTES, assert_indexed, found, serialize
+from orders import FORMATS, LITTLE_BYTES, ORDER, ORDERS, assert_indexed, body, found, send, serialize, write_orders
 from registries import Registry, as_dict
-from searching import Port
+from searching import Port, search
 
 from clients.deadline import wait_until
 
@@ -51,3 +52,32 @@ def test_fields_are_found_on_three_nodes_and_after_the_leader_of_the_registry_ha
         for node in others:
             assert_served(ports[node.node_id], topic)
         assert_indexed(others, topic, 'customer.name:"name 1234"', [expected])
+
+
+def test_numbers_that_look_like_framing_need_no_leader_of_the_registry(cluster: Cluster):
+    """Node 1 has the schemas in memory, and node 2 has never been asked for one."""
+    warm, cold, keeper = cluster.nodes
+    ports, registry = [Port(warm), Port(cold)], Registry(warm)
+    cluster.start()
+    cluster.create(NewTopic("_schemas", 1, replica_assignment=[[3]], config={"cleanup.policy": "compact"}))
+    for topic in ("counts", "orders"):
+        cluster.create(NewTopic(topic, 1, replica_assignment=[[1]], config=INDEXED))
+    write_orders(cluster.bootstrap, "orders", registry.register("orders-value", body(ORDER)))
+    count = lambda n: {"key": (n << 24).to_bytes(8), "value": n.to_bytes(8), "headers": [("of", f"shop{n}")]}
+    send(cluster.bootstrap, "counts", map(count, range(ORDERS)))
+    assert_indexed([warm], "counts", "shop1234", [None])
+    before = found([warm], "counts", "shop1234")[0]
+    keeper.kill9()
+    cluster.wait_for("_schemas", "no leader", lambda it: it.leader != 3)
+
+    for node, port in zip((warm, cold), ports, strict=True):
+        records, coverage, fetched = found([node], "counts", "shop1234")
+        assert records == before and coverage["records_undecoded"] == 0 and fetched < LITTLE_BYTES
+        assert len(node.run("consume", "counts", "--from-beginning", "--count", "1", "-o", "json")) == 1
+        page = port.ask("/counts/_search?q=shop1234")[1]
+        assert page["chronik"]["complete"] and len(page["hits"]["hits"]) == 1
+    (hit,) = ports[0].ask("/orders/_search?q=failed")[1]["hits"]["hits"]
+    assert hit["_source"]["n"] == 1234
+    page = ports[1].ask("/orders/_search?q=failed")[1]
+    assert "schema registry" in page["chronik"]["partitions"]["orders-0"]["failure"]
+    assert search(cold.bootstrap, "orders", "failed", "--decode=false").status == 0

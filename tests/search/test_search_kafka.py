@@ -3,6 +3,7 @@
 import pytest
 from confluent_kafka import Producer
 from nodes import PATIENCE_S
+from orders import send
 from searching import search
 
 from clients.deadline import wait_until
@@ -38,6 +39,12 @@ def test_aborted_and_open_transactions_are_not_found(tmp_path):
         found = wait_until("the second commit", PATIENCE_S, committed)
         assert [record["value"] for record in found.records] == ["second order", "first order"]
         assert found.coverage["complete"] and found.coverage["partitions"]["orders-0"]["held_back"] == [6, 7]
+
+        # Kafka has no registry to ask about bytes that look like framing.
+        send(kafka.bootstrap, "framed", [{"key": (1 << 24).to_bytes(8), "value": b"\0\0\0\0\x01 order"}])
+        found = search(kafka.bootstrap, "framed", "order")
+        assert found.status == 0 and found.coverage["records_undecoded"] == 0
+        assert [it.keys() & {"key_schema", "value_schema"} for it in found.records] == [set()]
     finally:
         if kafka.process is not None:
             kafka.kill9()

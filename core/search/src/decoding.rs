@@ -23,16 +23,11 @@ const ENTRY_BYTES: usize = 4 << 10;
 
 /// A schema registry, and the settings of topics. An error is a sentence, and says that no answer can be had.
 pub trait Schemas {
-    /// Whether this part of a topic's records is decoded, if it names its schema in a header or else before the payload.
+    /// Whether this part of a topic's records is decoded, if it names its schema in this way.
     ///
     /// # Errors
     /// The registry does not answer.
-    fn decodes(
-        &mut self,
-        topic: &TopicName,
-        part: Part,
-        is_in_header: bool,
-    ) -> Result<bool, String>;
+    fn decodes(&mut self, topic: &TopicName, part: Part, naming: Naming) -> Result<bool, String>;
 
     /// The schema that such a part names. The inner error says why there is none for this caller.
     ///
@@ -53,6 +48,18 @@ pub enum Part {
     Key,
     /// Its value.
     Value,
+}
+
+/// How a key or value names its schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Naming {
+    /// Before the payload.
+    Prefix,
+    /// In a header.
+    Header,
+    /// Before the payload of a key, or with id 0. Numbers of type long begin so, and their topics must not depend on a
+    /// registry: a search may take its silence for no.
+    Doubtful,
 }
 
 /// A schema from a registry.
@@ -88,8 +95,8 @@ pub struct Fact {
 #[derive(Debug)]
 pub struct Decoding {
     topic: TopicName,
-    /// For the key and the value: named before the payload, and named in a header.
-    decodes: [[Option<bool>; 2]; 2],
+    /// For the key and the value, and each [`Naming`].
+    decodes: [[Option<bool>; 3]; 2],
     /// Where in `schemas`. An id may have another schema in the context of the other part.
     places: BTreeMap<(Part, SchemaId), usize>,
     schemas: Vec<Result<Known, String>>,
@@ -100,7 +107,7 @@ pub struct Decoding {
 
 #[derive(Clone, Copy)]
 enum Asked {
-    Decodes { is_in_header: bool },
+    Decodes(Naming),
     Schema(SchemaId),
 }
 
@@ -113,7 +120,7 @@ impl Decoding {
     pub const fn new(topic: TopicName) -> Self {
         Self {
             topic,
-            decodes: [[None; 2]; 2],
+            decodes: [[None; 3]; 2],
             places: BTreeMap::new(),
             schemas: Vec::new(),
             held_bytes: 0,
@@ -131,7 +138,7 @@ impl Decoding {
         };
         self.make_room();
         let answer = match asked {
-            Asked::Decodes { is_in_header } => self.decodes(part, is_in_header, schemas)?.into(),
+            Asked::Decodes(naming) => self.decodes(part, naming, schemas)?.into(),
             Asked::Schema(id) => self.place(part, id, schemas).map(|it| self.answer(it))?,
         };
         Ok(answer == fact.answer)
@@ -205,16 +212,15 @@ impl Decoding {
     fn resolve<'a>(
         &mut self,
         part: Part,
-        (framed, is_in_header): (Framed<'a>, bool),
+        (framed, naming): (Framed<'a>, Naming),
         schemas: &mut dyn Schemas,
         witness: &mut Witness<'_>,
     ) -> Result<Option<(Framed<'a>, usize)>, String> {
-        let decodes = self.decodes(part, is_in_header, schemas)?;
+        let decodes = self.decodes(part, naming, schemas)?;
         let place = decodes.then(|| self.place(part, framed.id(), schemas));
         let place = place.transpose()?;
         if let Some(witness) = witness {
-            let asked = Asked::Decodes { is_in_header };
-            witness(Fact::new(part, asked, decodes.into()));
+            witness(Fact::new(part, Asked::Decodes(naming), decodes.into()));
             if let Some(answer) = place.map(|it| self.answer(it)) {
                 witness(Fact::new(part, Asked::Schema(framed.id()), answer));
             }
@@ -226,13 +232,18 @@ impl Decoding {
     fn decodes(
         &mut self,
         part: Part,
-        is_in_header: bool,
+        naming: Naming,
         schemas: &mut dyn Schemas,
     ) -> Result<bool, String> {
-        let [before, in_header] = part.of(&mut self.decodes);
-        Ok(match if is_in_header { in_header } else { before } {
+        let [prefix, header, doubtful] = part.of(&mut self.decodes);
+        let kept = match naming {
+            Naming::Prefix => prefix,
+            Naming::Header => header,
+            Naming::Doubtful => doubtful,
+        };
+        Ok(match kept {
             Some(known) => *known,
-            none => *none.insert(schemas.decodes(&self.topic, part, is_in_header)?),
+            none => *none.insert(schemas.decodes(&self.topic, part, naming)?),
         })
     }
 
@@ -282,17 +293,23 @@ impl Part {
         format!("{topic}-{}", self.name())
     }
 
-    /// Its framing, if it has one, and whether that stands in a header.
+    /// Its framing, if it has one.
     #[inline]
     #[must_use]
-    pub fn framed<'a>(self, record: &RecordView<'a>) -> Option<(Framed<'a>, bool)> {
+    pub fn framed<'a>(self, record: &RecordView<'a>) -> Option<(Framed<'a>, Naming)> {
         let (data, name) = match self {
             Self::Key => (record.key?, KEY_HEADER),
             Self::Value => (record.value?, VALUE_HEADER),
         };
         let named = record.headers.filter(|it| it.key == name.as_bytes());
         let header = named.last().and_then(|it| it.value);
-        Some((Framed::find(header, data)?, header.is_some()))
+        let framed = Framed::find(header, data)?;
+        let naming = match header {
+            Some(_) => Naming::Header,
+            None if self == Self::Key || framed.id() == SchemaId::Id(0) => Naming::Doubtful,
+            None => Naming::Prefix,
+        };
+        Some((framed, naming))
     }
 
     #[inline]
@@ -323,7 +340,9 @@ impl Decoded {
 impl Fact {
     fn new(part: Part, asked: Asked, answer: u64) -> Self {
         let (kind, id) = match asked {
-            Asked::Decodes { is_in_header } => (is_in_header.into(), [0; 16]),
+            Asked::Decodes(Naming::Prefix) => (0, [0; 16]),
+            Asked::Decodes(Naming::Header) => (1, [0; 16]),
+            Asked::Decodes(Naming::Doubtful) => (4, [0; 16]),
             Asked::Schema(SchemaId::Id(id)) => (2, i128::from(id).to_le_bytes()),
             Asked::Schema(SchemaId::Guid(guid)) => (3, guid.0),
         };
@@ -341,11 +360,11 @@ impl Fact {
     fn asked(&self) -> Option<(Part, Asked)> {
         let [part, kind, id @ ..] = self.question;
         let asked = match kind {
-            0 | 1 => Asked::Decodes {
-                is_in_header: kind == 1,
-            },
+            0 => Asked::Decodes(Naming::Prefix),
+            1 => Asked::Decodes(Naming::Header),
             2 => Asked::Schema(SchemaId::Id(i128::from_le_bytes(id).try_into().ok()?)),
             3 => Asked::Schema(SchemaId::Guid(Guid(id))),
+            4 => Asked::Decodes(Naming::Doubtful),
             _ => return None,
         };
         Some((*Part::BOTH.get(usize::from(part))?, asked))

@@ -28,7 +28,7 @@ mod words;
 
 pub use chronik_schema::SchemaId;
 pub use cursor::{Cursor, Order};
-pub use decoding::{Decoded, Decoding, Fact, Known, Part, Schemas};
+pub use decoding::{Decoded, Decoding, Fact, Known, Naming, Part, Schemas};
 pub use hint::Hints;
 pub use logs::{Aborted, Extent, Failure, Health, Logs, Read, Topic, select};
 pub use query::{Query, QueryError};

@@ -51,6 +51,8 @@ pub struct Session<'a> {
     client: &'a mut Client,
     /// See [`Self::last_status`].
     last_status: Option<u16>,
+    /// Whether a call is repeated while the answer is 503.
+    is_patient: bool,
 }
 
 /// What a registry has answered.
@@ -89,7 +91,7 @@ impl Registry {
     }
 
     /// Whether somebody has named it.
-    const fn is_outside(&self) -> bool {
+    pub(crate) const fn is_outside(&self) -> bool {
         self.0.is_some()
     }
 
@@ -99,6 +101,7 @@ impl Registry {
             registry: self,
             client,
             last_status: None,
+            is_patient: true,
         }
     }
 }
@@ -126,7 +129,8 @@ impl Session<'_> {
             path: path.to_owned(),
             body: body.map(Value::to_string).unwrap_or_default().into(),
         };
-        let is_unavailable = |answer: &ClientResult<_>| matches!(answer, Ok((503, _)));
+        let is_patient = self.is_patient;
+        let is_unavailable = |it: &ClientResult<_>| is_patient && matches!(it, Ok((503, _)));
         let attempts = Retry::within(self.client.timeout());
         self.last_status = None;
         let (status, body) = attempts.repeat(is_unavailable, |_| match &self.registry.0 {
@@ -154,11 +158,15 @@ impl Session<'_> {
     }
 
     /// Whether there is a registry to ask. Apache Kafka lacks the request, and a cluster of level 0 answers 501.
+    /// The question needs no leader.
     fn exists(&mut self) -> ClientResult<bool> {
         let request = OwnRequest::<REGISTRY>(Bytes::new());
         Ok(self.registry.is_outside()
             || (self.client.serves(Target::Any, &request)?
-                && self.get("/mode", "ask the schema registry")?.status != 501))
+                && self
+                    .get("/schemas/types", "ask the schema registry")?
+                    .status
+                    != 501))
     }
 
     fn ask_cluster(&mut self, call: &Call, what: &str) -> ClientResult<(u16, Bytes)> {

@@ -6,7 +6,7 @@ use chronik_model::TopicName;
 use chronik_schema::{Format, Picker, Rules, Schema, SchemaId};
 
 use super::Stored;
-use crate::{Known, Part, Schemas};
+use crate::{Known, Naming, Part, Schemas};
 
 /// By default it has nothing, and nothing is decoded.
 #[derive(Debug, Default, Clone)]
@@ -29,9 +29,9 @@ impl Registry {
 }
 
 impl Schemas for Registry {
-    fn decodes(&mut self, _: &TopicName, part: Part, is_in_header: bool) -> Result<bool, String> {
+    fn decodes(&mut self, _: &TopicName, part: Part, naming: Naming) -> Result<bool, String> {
         self.ask()?;
-        Ok(self.decoded.contains(&(part, is_in_header)))
+        Ok(self.decoded.contains(&(part, naming == Naming::Header)))
     }
 
     fn schema(
@@ -52,16 +52,11 @@ impl Schemas for Registry {
 
 /// A search asks the registry of the first partition.
 impl Schemas for Stored {
-    fn decodes(
-        &mut self,
-        topic: &TopicName,
-        part: Part,
-        is_in_header: bool,
-    ) -> Result<bool, String> {
+    fn decodes(&mut self, topic: &TopicName, part: Part, naming: Naming) -> Result<bool, String> {
         let Some(first) = self.partitions.first_mut() else {
             return Ok(false);
         };
-        first.registry.decodes(topic, part, is_in_header)
+        first.registry.decodes(topic, part, naming)
     }
 
     fn schema(

@@ -2,7 +2,7 @@
 
 use chronik_model::TopicName;
 use chronik_schema::SchemaId;
-use chronik_search::{Known, Part, Schemas};
+use chronik_search::{Known, Naming, Part, Schemas};
 
 use super::ClusterLogs;
 use crate::client::Client;
@@ -26,26 +26,30 @@ impl ClusterLogs<'_> {
         if let Some(why) = &self.registry_failure {
             return Err(why.clone());
         }
-        let new = || Decoder::new(self.registry.clone(), topic.clone(), self.decode);
-        let decoder = self.decoders.entry(topic.clone()).or_insert_with(new);
-        ask(decoder, self.client).map_err(|error| {
+        let (decoder, client) = self.decoder(topic);
+        ask(decoder, client).map_err(|error| {
             let why = format!("its records need the schema registry: {error}");
             self.registry_failure.insert(why).clone()
         })
     }
+
+    fn decoder(&mut self, topic: &TopicName) -> (&mut Decoder, &mut Client) {
+        let new = || Decoder::new(self.registry.clone(), topic.clone(), self.decode);
+        let decoder = self.decoders.entry(topic.clone()).or_insert_with(new);
+        (decoder, self.client)
+    }
 }
 
 impl Schemas for ClusterLogs<'_> {
-    fn decodes(
-        &mut self,
-        topic: &TopicName,
-        part: Part,
-        is_in_header: bool,
-    ) -> Result<bool, String> {
+    fn decodes(&mut self, topic: &TopicName, part: Part, naming: Naming) -> Result<bool, String> {
         if self.decode == Decode::False {
             return Ok(false);
         }
-        self.ask_registry(topic, |it, client| it.decodes(client, part, is_in_header))
+        if naming == Naming::Doubtful && !self.registry.is_outside() {
+            let (decoder, client) = self.decoder(topic);
+            return Ok(decoder.is_known_to_decode(client, part));
+        }
+        self.ask_registry(topic, |it, client| it.decodes(client, part, naming))
     }
 
     fn schema(

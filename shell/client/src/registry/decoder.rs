@@ -11,7 +11,7 @@ use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_schema::SchemaId;
 use chronik_search::index::{Answer, SettingQuestion};
-use chronik_search::{Decoded, Known, Part};
+use chronik_search::{Decoded, Known, Naming, Part};
 use clap::ValueEnum;
 use serde_json::Value;
 
@@ -21,6 +21,8 @@ use crate::error::ClientResult;
 
 /// After so long, a subject or schema that was missing is asked for again.
 const MISS_TIME: Duration = Duration::from_secs(1);
+/// After so long, a registry that was silent is asked again about bytes that may be a number.
+const SILENCE_TIME: Duration = Duration::from_secs(60);
 /// Bytes that only look like framing name any number of schemas. At so many, all are forgotten.
 const MAX_SCHEMAS: usize = 1_000;
 /// So they are if their texts have so many bytes.
@@ -46,6 +48,8 @@ pub struct Decoder {
     /// Whether `decode` has taken in the topic's setting, and whether there is a registry.
     is_settled: bool,
     subjects: BTreeMap<Part, Kept<bool>>,
+    /// When [`Self::is_known_to_decode`] has last had no answer.
+    silences: BTreeMap<Part, Instant>,
     /// An id may have another schema in the context of the other part.
     schemas: BTreeMap<(Part, SchemaId), Kept<Result<Known, String>>>,
     text_bytes: usize,
@@ -65,6 +69,7 @@ impl Decoder {
             decode,
             is_settled: false,
             subjects: BTreeMap::new(),
+            silences: BTreeMap::new(),
             schemas: BTreeMap::new(),
             text_bytes: 0,
         }
@@ -80,10 +85,16 @@ impl Decoder {
         record: &RecordView<'_>,
         part: Part,
     ) -> ClientResult<Option<Decoded>> {
-        let Some((framed, is_in_header)) = part.framed(record) else {
+        let Some((framed, naming)) = part.framed(record) else {
             return Ok(None);
         };
-        if !self.decodes(client, part, is_in_header)? {
+        // Only id 0 passes in silence: nothing else would tell the reader why a key stays bytes.
+        let is_number = naming == Naming::Doubtful && framed.id() == SchemaId::Id(0);
+        let decodes = match is_number && !self.registry.is_outside() {
+            true => self.is_known_to_decode(client, part),
+            false => self.decodes(client, part, naming)?,
+        };
+        if !decodes {
             return Ok(None);
         }
         let known = self.schema(client, part, framed.id())?.as_ref();
@@ -96,7 +107,30 @@ impl Decoder {
         &mut self,
         client: &mut Client,
         part: Part,
-        is_in_header: bool,
+        naming: Naming,
+    ) -> ClientResult<bool> {
+        self.ask(client, part, naming, true)
+    }
+
+    /// The same for [`Naming::Doubtful`]. The registry is asked once, and its silence means no.
+    pub(crate) fn is_known_to_decode(&mut self, client: &mut Client, part: Part) -> bool {
+        let silence = self.silences.get(&part);
+        if silence.is_some_and(|it| it.elapsed() < SILENCE_TIME) {
+            return false;
+        }
+        let answer = self.ask(client, part, Naming::Doubtful, false);
+        if answer.is_err() {
+            self.silences.insert(part, Instant::now());
+        }
+        answer.unwrap_or(false)
+    }
+
+    fn ask(
+        &mut self,
+        client: &mut Client,
+        part: Part,
+        naming: Naming,
+        is_patient: bool,
     ) -> ClientResult<bool> {
         if self.decode == Decode::Auto && !self.is_settled {
             (self.decode, self.is_settled) = (self.settle(client)?, true);
@@ -104,7 +138,9 @@ impl Decoder {
         Ok(match self.decode {
             Decode::True => true,
             Decode::False => false,
-            Decode::Auto => is_in_header || self.has_subject(client, part)?,
+            Decode::Auto => {
+                naming == Naming::Header || self.has_subject(client, part, is_patient)?
+            }
         })
     }
 
@@ -125,17 +161,21 @@ impl Decoder {
         Ok(if is_moot { Decode::False } else { decode })
     }
 
-    fn has_subject(&mut self, client: &mut Client, part: Part) -> ClientResult<bool> {
+    fn has_subject(
+        &mut self,
+        client: &mut Client,
+        part: Part,
+        is_patient: bool,
+    ) -> ClientResult<bool> {
         if self.subjects.get(&part).is_none_or(Kept::is_stale) {
             let subject = part.subject(&self.topic);
             let path = format!(
                 "/subjects/{}/versions/latest?deleted=true",
                 escaped(&subject)
             );
-            let answer = self
-                .registry
-                .through(client)
-                .get(&path, &format!("read the subject {subject}"))?;
+            let mut session = self.registry.through(client);
+            session.is_patient = is_patient;
+            let answer = session.get(&path, &format!("read the subject {subject}"))?;
             let kept = match answer.found::<Value>()? {
                 Some(_) => Kept(true, None),
                 None => Kept::miss(false),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use chronik_client::{BrokerAddress, Client, ClusterLogs, Login, Route};
 use chronik_http::Node;
 use chronik_model::{Principal, TopicId, TopicName};
-use chronik_search::{Decoding, Known, Part, SchemaId, Schemas};
+use chronik_search::{Decoding, Known, Naming, Part, SchemaId, Schemas};
 
 /// A registry that takes longer for one request counts as silent.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -84,13 +84,13 @@ impl Source {
 }
 
 impl Schemas for Source {
-    fn decodes(
-        &mut self,
-        topic: &TopicName,
-        part: Part,
-        is_in_header: bool,
-    ) -> Result<bool, String> {
-        self.ask(|it| it.decodes(topic, part, is_in_header))
+    fn decodes(&mut self, topic: &TopicName, part: Part, naming: Naming) -> Result<bool, String> {
+        // Silence must not pass for no: each election would have slices built again.
+        let naming = match naming {
+            Naming::Prefix | Naming::Doubtful => Naming::Prefix,
+            Naming::Header => Naming::Header,
+        };
+        self.ask(|it| it.decodes(topic, part, naming))
     }
 
     fn schema(
