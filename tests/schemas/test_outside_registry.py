@@ -15,7 +15,9 @@ import pytest
 from acls import AUTHORIZER, Acl, grant
 from certificates import Authority
 from confluent_kafka import KafkaError, Producer
+from indexing import INDEXED, slices, wait_indexed
 from logins import ADMIN, Session, bootstrap, plain_users, sasl_listener
+from orders import ORDERS, assert_indexed, found, send
 from registries import PATIENCE_S, Registry, basic, call, fixed
 
 from clients.deadline import wait_until
@@ -23,6 +25,7 @@ from clients.harness import ChronikBroker, server_binary
 from clients.metrics import scrape
 from clients.reading import create_topic
 from clients.serving import BrokerFactory
+from console.consoles import Api
 
 pytestmark = pytest.mark.chronik_only
 
@@ -120,6 +123,33 @@ def test_commands_and_validation_get_their_schemas_from_it(gate: Gate, new_broke
     assert "registry.url answers" in run(node, "doctor")
     assert 0 < scrape(node)['chronik_registry_outside_requests_total{result="answered"}'] <= len(gate.heard)
     assert PASSWORD not in run(node, "config", "get", "--broker", "1") + node.stderr()
+
+
+def test_search_its_index_and_the_console_get_their_schemas_from_it(gate: Gate, new_broker: BrokerFactory):
+    node = new_broker(properties=gate.settings)
+    node.start()
+    create_topic(node.bootstrap, "orders", 1, INDEXED)
+    order = lambda n: {"key": (n << 24).to_bytes(8), "value": b"\0\0\0\0\x02\x0a" + b"n%04d" % n}
+    strangers = [{"value": it} for it in (b"\0\xff\xff\xff\xfb.", b"\0\0\0\0\0.", b"\x01" + b"." * 17)]
+    send(node.bootstrap, "orders", [*map(order, range(ORDERS)), *strangers])
+    expected = {"customer": {"name": "n1234"}}
+    assert_indexed([node], "orders", "customer.name:n1234", [expected])
+    assert found([node], "orders", "NOT customer:*")[1]["records_undecoded"] == len(strangers)
+    api = Api(node)
+    (record,) = api.ask("POST", "topics/orders/search", {"query": "n1234"})["records"]
+    assert record["value_decoded"] == expected
+    assert [it["subject"] for it in api.get("subjects")["items"]] == ["customer", "orders-value"]
+    assert api.get("schemas/2?subject=orders-value")["items"] == [{"subject": "orders-value", "version": 1}]
+    assert api.get("subjects/customer/versions/1")["referenced_by"] == [{"subject": "orders-value", "version": 1}]
+    assert "registry.url" in str(api.ask("DELETE", "subjects/customer", status=400))
+    api.ask("POST", "topics/orders/records", {"value": LINE, "schema": "latest"})
+    assert len(found([node], "orders", "customer.name:a")[0]) == 1
+
+    wait_indexed(node)
+    written, asked = {it: it.stat().st_mtime_ns for it in slices(node, "orders")}, len(gate.heard)
+    time.sleep(2)
+    assert len(gate.heard) == asked, "an idle node asks"
+    assert written == {it: it.stat().st_mtime_ns for it in slices(node, "orders")}
 
 
 def test_a_known_id_does_not_wait_while_it_hangs(gate: Gate, new_broker: BrokerFactory):
