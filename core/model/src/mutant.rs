@@ -243,6 +243,8 @@ mod chosen {
         BusyGroupOpened: "a mirror opens a group that has members at the source",
         OpenTransactionImported: "a producer whose transaction is open at the source goes on with it at the target",
         RestoreAnsweredEarly: "restored batches are acknowledged before the high watermark has passed them",
+        UncheckedBatchOvertaken: "a connection is read on while one of its batches waits for the schema registry",
+        DeletedVersionPasses: "an event loop trusts for ever what it has heard of a schema id",
         ClosedTopicServed: "consumers can read a topic while it is being restored",
         UploadsUnstable: "a leader uploads records beyond the last stable offset",
         UploadNotReadBack: "an object is committed without being read back",
@@ -263,6 +265,13 @@ mod chosen {
         LeaderIgnoresBucket: "a new leader goes on with a log that lacks records of the bucket",
         PassOutlivesFailure: "a compaction in the bucket goes on although a part of it was not committed",
         BlockChecksumIgnored: "a block of the bucket is served without checking its checksum",
+        SchemaAppendedAnywhere: "the leader of the registry's topic appends without checking where its log ends",
+        SchemaAnsweredEarly: "a write of the registry is answered before it is committed",
+        LaggingEndTold: "a new leader tells the registry a high watermark that may lag",
+        DeposedEndTold: "a leader that may have a successor tells the registry its high watermark",
+        AbsenceNotConfirmed: "a node that lacks the registry's topic does not ask the controller",
+        DoubtForgotten: "after an append without an answer the registry decides anew",
+        DoubtTrusted: "after an append without an answer the registry takes any record at that offset for its own",
     }
 
     thread_local! {

@@ -12,13 +12,16 @@ use std::fmt;
 
 use crate::avro::binary::{Reader, write_long};
 use crate::error::PayloadError;
-use crate::schema::Format;
+use crate::schema::{Format, Schema};
 use crate::walk::MAX_DEPTH;
 
 /// The header with the framing of the key. The last one counts.
 pub const KEY_HEADER: &str = "__key_schema_id";
 /// The header with the framing of the value. The last one counts.
 pub const VALUE_HEADER: &str = "__value_schema_id";
+
+/// A record of one of the first messages of a file borrows its indexes here.
+static FIRST_INDEXES: [u32; 16] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15];
 
 /// A key or value that names a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,6 +95,22 @@ impl<'a> Framed<'a> {
         let payload = self.apart.unwrap_or(reader.0);
         Ok(Body { message, payload })
     }
+
+    /// The same for a reader, which also takes Protobuf without message indexes as the first message. KafkaJS's registry
+    /// client writes that. The tag of its first field reads as a count that is negative, or 4 and more.
+    ///
+    /// # Errors
+    /// Those of [`Self::body`], if the framing is in a header.
+    pub fn lenient_body(&self, schema: &Schema) -> Result<Body<'a>, PayloadError> {
+        let body = self.body(schema.format());
+        let is_named =
+            |it: &Body<'_>| it.message.len() < 4 || schema.record_name(&it.message).is_some();
+        if self.apart.is_some() || body.as_ref().is_ok_and(is_named) {
+            return body;
+        }
+        let (message, payload) = (Cow::Borrowed(&[0][..]), self.rest);
+        Ok(Body { message, payload })
+    }
 }
 
 impl SchemaId {
@@ -146,7 +165,12 @@ fn indexes(reader: &mut Reader<'_>) -> Option<Cow<'static, [u32]>> {
     let mut next = || u32::try_from(reader.long().ok()?).ok();
     match next()? as usize {
         0 => Some(Cow::Borrowed(&[0])),
-        count @ 1..=MAX_DEPTH => (0..count).map(|_| next()).collect(),
+        1 => {
+            let index = next()?;
+            let known = FIRST_INDEXES.get(index as usize).map(std::slice::from_ref);
+            Some(known.map_or_else(|| Cow::Owned(vec![index]), Cow::Borrowed))
+        }
+        count @ 2..=MAX_DEPTH => (0..count).map(|_| next()).collect(),
         _ => None,
     }
 }

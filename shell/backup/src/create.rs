@@ -33,11 +33,12 @@ pub(crate) fn run(
     let mut notes = Vec::new();
     let (number, previous) = newest(backup, &cluster_id, &mut notes)?;
     let (groups, groups_missing) = read_groups(cluster, args.allow_missing)?;
-    let (found, unselected) = select(args, cluster, &mut notes)?;
+    let registry_topic = cluster.registry_topic();
+    let (found, unselected) = select(args, cluster, &registry_topic, &mut notes)?;
     let time_ms = now_ms();
     // Asked first, so that only an open transaction makes a high watermark lie behind a stable end.
     let high_watermarks = cluster.offsets(&found, LogMark::uncommitted(LATEST), false);
-    let extents = extents(cluster, &found);
+    let extents = extents(cluster, &found, &registry_topic);
     let topics = found.iter().map(|topic| describe(cluster, topic));
     let mut snapshot = Snapshot {
         format: BACKUP_FORMAT_VERSION,
@@ -52,6 +53,7 @@ pub(crate) fn run(
         acls: Vec::new(),
         quotas: Vec::new(),
         rules_missing: Vec::new(),
+        registry_topic: Some(registry_topic).filter(|it| it != DEFAULT_TOPIC),
     };
     read_rules(&mut snapshot, cluster)?;
 
@@ -164,6 +166,7 @@ fn read_groups(
 fn select(
     args: &CreateArgs,
     cluster: &mut Cluster,
+    registry_topic: &str,
     notes: &mut Vec<String>,
 ) -> Result<(Vec<chronik_client::Topic>, Vec<String>), BackupError> {
     let mut topics = cluster.topics()?;
@@ -179,7 +182,12 @@ fn select(
         return Err(BackupError::Usage(advice));
     }
     let others = topics.extract_if(.., |it| !args.topics.has(it.name.as_str()));
-    let others = others.map(|it| it.name.to_string()).collect();
+    let others: Vec<_> = others.map(|it| it.name.to_string()).collect();
+    if others.iter().any(|it| it == registry_topic) {
+        notes.push(format!(
+            "the snapshot leaves out {registry_topic}, which holds the schema registry. Records that name a schema can not be read without it"
+        ));
+    }
     Ok((topics, others))
 }
 
@@ -187,12 +195,13 @@ fn select(
 fn extents(
     cluster: &mut Cluster,
     topics: &[chronik_client::Topic],
+    registry_topic: &str,
 ) -> Vec<Vec<Result<(i64, i64), String>>> {
     let mut ends = cluster.offsets(topics, LogMark::committed(LATEST), true);
     // A schema is registered before its first record. With the latest end of all, the registry has those of all records.
     if let Some(at) = topics
         .iter()
-        .position(|it| it.name.as_str() == DEFAULT_TOPIC)
+        .position(|it| it.name.as_str() == registry_topic)
         && ends[at].iter().all(Result::is_ok)
     {
         let again = cluster.offsets(&topics[at..=at], LogMark::committed(LATEST), true);

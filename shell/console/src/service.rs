@@ -55,7 +55,7 @@ impl Service for Console {
             Need::Look | Need::Change => &self.others,
         });
         let work = lane.work(admitted.route.takes_body(), move |body, visit| {
-            Ok(message::json(&admitted.answer(&body, &self, visit)?))
+            Ok(message::json(admitted.answer(&body, &self, visit)?))
         });
         Ok(Begun::Work(work))
     }

@@ -16,7 +16,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("controller", &["model", "security"]),
     ("coordinator", &["model"]),
     ("status", &["model"]),
-    ("search", &["model"]),
+    ("search", &["model", "schema"]),
     ("schema", &["model"]),
     ("tier", &["model"]),
     ("registry", &["model", "protocol", "schema"]),
@@ -122,6 +122,13 @@ const EDGES: &[(&str, &[&str])] = &[
         "registry-service",
         &[
             "model", "protocol", "security", "registry", "node", "client", "http", "runtime",
+            "settings", "metrics", "schema",
+        ],
+    ),
+    (
+        "rest",
+        &[
+            "model", "protocol", "schema", "node", "client", "http", "metrics", "runtime",
             "settings",
         ],
     ),
@@ -149,6 +156,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "search-service",
             "mirror-service",
             "registry-service",
+            "rest",
             "settings",
         ],
     ),
@@ -180,7 +188,7 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "sim",
         &[
-            "model", "protocol", "storage", "security", "mirror", "node", "sim-disk",
+            "model", "protocol", "storage", "security", "mirror", "registry", "node", "sim-disk",
         ],
     ),
     (
@@ -193,6 +201,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "controller",
             "coordinator",
             "security",
+            "registry",
             "node",
             "tls",
         ],

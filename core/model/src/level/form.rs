@@ -56,9 +56,14 @@ impl Form<'_> {
             Self::Question(58 | 59) => ONE,
             Self::Request(10_007, 0) => ONE,
             Self::Request(10_009, 0) => ONE,
-            Self::Request(10_010, 0) => ONE,
+            Self::Request(10_011, 0) => ONE,
             Self::Key("chronik.slow.node.detection.enable") => ONE,
             Self::Key("chronik.version.initial") => ONE,
+            Self::Key("chronik.schema.decode" | "chronik.schema.validation") => ONE,
+            Self::Key("confluent.key.schema.validation" | "confluent.key.subject.name.strategy") => ONE,
+            Self::Key("confluent.value.schema.validation" | "confluent.value.subject.name.strategy") => ONE,
+            Self::Key("redpanda.key.schema.id.validation" | "redpanda.key.subject.name.strategy") => ONE,
+            Self::Key("redpanda.value.schema.id.validation" | "redpanda.value.subject.name.strategy") => ONE,
 
             // Level 0, which is released.
             Self::Record(1..=18 | 0x81..=0x83 | 0x93 | 0x94 | 0x99, 0) => ZERO,
@@ -186,6 +191,14 @@ mod tests {
             changed.is_empty(),
             "these need a row of the newest level: {changed:?}"
         );
+    }
+
+    #[test]
+    fn no_request_has_the_key_of_an_envelope() {
+        for key in 0..=i16::MAX {
+            let forms = [Form::Request(key, 0), Form::Envelope(key, 0)];
+            assert!(forms.iter().any(|it| it.since().is_none()), "{key}");
+        }
     }
 
     #[test]
