@@ -20,6 +20,7 @@ pub mod setbacks;
 mod settings;
 mod shard;
 mod status;
+mod tiering;
 mod validation;
 mod view;
 mod wiring;
@@ -38,13 +39,14 @@ pub use permissions::Permissions;
 pub use quorum::{Echo, Greeting, Pong, QuorumInput, Sign, SnapshotWritten, micros};
 pub use registry::{RegistryAnswer, RegistryQuestion};
 pub use requests::{
-    Acks, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, Login,
-    Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart, ProduceRun,
-    Produced, RestoredBatches, RetentionPreview, SessionChange, ShardId, ShardReply, ShardRequest,
-    Ticket, VolumeBytes,
+    Acks, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, InBucket,
+    Login, Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart,
+    ProduceRun, Produced, RestoredBatches, RetentionPreview, SessionChange, ShardId, ShardReply,
+    ShardRequest, Ticket, VolumeBytes,
 };
 pub use settings::{index_bytes, log_config};
 pub use shard::ShardInput;
+pub use tiering::{BucketReads, Leadership, TierInput, TierNews};
 pub use validation::{SchemaQuestion, SchemaVerdict, UncheckedBatch};
 pub use view::{ClusterView, Heirs, Identity, ViewBuilder, ViewTopics, topic_settings};
 pub use wiring::{DirectoryWrite, Message, Order, Severity};

@@ -16,7 +16,7 @@ use chronik_storage::request::FileRange;
 
 use crate::setbacks::Setback;
 use crate::{Claim, PeerTicket, Permissions, RegistryAnswer, SentMarker, error_code};
-pub use fetch::{FetchPart, FetchParts, FetchedPart, SessionChange};
+pub use fetch::{FetchPart, FetchParts, FetchedPart, InBucket, SessionChange};
 
 /// One event loop's frontend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -235,7 +235,7 @@ pub enum ShardRequest {
     Fetch(FetchParts),
     /// A fetch no longer waits.
     CancelFetch(Ticket),
-    /// The connection of a follower's fetch session is closed.
+    /// The connection of a follower's fetch session is closed, or one that has read from the bucket.
     EndSession(FrontendId, ConnectionId),
     /// Traffic that only the frontend knows of.
     Count(Vec<Noted>),

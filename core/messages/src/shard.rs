@@ -68,6 +68,8 @@ pub enum ShardInput {
     ProducerIds(std::ops::Range<i64>),
     /// A node does not answer: do records wait for it?
     Awaits(NodeId),
+    /// The remote machine has a question or an answer.
+    Tier(Box<crate::TierInput>),
     /// A deadline passed.
     Tick,
 }

@@ -37,6 +37,8 @@ pub enum Message {
     Directory(DirectoryInput),
     /// For another node.
     Peers(PeersInput),
+    /// From a shard, for the remote machine.
+    Tier(crate::TierNews),
     /// For the process.
     Process(Order),
 }

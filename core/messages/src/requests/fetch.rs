@@ -80,6 +80,8 @@ pub struct FetchedPart {
     /// Whether there are records behind these that another read would give: a read ends with the
     /// segment that it began in.
     pub more: bool,
+    /// How the bucket has to do with it.
+    pub bucket: InBucket,
     /// The follower that the consumer should read from. There are no records then.
     pub preferred_replica: Option<NodeId>,
     /// Record batches.
@@ -88,6 +90,17 @@ pub struct FetchedPart {
     pub bytes: usize,
     /// The aborted transactions among them, by first offset. Empty unless [`FetchParts::is_committed`].
     pub aborted: Vec<AbortedTransaction>,
+}
+
+/// Whether the records that a consumer asks for are read from the bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum InBucket {
+    /// They are not.
+    No,
+    /// They are. The remote machine keeps blocks for the connection.
+    Yes,
+    /// They are on their way. A fetch that watches hears when they have come.
+    Loading,
 }
 
 impl FetchedPart {
@@ -102,6 +115,7 @@ impl FetchedPart {
             log_start: Offset(-1),
             diverging: None,
             more: false,
+            bucket: InBucket::No,
             preferred_replica: None,
             records: Vec::new(),
             bytes: 0,

@@ -1,0 +1,100 @@
+//! What shards and the remote machine say to each other about tiered partitions.
+//!
+//! A shard has the logs and answers clients. The remote machine has the rounds, the cache and the way to the store.
+
+use chronik_model::tier::Head;
+use chronik_model::{LeaderEpoch, TopicPartition};
+use chronik_tier::ask::{Ask, Reply};
+use chronik_tier::manifest::Base;
+use chronik_tier::reads::{Outcome, Seat, Wanted};
+use chronik_tier::replica::Space;
+use chronik_tier::round::Facts;
+use chronik_tier::{Failure, Token};
+
+use crate::ShardId;
+
+/// A partition in one epoch of its leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Leadership {
+    /// The partition. [`ShardId::of`] names its shard.
+    pub partition: TopicPartition,
+    /// The epoch.
+    pub epoch: LeaderEpoch,
+}
+
+/// What a shard tells the remote machine. A shard without tiered partitions tells it nothing.
+#[derive(Debug)]
+pub enum TierNews {
+    /// This node leads a tiered partition, and its log continues the head. The first round is due at once.
+    Leads(Leadership),
+    /// That is over, or the topic is tiered no more.
+    Resigned(Leadership),
+    /// Segments wait for their eviction, and the disk is short: the next round should not wait for its interval.
+    Hurry(Leadership),
+    /// The answer to [`TierInput::Survey`]; `None` if no round may begin now. The remote machine fills in `is_admitted`, and
+    /// of the settings `upload_ms`, `sweep_interval`, `limits` and `patience`.
+    Facts(Leadership, Option<Box<Facts>>),
+    /// The answer to [`TierInput::Ask`].
+    Reply(Token, Box<Reply>),
+    /// A new leader needs the [base](chronik_tier::inspect::base) of this head: [`TierInput::Base`] follows.
+    FindBase(Leadership, Box<Head>),
+    /// [`TierInput::Read`] follows, without a wait for the store.
+    Read(BucketReads),
+    /// The [client](Seat::client) reads no more.
+    Forget(u64),
+}
+
+/// What the remote machine tells a shard.
+#[derive(Debug)]
+pub enum TierInput {
+    /// For every shard: see [`Facts::is_admitted`]. It is false at the start.
+    Admitted(bool),
+    /// For every shard: the disk has passed a threshold. There is enough at the start.
+    Space(Space),
+    /// A round is to begin: [`TierNews::Facts`] follows.
+    Survey(Leadership),
+    /// A question of a round about the log: [`TierNews::Reply`] follows.
+    Ask(Leadership, Token, Box<Ask>),
+    /// The answer to [`TierNews::FindBase`]. After a failure the shard asks again.
+    Base(Leadership, Result<Base, Failure>),
+    /// The answer to the [`BucketReads`] with this number: see [`BucketReads::serve`].
+    Read(u64, Vec<Option<Outcome>>),
+    /// Readers of this shard's partitions that were told [`Outcome::Loading`] should ask again.
+    Woken(Vec<Seat>),
+}
+
+/// What one round of a Fetch, or one lookup, wants of the bucket.
+#[derive(Debug)]
+pub struct BucketReads {
+    /// Who asks.
+    pub shard: ShardId,
+    /// Comes back with the answer.
+    pub number: u64,
+    /// Each with the committed head of its partition.
+    pub reads: Vec<(Seat, Head, Wanted)>,
+    /// Most bytes of all together. The batch that reaches it is the last one.
+    pub max_bytes: usize,
+}
+
+impl BucketReads {
+    /// Has `read` answer each, in order; `None` for those that there is no room for. A read that has to load takes no room,
+    /// so all partitions load side by side.
+    pub fn serve(
+        &self,
+        mut read: impl FnMut(Seat, &Head, Wanted) -> Outcome,
+    ) -> Vec<Option<Outcome>> {
+        let mut room = self.max_bytes.max(1);
+        let outcomes = self.reads.iter().map(|(seat, head, wanted)| {
+            let mut wanted = *wanted;
+            if let Wanted::Batches { max_bytes, .. } = &mut wanted {
+                *max_bytes = (*max_bytes).min(room);
+            }
+            let outcome = (room > 0).then(|| read(*seat, head, wanted))?;
+            if let Outcome::Batches { pieces, .. } = &outcome {
+                room = room.saturating_sub(pieces.iter().map(bytes::Bytes::len).sum());
+            }
+            Some(outcome)
+        });
+        outcomes.collect()
+    }
+}
