@@ -9,8 +9,10 @@
 //! A head is *committed* once the controller has it, and *published* once a catalog in the bucket has it.
 
 mod catalogs;
+mod recovery;
 
 pub use self::catalogs::{CatalogChange, CatalogToken, Catalogs};
+pub use self::recovery::{CatalogTopic, Recovery};
 use crate::{LeaderEpoch, NodeId, Offset, fields, mutant};
 
 /// Orders the objects of one partition by when they were begun.

@@ -146,6 +146,7 @@ api_keys! {
     Mirror = 10_008 flexible NEVER,
     Handover = 10_009 flexible NEVER,
     Registry = 10_011 flexible NEVER,
+    Remote = 10_012 flexible NEVER,
 }
 
 impl ApiKey {

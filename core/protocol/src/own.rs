@@ -5,6 +5,7 @@
 pub mod handover;
 pub mod mirror;
 pub mod registry;
+pub mod remote;
 pub mod restore;
 pub mod turn;
 

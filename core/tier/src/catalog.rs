@@ -1,7 +1,8 @@
 //! What a cluster needs beside its partitions to come back from its bucket: the catalog, and the offsets of groups.
 
 use bytes::Bytes;
-use chronik_model::tier::{CatalogToken, Head};
+use chronik_model::tier::CatalogToken;
+pub use chronik_model::tier::CatalogTopic as Topic;
 use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, fields};
 
 use crate::format::{BODY_AT, Many, Sealed, require};
@@ -30,21 +31,6 @@ pub struct Contents {
     pub deleted: Many<TopicId>,
     /// The cluster's settings, ACLs and quotas, as records of the metadata log.
     pub records: Many<Bytes>,
-}
-
-/// A topic in a catalog.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Topic {
-    /// Its name, which obeys Kafka's rules.
-    pub name: String,
-    /// Its id, which names its folder.
-    pub id: TopicId,
-    /// Replicas of each partition.
-    pub replication_factor: i16,
-    /// Its own settings.
-    pub configs: Vec<(String, String)>,
-    /// By index: the leader epoch, and the committed head if the partition is tiered.
-    pub partitions: Vec<(LeaderEpoch, Option<Head>)>,
 }
 
 /// One object in `groups/`: the committed offsets of the groups of one coordinator.
@@ -101,6 +87,5 @@ impl Sealed for GroupOffsets {
 
 fields!(struct Catalog { token, number, written_ms, contents });
 fields!(struct Contents { cluster_id, topics, deleted, records });
-fields!(struct Topic { name, id, replication_factor, configs, partitions });
 fields!(struct GroupOffsets { written_ms, groups });
 fields!(struct CommittedOffset { topic, partition, offset, leader_epoch, metadata, committed_ms });

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::group_keys::group_number;
 use super::layers::lookup;
 use super::topic_config::number;
-use super::{Layers, broker_key, validate};
+use super::{Layers, RemoteSettings, broker_key, validate};
 
 /// The effective values of one broker that are not defaults of topics. Times are in milliseconds
 /// where the name does not say otherwise.
@@ -59,6 +59,8 @@ pub struct BrokerConfig {
     pub network: NetworkSettings,
     /// Sessions, ISRs and elections.
     pub cluster: ClusterSettings,
+    /// Tiered storage.
+    pub remote: RemoteSettings,
 }
 
 /// Sessions, ISRs and elections.
@@ -259,6 +261,7 @@ impl BrokerConfig {
             transactions: transactions(&broker),
             network: network(&broker),
             cluster: cluster(&broker),
+            remote: remote(&broker),
         }
     }
 }
@@ -275,6 +278,21 @@ fn cluster(broker: &Broker<'_>) -> ClusterSettings {
             .flag("auto.leader.rebalance.enable")
             .then_some(rebalance),
         sets_nodes_aside: broker.flag("chronik.slow.node.detection.enable"),
+    }
+}
+
+fn remote(broker: &Broker<'_>) -> RemoteSettings {
+    let millis = |name| Duration::from_millis(broker.number(name));
+    let rate = |name| Some(broker.number::<u64>(name)).filter(|it| *it != i64::MAX.unsigned_abs());
+    RemoteSettings {
+        has_bucket: broker.flag("remote.log.storage.system.enable"),
+        task_interval: millis("remote.log.manager.task.interval.ms"),
+        upload_ms: broker.number("chronik.remote.upload.ms"),
+        copy_bytes_per_second: rate("remote.log.manager.copy.max.bytes.per.second"),
+        fetch_bytes_per_second: rate("remote.log.manager.fetch.max.bytes.per.second"),
+        fetch_max_wait: millis("remote.fetch.max.wait.ms"),
+        list_offsets_timeout: millis("remote.list.offsets.request.timeout.ms"),
+        followers_skip_tiered: broker.flag("follower.fetch.last.tiered.offset.enable"),
     }
 }
 

@@ -12,6 +12,7 @@ const KAFKA: &str = include_str!("../../testdata/kafka-4.3.1-keys.tsv");
 const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("default.replication.factor", "rule", NO_REPLICAS),
     ("flush.messages", "default", SYNCED),
+    ("follower.fetch.last.tiered.offset.enable", "default", TAIL),
     ("group.consumer.assignors", "rule", BESIDE_THE_RULES),
     ("listener.security.protocol.map", "update", AT_THE_START),
     ("listeners", "update", AT_THE_START),
@@ -40,6 +41,7 @@ const CHOSEN: &str = "-1 takes the number of the data directory";
 const NO_REPLICAS: &str = "Kafka takes 0 and then creates no topic";
 const SMALL_SEGMENTS: &str = "Kafka 3 took smaller ones, and so do suites made for it";
 const SYNCED: &str = "what is acknowledged is on disk";
+const TAIL: &str = "a new replica needs only what the bucket lacks";
 
 #[test]
 fn keys_are_those_of_kafka() {

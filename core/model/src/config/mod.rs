@@ -42,7 +42,7 @@ pub use live::{
 };
 pub use process_keys::{process_key, process_keys};
 pub use schemas::{SchemaDecode, SchemaValidation, SubjectStrategy, ValidationLevel};
-pub use tiering::TopicTiering;
+pub use tiering::{RemoteSettings, TopicTiering};
 pub use topic_config::{TimestampType, TopicCompression, TopicConfig};
 pub use topic_keys::{topic_key, topic_keys};
 pub use validate::{

@@ -4,7 +4,7 @@
 //! [`broker_key`](super::broker_key) does not find them.
 
 use super::ConfigKey;
-use super::key::{ANY, Validator, between, config_keys};
+use super::key::{ANY, Validator, at_least, between, config_keys};
 
 /// The key of the process with this name.
 #[must_use]
@@ -25,6 +25,12 @@ config_keys! { PROCESS:
         "Cores for which the server starts threads. 0 means all that its CPU affinity and the CPU limit of its cgroup allow.";
     "chronik.mirror.config.dir" String [] ANY, ReadOnly Honoured
         "Directory with the files of client properties, for TLS and logins, that mirrors may name. If it is unset, mirrors reach only sources without either.";
+    "chronik.remote.credentials" String ["keys"] Validator::OneOf(&["keys", "platform"]), ReadOnly Honoured
+        "Where the login for the bucket comes from. With keys it is in the settings or the environment. With platform the node may also ask its cloud's metadata service.";
+    "chronik.remote.memory.bytes" Long ["67108864"] at_least(8 << 20), ReadOnly Honoured
+        "Memory for uploads and for reads from the bucket, half for each. A node with a bucket takes it beside chronik.memory.bytes.";
+    "chronik.remote.url" String [] ANY, ReadOnly Honoured
+        "The bucket of tiered storage: s3://BUCKET/PREFIX, gs://, az://, or a directory that all nodes share. It must be the same on all nodes.";
     "chronik.removed.exit.enable" Boolean ["true"] ANY, ReadOnly Honoured
         "Ends the process of a node that was removed from its cluster. With false it stays up and ready without serving, for supervisors that would start it again.";
     "cluster.id" String [] ANY, ReadOnly Honoured

@@ -1,6 +1,7 @@
-//! The values of tiered storage for one topic (KIP-405, KIP-950), and the rules between them.
+//! The values of tiered storage for a broker and for one topic (KIP-405, KIP-950), and the rules between them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::topic_config::Topic;
 use super::{ConfigError, Layers};
@@ -13,6 +14,27 @@ const RETENTIONS: [(&str, &str); 2] = [
     ("local.retention.bytes", "retention.bytes"),
 ];
 
+/// The effective values of a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RemoteSettings {
+    /// `remote.log.storage.system.enable`. A process sets it exactly if it has a bucket, and then hosts the remote machine.
+    pub has_bucket: bool,
+    /// Time between two rounds of a partition.
+    pub task_interval: Duration,
+    /// Records that fill no object wait at most so long, in ms.
+    pub upload_ms: i64,
+    /// The rate of uploads; `None` for no limit.
+    pub copy_bytes_per_second: Option<u64>,
+    /// The rate of reads; `None` for no limit.
+    pub fetch_bytes_per_second: Option<u64>,
+    /// Time that a Fetch with nothing else to give waits for the bucket.
+    pub fetch_max_wait: Duration,
+    /// Time that ListOffsets waits for the bucket.
+    pub list_offsets_timeout: Duration,
+    /// An empty follower begins at the end of the bucket, and not at the leader's local start (KIP-1023).
+    pub followers_skip_tiered: bool,
+}
+
 /// The effective values of a topic with `remote.storage.enable`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TopicTiering {
@@ -22,18 +44,35 @@ pub struct TopicTiering {
     pub local_retention_bytes: Option<u64>,
     /// The opposite of `remote.log.copy.disable`.
     pub copies: bool,
+    /// `file.delete.delay.ms`.
+    pub delete_delay: Duration,
+    /// `remote.log.delete.on.disable`.
+    pub may_be_switched_off: bool,
 }
 
 impl TopicTiering {
+    /// The key that tiers a topic.
+    pub const KEY: &str = "remote.storage.enable";
+
+    /// Whether a topic with these overrides is tiered. No key of a broker has a part in that.
+    #[must_use]
+    pub fn is_on(overrides: &BTreeMap<String, String>) -> bool {
+        (overrides.get(Self::KEY)).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    }
+
     /// `None` for a topic that is not tiered. The arguments are those of [`TopicConfig::resolve`](super::TopicConfig::resolve).
     #[must_use]
     pub fn resolve(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Option<Self> {
         let topic = Topic { overrides, layers };
-        let [ms, bytes] = RETENTIONS.map(|keys| local_limit(&topic, keys));
-        topic.is_on("remote.storage.enable").then(|| Self {
-            local_retention_ms: ms,
-            local_retention_bytes: bytes.map(i64::unsigned_abs),
-            copies: !topic.is_on("remote.log.copy.disable"),
+        Self::is_on(overrides).then(|| {
+            let [ms, bytes] = RETENTIONS.map(|keys| local_limit(&topic, keys));
+            Self {
+                local_retention_ms: ms,
+                local_retention_bytes: bytes.map(i64::unsigned_abs),
+                copies: !topic.is_on("remote.log.copy.disable"),
+                delete_delay: Duration::from_millis(topic.number("file.delete.delay.ms")),
+                may_be_switched_off: topic.is_on("remote.log.delete.on.disable"),
+            }
         })
     }
 
@@ -46,11 +85,14 @@ impl TopicTiering {
         after: &BTreeMap<String, String>,
         layers: &Layers<'_>,
     ) -> Result<(), ConfigError> {
-        let [before, after] = [before, after].map(|overrides| Topic { overrides, layers });
-        let key = "remote.storage.enable";
-        if before.is_on(key) && !after.is_on(key) && !after.is_on("remote.log.delete.on.disable") {
+        let is_switched_off = Self::is_on(before) && !Self::is_on(after);
+        let after = Topic {
+            overrides: after,
+            layers,
+        };
+        if is_switched_off && !after.is_on("remote.log.delete.on.disable") {
             let reason = "set remote.log.delete.on.disable=true to give up the records in the bucket, or remote.log.copy.disable=true to keep them";
-            return Err(refusal(&after, key, reason.to_owned()));
+            return Err(refusal(&after, Self::KEY, reason.to_owned()));
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::validate::{list_items, validate};
-use super::{ConfigKey, Layers, SchemaDecode, SchemaValidation, topic_key};
+use super::{ConfigKey, Layers, SchemaDecode, SchemaValidation, TopicTiering, topic_key};
 
 /// The effective values of one topic. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq)]
@@ -63,6 +63,8 @@ pub struct TopicConfig {
     pub throttled_leaders: BTreeSet<String>,
     /// `follower.replication.throttled.replicas`, in the same form.
     pub throttled_followers: BTreeSet<String>,
+    /// Set with `remote.storage.enable`. A partition keeps its heads for a while after that is switched off.
+    pub tiering: Option<TopicTiering>,
 }
 
 /// Codec of stored batches, `compression.type`.
@@ -128,6 +130,7 @@ impl TopicConfig {
             segment_ms: topic.number("segment.ms"),
             throttled_leaders: topic.items("leader.replication.throttled.replicas"),
             throttled_followers: topic.items("follower.replication.throttled.replicas"),
+            tiering: TopicTiering::resolve(overrides, layers),
         }
     }
 }
@@ -263,6 +266,7 @@ mod tests {
             segment_ms: week,
             throttled_leaders: BTreeSet::new(),
             throttled_followers: BTreeSet::new(),
+            tiering: None,
         };
         assert_eq!(TopicConfig::default(), expected);
     }

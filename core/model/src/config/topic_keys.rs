@@ -58,8 +58,8 @@ config_keys! { TOPIC:
     "delete.retention.ms" Long ["86400000"] at_least(0), PerTopic Honoured(NextCompaction)
         "Milliseconds that a compacted topic keeps tombstones, so that slow readers still see them."
         <- "log.cleaner.delete.retention.ms" Same;
-    "file.delete.delay.ms" Long ["60000"] at_least(0), PerTopic AcceptedNoEffect
-        "Milliseconds between dropping a segment from the log and deleting its file."
+    "file.delete.delay.ms" Long ["60000"] at_least(0), PerTopic Honoured
+        "Milliseconds that an object stays in the bucket after a tiered topic has dropped it."
         <- "log.segment.delete.delay.ms" Same;
     "flush.messages" Long ["1"] at_least(1), PerTopic Honoured(NewRecords)
         "Records between two syncs to disk. With 1, a batch is synced before it is acknowledged. With more, a power cut can lose acknowledged records."
@@ -76,11 +76,11 @@ config_keys! { TOPIC:
         "Size of segments in tests of Kafka.";
     "leader.replication.throttled.replicas" List [""] Validator::ThrottledReplicas, PerTopic Honoured
         "Replicas that are throttled as leaders, as partition:broker pairs or * for all.";
-    "local.retention.bytes" Long ["-2"] at_least(-2), PerTopic AcceptedNoEffect
-        "Bytes kept locally on a tiered topic; there is no tiered storage here."
+    "local.retention.bytes" Long ["-2"] at_least(-2), PerTopic Honoured(NextCheck)
+        "Bytes that each replica of a tiered partition keeps on its disk; -2 for as many as retention.bytes."
         <- "log.local.retention.bytes" Same;
-    "local.retention.ms" Long ["-2"] at_least(-2), PerTopic AcceptedNoEffect
-        "Milliseconds kept locally on a tiered topic; there is no tiered storage here."
+    "local.retention.ms" Long ["-2"] at_least(-2), PerTopic Honoured(NextCheck)
+        "Milliseconds that records of a tiered topic stay on the disks; -2 for as long as retention.ms."
         <- "log.local.retention.ms" Same;
     "max.compaction.lag.ms" Long ["9223372036854775807"] at_least(1), PerTopic Honoured(NextCompaction)
         "Longest time in milliseconds until a record is eligible for compaction."
@@ -117,12 +117,12 @@ config_keys! { TOPIC:
         "Another name of confluent.value.schema.validation; either one switches the check on.";
     "redpanda.value.subject.name.strategy" String ["TopicNameStrategy"] Validator::OneOf(STRATEGIES), PerTopic Honoured(NewRecords) Internal
         "Another name of confluent.value.subject.name.strategy, which wins if both are set.";
-    "remote.log.copy.disable" Boolean ["false"] ANY, PerTopic AcceptedNoEffect
-        "Stops copying segments to remote storage; there is no tiered storage here.";
-    "remote.log.delete.on.disable" Boolean ["false"] ANY, PerTopic AcceptedNoEffect
-        "Deletes remote segments when tiering is turned off; there is no tiered storage here.";
-    "remote.storage.enable" Boolean ["false"] ANY, PerTopic AcceptedNoEffect
-        "Moves old segments to remote storage; there is no tiered storage here.";
+    "remote.log.copy.disable" Boolean ["false"] ANY, PerTopic Honoured
+        "Pauses the uploads of a tiered topic. The bucket is still read.";
+    "remote.log.delete.on.disable" Boolean ["false"] ANY, PerTopic Honoured
+        "Allows remote.storage.enable=false, which gives up the records that only the bucket has.";
+    "remote.storage.enable" Boolean ["false"] ANY, PerTopic Honoured
+        "Copies records to the bucket, so that the disks need to keep only the newest ones.";
     "retention.bytes" Long ["-1"] ANY, PerTopic Honoured(NextCheck)
         "Bytes that each partition keeps before old segments are deleted; negative for no limit."
         <- "log.retention.bytes" Same;

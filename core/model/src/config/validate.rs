@@ -42,9 +42,6 @@ pub enum ConfigError {
     /// No broker key has this name.
     #[error("Unknown broker config name: {0}")]
     UnknownBrokerKey(String),
-    /// A topic asks for tiered storage (KIP-405).
-    #[error("remote.storage.enable: there is no tiered storage, topics are kept on this broker")]
-    NoTieredStorage,
     /// APPEND or SUBTRACT on a key that holds no list (KIP-339).
     #[error("Can't change key {0} item by item because its type is not LIST.")]
     NotAList(String),
@@ -94,15 +91,10 @@ pub fn validate(key: &ConfigKey, value: &str) -> Result<(), ConfigError> {
 /// Checks that the topic key `name` can be set to `value`.
 ///
 /// # Errors
-/// The key is unknown, the value is invalid, or it asks for tiered storage.
+/// The key is unknown, or the value is invalid.
 pub fn check_topic_update(name: &str, value: &str) -> Result<(), ConfigError> {
     let key = topic_key(name).ok_or_else(|| ConfigError::UnknownTopicKey(name.to_owned()))?;
-    validate(key, value)?;
-    // Kafka refuses it as well where no storage is set up, so that nobody counts on it.
-    if name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") {
-        return Err(ConfigError::NoTieredStorage);
-    }
-    Ok(())
+    validate(key, value)
 }
 
 /// Checks the names, values and agreement of all overrides of one topic.
@@ -540,21 +532,6 @@ mod tests {
             ],
             "conflict topic config setting min.compaction.lag.ms (20) > max.compaction.lag.ms (10)",
         );
-    }
-
-    #[test]
-    fn no_topic_is_promised_tiered_storage() {
-        let check = |name: &str, value: &str, allowed: bool| {
-            assert_eq!(
-                check_topic_update(name, value).is_ok(),
-                allowed,
-                "{name}={value}"
-            );
-        };
-        check("remote.storage.enable", "false", true);
-        check("remote.storage.enable", " True ", false);
-        check("remote.storage.enable", "perhaps", false);
-        check("remote.log.copy.disable", "true", true);
     }
 
     #[test]

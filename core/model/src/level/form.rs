@@ -48,7 +48,9 @@ impl Form<'_> {
             // Level 1.
             Self::Record(24 | 32 | 33, 0) => ONE,
             Self::Record(34, 0) | Self::Question(60) | Self::Request(10_008, 0) => ONE,
-            Self::Record(35, 0) | Self::Question(61) => ONE,
+            Self::Record(35, 0) | Self::Question(61) | Self::Request(10_012, 0) => ONE,
+            Self::Key("chronik.remote.upload.ms") => ONE,
+            Self::JournalOperation(15..=17) => ONE,
             Self::JournalOperation(14) | Self::File("checkpoint", 5) => ONE,
             Self::Cause(14 | 15) => ONE,
             Self::Field("readings") => ONE,
@@ -133,7 +135,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::config::{broker_keys, group_keys, topic_keys};
+    use crate::config::{ConfigKey, Effect, broker_keys, group_keys, topic_keys};
 
     const FILES: [&str; 7] = [
         "aborted",
@@ -149,6 +151,24 @@ mod tests {
         "__share_group_state",
         "__transaction_state",
     ];
+
+    /// These keys act on tiered topics only, which level 0 does not have. So they may be set there, as they always could.
+    const OF_TIERED_TOPICS: [&str; 7] = [
+        "file.delete.delay.ms",
+        "follower.fetch.last.tiered.",
+        "local.retention.",
+        "log.local.retention.",
+        "log.segment.delete.delay.ms",
+        "remote.",
+        "rsm.config.",
+    ];
+
+    fn effect_at_level_0(key: &ConfigKey) -> Effect {
+        if OF_TIERED_TOPICS.iter().any(|it| key.name.starts_with(it)) {
+            return Effect::AcceptedNoEffect;
+        }
+        key.effect
+    }
 
     /// Far more forms than there are, without keys.
     fn candidates() -> Vec<Form<'static>> {
@@ -182,7 +202,9 @@ mod tests {
         let keys = keys.filter(|key| is_released(&Form::Key(key.name)));
         let found: BTreeSet<String> = forms
             .map(|form| format!("{form:?}"))
-            .chain(keys.map(|key| format!("{:?} {:?}", Form::Key(key.name), key.effect)))
+            .chain(
+                keys.map(|key| format!("{:?} {:?}", Form::Key(key.name), effect_at_level_0(key))),
+            )
             .collect();
         let frozen = include_str!("../../testdata/level-0.txt").lines().skip(1);
         let frozen: BTreeSet<String> = frozen.map(str::to_owned).collect();

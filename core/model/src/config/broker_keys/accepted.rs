@@ -1,4 +1,4 @@
-//! Keys without a counterpart here: thread pools, Java plug-ins, tiered storage, ZooKeeper.
+//! Keys without a counterpart here: thread pools, Java plug-ins, ZooKeeper.
 
 use crate::config::key::{ANY, Validator, at_least, config_keys};
 
@@ -27,18 +27,12 @@ config_keys! { ACCEPTED:
         "Answered requests after which waiting DeleteRecords are tidied up.";
     "fetch.purgatory.purge.interval.requests" Int ["1000"] ANY, ReadOnly AcceptedNoEffect
         "Answered requests after which waiting fetches are tidied up.";
-    "follower.fetch.last.tiered.offset.enable" Boolean ["false"] ANY, ClusterWide AcceptedNoEffect
-        "Lets a new replica start behind what is in remote storage.";
     "inter.broker.protocol.version" String ["4.3"] ANY, ReadOnly AcceptedNoEffect
         "Protocol between the brokers of old clusters; tools read it as the version of the cluster.";
     "kafka.metrics.polling.interval.secs" Int ["10"] at_least(1), ReadOnly AcceptedNoEffect
         "Seconds between two polls of metrics by Java reporters.";
     "kafka.metrics.reporters" List [""] ANY, ReadOnly AcceptedNoEffect
         "Java classes that report old metrics.";
-    "log.local.retention.bytes" Long ["-2"] at_least(-2), ClusterWide AcceptedNoEffect
-        "Bytes kept locally on tiered topics.";
-    "log.local.retention.ms" Long ["-2"] at_least(-2), ClusterWide AcceptedNoEffect
-        "Milliseconds kept locally on tiered topics.";
     "metric.reporters" List ["org.apache.kafka.common.metrics.JmxReporter"] ANY, ClusterWide AcceptedNoEffect
         "Java classes that report metrics.";
     "metrics.num.samples" Int ["2"] at_least(1), ReadOnly AcceptedNoEffect
@@ -57,34 +51,24 @@ config_keys! { ACCEPTED:
         "Threads that move replicas between data directories.";
     "producer.purgatory.purge.interval.requests" Int ["1000"] ANY, ReadOnly AcceptedNoEffect
         "Answered requests after which waiting produce requests are tidied up.";
-    "remote.fetch.max.wait.ms" Int ["500"] at_least(1), ClusterWide AcceptedNoEffect
-        "Milliseconds that a fetch from remote storage may wait.";
-    "remote.list.offsets.request.timeout.ms" Long ["30000"] at_least(1), ClusterWide AcceptedNoEffect
-        "Milliseconds that ListOffsets may wait for remote storage.";
     "remote.log.index.file.cache.total.size.bytes" Long ["1073741824"] at_least(1), ClusterWide AcceptedNoEffect
         "Bytes of remote indexes kept locally.";
     "remote.log.index.file.cache.ttl.ms" Long ["900000"] at_least(-1), ReadOnly AcceptedNoEffect Internal
         "Milliseconds that an unused remote index is kept locally.";
     "remote.log.manager.copier.thread.pool.size" Int ["10"] at_least(1), ClusterWide AcceptedNoEffect
         "Threads that copy segments to remote storage.";
-    "remote.log.manager.copy.max.bytes.per.second" Long ["9223372036854775807"] at_least(1), ClusterWide AcceptedNoEffect
-        "Bytes per second copied to remote storage.";
     "remote.log.manager.copy.quota.window.num" Int ["11"] at_least(1), ReadOnly AcceptedNoEffect
         "Windows over which the copy quota is measured.";
     "remote.log.manager.copy.quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly AcceptedNoEffect
         "Seconds in one window of the copy quota.";
     "remote.log.manager.expiration.thread.pool.size" Int ["10"] at_least(1), ClusterWide AcceptedNoEffect
         "Threads that delete expired remote segments.";
-    "remote.log.manager.fetch.max.bytes.per.second" Long ["9223372036854775807"] at_least(1), ClusterWide AcceptedNoEffect
-        "Bytes per second read from remote storage.";
     "remote.log.manager.fetch.quota.window.num" Int ["11"] at_least(1), ReadOnly AcceptedNoEffect
         "Windows over which the fetch quota is measured.";
     "remote.log.manager.fetch.quota.window.size.seconds" Int ["1"] at_least(1), ReadOnly AcceptedNoEffect
         "Seconds in one window of the fetch quota.";
     "remote.log.manager.follower.thread.pool.size" Int ["2"] at_least(1), ClusterWide AcceptedNoEffect
         "Threads that follow remote segments of partitions led elsewhere.";
-    "remote.log.manager.task.interval.ms" Long ["30000"] at_least(1), ReadOnly AcceptedNoEffect
-        "Milliseconds between two rounds of tiering.";
     "remote.log.manager.task.retry.backoff.max.ms" Long ["30000"] at_least(1), ReadOnly AcceptedNoEffect Internal
         "Longest wait in milliseconds before tiering is tried again.";
     "remote.log.manager.task.retry.backoff.ms" Long ["500"] at_least(1), ReadOnly AcceptedNoEffect Internal
@@ -107,16 +91,10 @@ config_keys! { ACCEPTED:
         "Remote reads that may wait.";
     "remote.log.reader.threads" Int ["10"] at_least(1), ClusterWide AcceptedNoEffect
         "Threads that read from remote storage.";
-    "remote.log.storage.manager.class.name" String [] Validator::NotEmpty, ReadOnly AcceptedNoEffect
-        "Java class that moves segments to remote storage.";
     "remote.log.storage.manager.class.path" String [] ANY, ReadOnly AcceptedNoEffect
         "Where that class is loaded from.";
-    "remote.log.storage.manager.impl.prefix" String ["rsm.config."] Validator::NotEmpty, ReadOnly AcceptedNoEffect
-        "Prefix of that class's own keys.";
-    "remote.log.storage.system.enable" Boolean ["false"] ANY, ReadOnly AcceptedNoEffect
-        "Allows tiered topics; there is no tiered storage here.";
     "remote.storage.enable" Boolean ["false"] ANY, ReadOnly AcceptedNoEffect
-        "A topic key that is found in broker files; there is no tiered storage here.";
+        "A topic key that is found in broker files. Set it for each topic.";
     "security.providers" String [] ANY, ReadOnly AcceptedNoEffect
         "Java classes that provide security algorithms.";
     "telemetry.max.bytes" Int ["1048576"] at_least(1), ReadOnly AcceptedNoEffect
@@ -133,8 +111,8 @@ config_keys! {
     FAMILIES:
     "rlmm.config." Password [] ANY, ReadOnly AcceptedNoEffect
         "Keys of the Java class that keeps track of remote segments.";
-    "rsm.config." Password [] ANY, ReadOnly AcceptedNoEffect
-        "Keys of the Java class that moves segments to remote storage.";
+    "rsm.config." Password [] ANY, ReadOnly Honoured
+        "Address and keys of the bucket, under the names of Aiven's plug-in for tiered storage.";
     "zookeeper." Password [] ANY, ReadOnly AcceptedNoEffect
         "Keys of ZooKeeper mode.";
 }

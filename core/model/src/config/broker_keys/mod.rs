@@ -4,6 +4,7 @@ mod accepted;
 mod groups;
 mod kafka_3;
 mod network;
+mod remote;
 mod replication;
 mod security;
 mod storage;
@@ -94,11 +95,12 @@ static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> = LazyLock:
         .collect()
 });
 
-fn tables() -> [&'static [ConfigKey]; 7] {
+fn tables() -> [&'static [ConfigKey]; 8] {
     [
         accepted::ACCEPTED,
         groups::GROUPS,
         network::NETWORK,
+        remote::REMOTE,
         replication::REPLICATION,
         security::SECURITY,
         storage::STORAGE,

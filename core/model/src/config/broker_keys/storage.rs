@@ -121,8 +121,8 @@ config_keys! { STORAGE:
         <- "log.roll.ms" Same, "log.roll.hours" Same;
     "log.segment.bytes" Int ["1073741824"] at_least(MIN_SEGMENT_BYTES), ClusterWide Honoured(NewRecords)
         "Size in bytes at which a segment is closed.";
-    "log.segment.delete.delay.ms" Long ["60000"] at_least(0), ClusterWide AcceptedNoEffect
-        "Milliseconds between dropping a segment from the log and deleting its file.";
+    "log.segment.delete.delay.ms" Long ["60000"] at_least(0), ClusterWide Honoured
+        "Milliseconds that an object stays in the bucket after a tiered topic has dropped it.";
     "message.max.bytes" Int ["1048588"] at_least(0), ClusterWide Honoured(NewRecords)
         "Largest record batch that is accepted, in bytes as sent.";
     "metadata.log.dir" String [] ANY, ReadOnly Honoured

@@ -1,0 +1,52 @@
+//! How a cluster takes the state of a catalog over: when it comes back from its bucket, or after a foreign catalog has stopped it.
+
+use bytes::Bytes;
+
+use super::{CatalogToken, Head};
+use crate::{LeaderEpoch, TopicId, fields};
+
+/// A topic in a catalog.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CatalogTopic {
+    /// Its name, which obeys Kafka's rules.
+    pub name: String,
+    /// Its id, which names its folder.
+    pub id: TopicId,
+    /// Replicas of each partition.
+    pub replication_factor: i16,
+    /// Its own settings.
+    pub configs: Vec<(String, String)>,
+    /// By index: the leader epoch, and the committed head if the partition is tiered.
+    pub partitions: Vec<(LeaderEpoch, Option<Head>)>,
+}
+
+/// One step of a recovery, in this order. Each may be repeated. A recovery that is broken off leaves the cluster stopped.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Recovery {
+    /// Stops uploads, evictions and deletions. The other steps are for a stopped cluster.
+    Begin,
+    /// Takes the records of a catalog: settings, ACLs, quotas, and the producer ids that were given out.
+    Records(Vec<Bytes>),
+    /// Creates a topic with its id and heads, or gives the heads to the topic that has this id. Its leader epochs rise above
+    /// those of the catalog. The caller has made sure that a log with a head's last offset and epoch has the same batch.
+    Topic(CatalogTopic),
+    /// Makes the catalog this cluster's, and ends the stop. The next catalog fences the cluster that wrote it.
+    Finish {
+        /// The catalog.
+        number: u64,
+        /// Its token.
+        token: CatalogToken,
+        /// The highest number in the bucket. It is above `number` if the store has damaged newer catalogs.
+        newest_number: u64,
+        /// The deleted topics of the catalog.
+        deleted: Vec<TopicId>,
+    },
+}
+
+fields!(struct CatalogTopic { name, id, replication_factor, configs, partitions });
+fields!(enum Recovery {
+    0 => Begin,
+    1 => Records(records),
+    2 => Topic(topic),
+    3 => Finish { number, token, newest_number, deleted },
+});
