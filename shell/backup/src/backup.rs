@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_model::calendar;
+use chronik_objects::Store;
 
 use crate::args::Which;
 use crate::data_file::DataFile;
 use crate::error::BackupError;
 use crate::snapshot::Snapshot;
-use crate::store::{self, Store};
 
 const SNAPSHOTS: &str = "snapshots";
 const DATA: &str = "data";
@@ -28,7 +28,7 @@ impl Backup {
     /// Nothing is read or written yet. `timeout` is how long S3 may be silent.
     pub(crate) fn at(place: &str, timeout: Duration) -> Result<Self, BackupError> {
         Ok(Self {
-            store: store::open(place, timeout).map_err(BackupError::Usage)?,
+            store: chronik_objects::of_backup(place, timeout).map_err(BackupError::Usage)?,
             place: place.trim_end_matches('/').to_owned(),
         })
     }

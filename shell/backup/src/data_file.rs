@@ -1,10 +1,10 @@
 //! A data file: whole batches of one partition, back to back, as in a segment.
 
 use chronik_model::batch::batches;
+use chronik_objects::MAX_FILE_BYTES;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::{SHA256_CHARACTERS, sha256_hex};
-use crate::store::MAX_FILE_BYTES;
 
 /// A file is closed before a batch would make it larger than this.
 pub(crate) const FILE_BYTES: usize = 8 << 20;

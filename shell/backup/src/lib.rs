@@ -19,7 +19,6 @@ mod prune;
 mod report;
 mod restore;
 mod snapshot;
-mod store;
 mod work;
 
 use std::io::{self, Write};

@@ -175,9 +175,10 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "backup",
         &[
-            "model", "protocol", "search", "mirror", "registry", "client", "cli", "tls",
+            "model", "protocol", "search", "mirror", "registry", "client", "cli", "objects", "tier",
         ],
     ),
+    ("objects", &["tier", "client", "tls"]),
     ("bench", &["client", "protocol", "model"]),
     ("race", &["model", "protocol"]),
     ("sim-disk", &["model", "storage"]),

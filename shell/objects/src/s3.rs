@@ -1,10 +1,12 @@
-//! A backup in a bucket of S3, or of a server that speaks its API.
+//! A store in a bucket of S3, or of a server that speaks its API.
 //!
 //! `object_store` makes and signs the requests, and reads listings. What counts as a failure, and which are repeated, is
 //! decided here.
 
 mod environment;
 mod failure;
+mod once;
+mod platform;
 mod transport;
 
 use std::collections::BTreeMap;
@@ -14,7 +16,7 @@ use std::{future, io, thread};
 
 use bytes::Bytes;
 use chronik_client::Retry;
-use chronik_tls::first_cause;
+use chronik_tier::{ObjectData, ObjectError, ObjectOp};
 use http::StatusCode;
 use object_store::aws::{AmazonS3, Checksum};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
@@ -22,8 +24,10 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload, RetryConfig};
 use tokio::runtime::{Builder, Handle};
 
-use super::Store;
-use environment::Environment;
+use crate::pool::give_way;
+use crate::store::User;
+use crate::{Settings, Store};
+use environment::{Environment, Names};
 use failure::Failure;
 use transport::Transport;
 
@@ -32,7 +36,7 @@ const PIECE_BYTES: usize = 16 << 10;
 
 /// A store in a bucket of S3.
 #[derive(Debug)]
-pub(super) struct Bucket {
+pub(crate) struct Bucket {
     s3: AmazonS3,
     transport: Transport,
     runtime: Handle,
@@ -40,13 +44,14 @@ pub(super) struct Bucket {
     prefix: String,
     /// How long a request that fails is repeated.
     patience: Duration,
+    names: Names,
     has_session_token: bool,
     refuses_keys: AtomicBool,
 }
 
 impl Bucket {
-    /// `address` is `BUCKET/PREFIX`. `timeout` is how long the server may be silent.
-    pub(super) fn open(address: &str, timeout: Duration) -> Result<Self, String> {
+    /// `address` is `BUCKET/PREFIX`.
+    pub(crate) fn open(address: &str, settings: &Settings, user: User) -> Result<Self, String> {
         let (bucket, prefix) = address.split_once('/').unwrap_or((address, ""));
         let is_of_name = |it: u8| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'.' | b'_');
         if bucket.is_empty() || !bucket.bytes().all(is_of_name) {
@@ -61,15 +66,12 @@ impl Bucket {
                 "{prefix:?} is no prefix in a bucket: write it without ., .. and control characters"
             ));
         }
-        let environment = Environment::read(bucket)?;
-        let transport = Transport::to(&environment, timeout)?;
+        let environment = Environment::read(bucket, settings, user)?;
+        let transport = Transport::to(&environment, user)?;
         let s3 = environment
             .builder
             .with_http_connector(transport.clone())
-            .with_retry(RetryConfig {
-                max_retries: 0,
-                ..RetryConfig::default()
-            })
+            .with_retry(no_retries())
             // A bucket with Object Lock takes no object without it.
             .with_checksum_algorithm(Checksum::SHA256)
             // Not every server has the request that deletes many.
@@ -77,9 +79,14 @@ impl Bucket {
         Ok(Self {
             s3: s3.build().map_err(|error| error.to_string())?,
             transport,
-            runtime: start_runtime().map_err(|error| format!("cannot start a thread: {error}"))?,
+            runtime: start_runtime(user)
+                .map_err(|error| format!("cannot start a thread: {error}"))?,
             prefix,
-            patience: 3 * timeout,
+            patience: match user {
+                User::Backup(timeout) => 3 * timeout,
+                User::Tier => Duration::ZERO,
+            },
+            names: environment.names,
             has_session_token: environment.has_session_token,
             refuses_keys: AtomicBool::new(false),
         })
@@ -99,13 +106,10 @@ impl Bucket {
     ) -> io::Result<Option<T>> {
         let mut retry = None;
         loop {
-            let error = match self.runtime.block_on(request()) {
+            let failure = match self.runtime.block_on(request()) {
                 Ok(answer) => return Ok(Some(answer)),
-                Err(error) => error,
+                Err(error) => Failure::from(error),
             };
-            let cause = first_cause(&error);
-            let failure = cause.downcast_ref().cloned();
-            let failure = failure.unwrap_or_else(|| Failure::unlike_s3(cause));
             if expected.is_some() && failure.status == expected {
                 return Ok(None);
             }
@@ -113,7 +117,7 @@ impl Bucket {
             if !failure.may_pass || !retry.again() {
                 let is_about_keys = failure.is_about_keys(self.has_session_token);
                 self.refuses_keys.fetch_or(is_about_keys, Relaxed);
-                return Err(io::Error::other(failure));
+                return Err(io::Error::other(failure.with_advice(self.names)));
             }
         }
     }
@@ -133,6 +137,10 @@ impl Bucket {
 }
 
 impl Store for Bucket {
+    fn once(&self, op: &ObjectOp, time: Duration) -> Result<ObjectData, ObjectError> {
+        self.try_within(op, time)
+    }
+
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
         let path = self.path(key)?;
         let get = async || self.s3.get(&path).await?.bytes().await;
@@ -184,11 +192,23 @@ impl Store for Bucket {
     }
 }
 
+fn no_retries() -> RetryConfig {
+    RetryConfig {
+        max_retries: 0,
+        ..RetryConfig::default()
+    }
+}
+
 /// A thread serves the connections until the process ends, so none waits while a caller computes a hash.
-fn start_runtime() -> io::Result<Handle> {
+fn start_runtime(user: User) -> io::Result<Handle> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
-    let serve = move || runtime.block_on(future::pending::<()>());
+    let serve = move || {
+        if user == User::Tier {
+            give_way();
+        }
+        runtime.block_on(future::pending::<()>());
+    };
     thread::Builder::new().name("s3".to_owned()).spawn(serve)?;
     Ok(handle)
 }

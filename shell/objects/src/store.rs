@@ -1,19 +1,26 @@
-//! Where a backup lies: files by key, in a directory or a bucket.
-
-mod directory;
-mod s3;
+//! Files by key, in a directory or a bucket, and which of the two an address names.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 use std::{fmt, io};
 
+use chronik_tier::{ObjectData, ObjectError, ObjectOp};
 use chronik_tls::without_password;
 
-/// No file of a backup is larger, and no larger one is read.
-pub(crate) const MAX_FILE_BYTES: u64 = 1 << 30;
+use crate::Settings;
+use crate::directory::Directory;
+use crate::s3::Bucket;
+
+/// No file is larger, and no larger one is read.
+pub const MAX_FILE_BYTES: u64 = 1 << 30;
 
 /// Files by key. A key is a relative path with slashes. A file is there whole or not at all, and durable once it is.
-pub(crate) trait Store: fmt::Debug + Sync {
+///
+/// A backup's bucket repeats each call but [`Self::once`] while time may help. An error is one line for the operator.
+pub trait Store: fmt::Debug + Send + Sync {
+    /// One try of an operation of tiered storage. A bucket gives up after `time`.
+    fn once(&self, op: &ObjectOp, time: Duration) -> Result<ObjectData, ObjectError>;
+
     /// `None` if there is no such file.
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>>;
 
@@ -40,24 +47,54 @@ pub(crate) trait Store: fmt::Debug + Sync {
     }
 }
 
-/// The store at a path or an `s3://` address.
+/// Whom a store serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum User {
+    /// With the time that the server may be silent.
+    Backup(Duration),
+    Tier,
+}
+
+/// The store of a backup, at a path or an `s3://` address. `timeout` is how long the server may be silent. Nothing is sent yet.
 ///
 /// # Errors
 /// What is wrong with the address, or missing in the environment.
-pub(crate) fn open(place: &str, timeout: Duration) -> Result<Box<dyn Store>, String> {
+pub fn of_backup(place: &str, timeout: Duration) -> Result<Box<dyn Store>, String> {
+    open(&Settings::at(place), User::Backup(timeout))
+}
+
+/// The store of tiered storage. Nothing is sent yet.
+///
+/// # Errors
+/// What is wrong with the address, or missing in the settings and the environment.
+pub fn of_tier(settings: &Settings) -> Result<Box<dyn Store>, String> {
+    open(settings, User::Tier)
+}
+
+fn open(settings: &Settings, user: User) -> Result<Box<dyn Store>, String> {
+    let place = settings.url.as_str();
     let shown = without_password(place);
-    match place.split_once("://") {
-        Some(("s3", _)) if shown != place => Err(format!(
+    match (place.split_once("://"), user) {
+        (Some(("s3", _)), _) if shown != place => Err(format!(
             "write {shown}, and give the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
         )),
-        Some(("s3", rest)) => Ok(Box::new(s3::Bucket::open(rest, timeout)?)),
-        None if !place.is_empty() => match mistake(place) {
+        (Some(("s3", rest)), _) => Ok(Box::new(Bucket::open(rest, settings, user)?)),
+        (None, _) if !place.is_empty() => match mistake(place) {
             Some(why) => Err(format!(
                 "{place:?} {why}. For a directory of that name, write ./{place}"
             )),
-            None => Ok(Box::new(directory::Directory(place.into()))),
+            None => Ok(Box::new(Directory(place.into()))),
         },
-        Some(_) | None => Err(format!(
+        (Some(("file", path)), User::Tier) if path.starts_with('/') => {
+            Ok(Box::new(Directory(path.into())))
+        }
+        (Some(("gs", rest)), User::Tier) if shown == place => Err(format!(
+            "only the API of S3 is spoken: write s3://{rest}, with HMAC keys and the endpoint https://storage.googleapis.com"
+        )),
+        (_, User::Tier) => Err(format!(
+            "{shown:?} is no place for tiered storage: give a directory, or s3://BUCKET/PREFIX"
+        )),
+        (_, User::Backup(_)) => Err(format!(
             "{shown:?} is no place for a backup: give a directory, or s3://BUCKET/PREFIX"
         )),
     }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use chronik_tls::{Http, first_cause};
-use http::Method;
-use http::header::{CONTENT_LENGTH, ETAG};
+use http::header::{CONTENT_LENGTH, ETAG, RANGE};
+use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use object_store::ClientOptions;
 use object_store::client::{
@@ -17,10 +17,14 @@ use tokio::time::{timeout, timeout_at};
 
 use super::environment::Environment;
 use super::failure::{Content, Failure};
-use crate::store::MAX_FILE_BYTES;
+use crate::store::{MAX_FILE_BYTES, User};
 
 /// Time for the bytes of one request and its answer. A data file takes that long at 28 kB/s.
 const TRANSFER_TIME: Duration = Duration::from_secs(300);
+/// Tiered storage gives each request a time of its own, which is shorter.
+const TIER_SILENCE: Duration = Duration::from_secs(300);
+/// For tiered storage, the size of any answer but the bytes that were asked for. A listing has about 500 kB.
+const MAX_TIER_TEXT_BYTES: u64 = 4 << 20;
 
 /// The HTTP client that `object_store` sends its requests through.
 #[derive(Debug, Clone)]
@@ -31,21 +35,35 @@ pub(super) struct Transport {
     host: String,
     /// How long the server may be silent.
     silence: Duration,
+    user: User,
     has_seen_versions: Arc<AtomicBool>,
 }
 
 impl Transport {
-    pub(super) fn to(environment: &Environment, silence: Duration) -> Result<Self, String> {
+    pub(super) fn to(environment: &Environment, user: User) -> Result<Self, String> {
+        let silence = match user {
+            User::Backup(timeout) => timeout,
+            User::Tier => TIER_SILENCE,
+        };
         let http = environment.http()?;
-        let client = http.client(TRANSFER_TIME + silence).build();
+        let client = http.client(TRANSFER_TIME + silence);
+        // Tests speak with their own server, whatever proxy the machine names.
+        #[cfg(test)]
+        let client = client.no_proxy();
+        let client = client.build();
         let host = environment.url.authority().map(ToString::to_string);
         Ok(Self {
             client: client.map_err(|error| http.explain(&error))?,
             http: Arc::new(http),
             host: host.unwrap_or_default(),
             silence,
+            user,
             has_seen_versions: Arc::default(),
         })
+    }
+
+    pub(super) fn host(&self) -> &str {
+        &self.host
     }
 
     /// Whether an object that was read or removed had a version. That takes no right beyond those to read and remove.
@@ -55,11 +73,15 @@ impl Transport {
 
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         let (method, has_query) = (request.method().clone(), request.uri().query().is_some());
+        let asked = asked_bytes(&request);
         let mut answer = self.send(request).await?;
-        let body = self.receive(&mut answer).await?;
+        let part = asked.filter(|_| answer.status() == StatusCode::PARTIAL_CONTENT);
+        let body = self.receive(&mut answer, part).await?;
         let mut headers = std::mem::take(answer.headers_mut());
         // Records may hold any text, but no file of a backup begins as XML does.
-        let is_object = headers.contains_key(ETAG) || !body.trim_ascii_start().starts_with(b"<");
+        let is_object = part.is_some()
+            || headers.contains_key(ETAG)
+            || !body.trim_ascii_start().starts_with(b"<");
         let content = match (method == Method::GET, has_query) {
             (true, true) => Content::Listing,
             (true, false) if is_object => Content::Object,
@@ -74,6 +96,9 @@ impl Transport {
         headers.insert(CONTENT_LENGTH, body.len().into());
         let mut whole = HttpResponse::new(body.into());
         *whole.headers_mut() = headers;
+        if part.is_some() {
+            *whole.status_mut() = StatusCode::PARTIAL_CONTENT;
+        }
         Ok(whole)
     }
 
@@ -102,16 +127,27 @@ impl Transport {
         }
     }
 
-    async fn receive(&self, answer: &mut reqwest::Response) -> Result<Vec<u8>, Failure> {
-        let mut body = Vec::new();
+    /// `part` is the size of the range that was asked for, if the answer is one.
+    async fn receive(
+        &self,
+        answer: &mut reqwest::Response,
+        part: Option<u64>,
+    ) -> Result<Vec<u8>, Failure> {
+        let (most_bytes, bound) = match self.user {
+            User::Backup(_) => (MAX_FILE_BYTES, "any file of a backup has"),
+            User::Tier => (part.unwrap_or(MAX_TIER_TEXT_BYTES), "it was asked for"),
+        };
+        // The caller has reserved the memory of a part, and a buffer that grows would take up to twice as much.
+        let expected = part.min(answer.content_length()).unwrap_or(0);
+        let mut body = Vec::with_capacity(expected.try_into().unwrap_or(0));
         loop {
             let piece = timeout(self.silence, answer.chunk()).await;
             let piece = piece.map_err(|_elapsed| self.silent())?;
             let Some(piece) = piece.map_err(|it| self.broken(&it))? else {
                 return Ok(body);
             };
-            if (body.len() + piece.len()) as u64 > MAX_FILE_BYTES {
-                let said = format!("{} sends more than any file of a backup has", self.host);
+            if (body.len() + piece.len()) as u64 > most_bytes {
+                let said = format!("{} sends more than {bound}", self.host);
                 return Err(Failure::new(said, false));
             }
             body.extend_from_slice(&piece);
@@ -130,6 +166,14 @@ impl Transport {
         let said = format!("{}: {}", self.host, self.http.explain(error));
         Failure::new(said, !is_lasting)
     }
+}
+
+/// The size of the range of a GET.
+fn asked_bytes(request: &HttpRequest) -> Option<u64> {
+    let range = request.headers().get(RANGE)?.to_str().ok()?;
+    let (first, last) = range.strip_prefix("bytes=")?.split_once('-')?;
+    let between = last.parse::<u64>().ok()?.checked_sub(first.parse().ok()?)?;
+    Some(between.saturating_add(1).min(MAX_FILE_BYTES))
 }
 
 #[async_trait]

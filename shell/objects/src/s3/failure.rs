@@ -3,7 +3,10 @@
 use std::fmt::Display;
 
 use chronik_client::plain;
+use chronik_tls::first_cause;
 use http::StatusCode;
+
+use super::environment::Names;
 
 /// S3's codes for keys that are wrong or have expired.
 const BAD_KEYS: [&str; 5] = [
@@ -78,25 +81,43 @@ impl Failure {
         BAD_KEYS.contains(&self.code.as_str()) || (are_temporary && self.code == "AccessDenied")
     }
 
+    /// Whether the object is not there. A bucket that is not there says nothing about it.
+    pub(super) fn is_absent(&self) -> bool {
+        self.status == Some(StatusCode::NOT_FOUND) && self.code != "NoSuchBucket"
+    }
+
+    /// What it says, and what to do about it.
+    pub(super) fn with_advice(&self, names: Names) -> String {
+        let Names { region, keys, .. } = names;
+        match self.code.as_str() {
+            "NoSuchBucket" => format!("{self}. Create the bucket first"),
+            "PermanentRedirect" | "AuthorizationHeaderMalformed" => {
+                format!("{self}. Check {region}")
+            }
+            code if BAD_KEYS.contains(&code) => format!("{self}. Check {keys}"),
+            _ => self.to_string(),
+        }
+    }
+
     fn refusal(status: StatusCode, text: &str) -> Self {
         let code = element(text, "Code").unwrap_or_else(|| status.to_string());
-        let advice = match code.as_str() {
-            "NoSuchBucket" => ". Create the bucket first",
-            "PermanentRedirect" | "AuthorizationHeaderMalformed" => ". Check AWS_REGION",
-            code if BAD_KEYS.contains(&code) => {
-                ". Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN"
-            }
-            _ => "",
-        };
         let message = element(text, "Message").unwrap_or_else(|| "the server refuses".to_owned());
         let said = format!("{:.300} ({code:.60})", message.trim_end_matches('.'));
         Self {
-            said: format!("{}{advice}", plain(&said)),
+            said: plain(&said).into_owned(),
             status: Some(status),
             may_pass: matches!(status.as_u16(), 200..300 | 408 | 409 | 429 | 500..)
                 || matches!(code.as_str(), "RequestTimeout" | "IncompleteBody"),
             code,
         }
+    }
+}
+
+impl From<object_store::Error> for Failure {
+    fn from(error: object_store::Error) -> Self {
+        let cause = first_cause(&error);
+        let failure = cause.downcast_ref().cloned();
+        failure.unwrap_or_else(|| Self::unlike_s3(cause))
     }
 }
 

@@ -1,19 +1,27 @@
-//! A backup in a directory. A file is written and synced under another name, and then renamed.
+//! A store in a directory. A file is written and synced under another name, and then renamed.
+
+mod once;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use chronik_tier::{ObjectData, ObjectError, ObjectOp};
 use tempfile::NamedTempFile;
 
-use super::{MAX_FILE_BYTES, Store};
+use crate::{MAX_FILE_BYTES, Store};
 
 /// A store in a local directory.
 #[derive(Debug)]
-pub(super) struct Directory(pub(super) PathBuf);
+pub(crate) struct Directory(pub(crate) PathBuf);
 
 impl Store for Directory {
+    fn once(&self, op: &ObjectOp, _: Duration) -> Result<ObjectData, ObjectError> {
+        self.try_once(op)
+    }
+
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
         let Some(file) = present(File::open(self.0.join(key)))? else {
             return Ok(None);

@@ -1,0 +1,90 @@
+//! The threads that carry out a node's requests.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use chronik_tier::{ObjectDone, ObjectError, ObjectRequest};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::{Settings, Store, of_tier};
+
+/// Requests that run at once. Others wait in their order; the machines bound their number.
+const MAX_THREADS: usize = 64;
+/// A thread without work ends after this time.
+const IDLE_TIME: Duration = Duration::from_secs(10);
+/// Added to the nice value, so that event loops and the journal come first.
+const NICENESS: i32 = 10;
+
+/// A node's way to its bucket. To drop it waits for nothing.
+pub struct Objects {
+    store: Arc<dyn Store>,
+    done: Arc<dyn Fn(ObjectDone) + Send + Sync>,
+    /// Only its pool of blocking threads is used. `None` while it is dropped.
+    threads: Option<Runtime>,
+}
+
+impl Objects {
+    /// Nothing is sent or touched yet. `done` gets each answer, on a thread of the pool.
+    ///
+    /// # Errors
+    /// One line that says which setting is wrong or missing.
+    pub fn start(
+        settings: &Settings,
+        done: impl Fn(ObjectDone) + Send + Sync + 'static,
+    ) -> Result<Self, String> {
+        let store = of_tier(settings)?.into();
+        let threads = Builder::new_current_thread()
+            .thread_name("objects")
+            .max_blocking_threads(MAX_THREADS)
+            .thread_keep_alive(IDLE_TIME)
+            .on_thread_start(give_way)
+            .build();
+        Ok(Self {
+            store,
+            done: Arc::new(done),
+            threads: Some(threads.map_err(|error| format!("no threads for the store: {error}"))?),
+        })
+    }
+
+    /// Returns at once. The request is tried once, and answered once. A directory that hangs may answer after the request's timeout.
+    pub fn submit(&self, request: ObjectRequest) {
+        let (store, done) = (Arc::clone(&self.store), Arc::clone(&self.done));
+        let (ObjectRequest { token, op, timeout }, began) = (request, Instant::now());
+        let work = move || {
+            let result = match timeout.checked_sub(began.elapsed()) {
+                Some(time) => store.once(&op, time),
+                None => Err(ObjectError::Failed(
+                    "the store has not answered earlier requests in time".to_owned(),
+                )),
+            };
+            // The answer may give the memory of an upload to another.
+            drop(op);
+            done(ObjectDone { token, result });
+        };
+        if let Some(threads) = &self.threads {
+            drop(threads.spawn_blocking(work));
+        }
+    }
+}
+
+impl Drop for Objects {
+    fn drop(&mut self) {
+        if let Some(threads) = self.threads.take() {
+            threads.shutdown_background();
+        }
+    }
+}
+
+impl fmt::Debug for Objects {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Objects")
+    }
+}
+
+/// Lowers the priority of this thread. Only Linux has a nice value for each thread.
+pub(crate) fn give_way() {
+    if cfg!(target_os = "linux") {
+        rustix::process::nice(NICENESS).unwrap_or_default();
+    }
+}
