@@ -50,7 +50,7 @@ impl Form<'_> {
             Self::Record(34, 0) | Self::Question(60) | Self::Request(10_008, 0) => ONE,
             Self::Record(35, 0) | Self::Question(61) | Self::Request(10_012, 0) => ONE,
             Self::Key("chronik.remote.upload.ms") => ONE,
-            Self::JournalOperation(15..=17) => ONE,
+            Self::JournalOperation(15..=17) | Self::File("checkpoint", 6) => ONE,
             Self::JournalOperation(14) | Self::File("checkpoint", 5) => ONE,
             Self::Cause(14 | 15) => ONE,
             Self::Field("readings") => ONE,
