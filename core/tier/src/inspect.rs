@@ -7,7 +7,7 @@ use chronik_model::tier::{Catalogs, Head, Refusal};
 use chronik_model::{Offset, TopicId, TopicPartition};
 
 use crate::ask::Batches;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, GroupOffsets};
 use crate::format::{FormatError, MAX_SEALED_BYTES, Sealed};
 use crate::job::{Failure, Io, Job};
 use crate::manifest::{Base, Entry};
@@ -17,6 +17,8 @@ use crate::tree::Tree;
 
 /// Catalogs that are listed at once. The newest come first.
 const LISTED_CATALOGS: usize = 1000;
+/// Objects of groups that are listed at once.
+const LISTED_GROUPS: usize = 1000;
 
 /// Whether this node, with its own settings, reads the catalog that `catalogs` has published. Until then it uploads, evicts and
 /// deletes nothing. Metadata that lags behind the bucket fails too, so a host tries again with newer metadata.
@@ -41,6 +43,34 @@ pub fn newest_catalog(patience: Patience) -> Job<Result<(Catalog, Vec<String>), 
             }
         }
         Err(Failure::NoCatalog)
+    })
+}
+
+/// Each object with offsets of groups, or why it can not be read.
+#[must_use]
+pub fn group_offsets(
+    patience: Patience,
+) -> Job<Result<Vec<Result<GroupOffsets, Failure>>, Failure>> {
+    Job::new(patience, async move |io| {
+        let (mut found, mut after) = (Vec::new(), String::new());
+        loop {
+            let listed = io.list(name::GROUPS, &after, LISTED_GROUPS).await?;
+            for it in listed
+                .iter()
+                .filter(|it| name::groups_writer(&it.name).is_some())
+            {
+                // Its coordinator may have replaced it by a larger one since the listing.
+                let all = 0..MAX_SEALED_BYTES.into();
+                found.push(
+                    io.get(&it.name, all, |bytes| GroupOffsets::open(&bytes))
+                        .await,
+                );
+            }
+            match listed.last() {
+                Some(last) if listed.len() == LISTED_GROUPS => after.clone_from(&last.name),
+                Some(_) | None => return Ok(found),
+            }
+        }
     })
 }
 
