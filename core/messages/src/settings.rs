@@ -20,6 +20,7 @@ pub fn log_config(config: &TopicConfig) -> LogConfig {
             max_lag_ms: config.max_compaction_lag_ms,
             delete_retention_ms: config.delete_retention_ms,
         }),
+        is_tiered: config.tiering.is_some(),
     }
 }
 

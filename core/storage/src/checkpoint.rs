@@ -19,10 +19,12 @@ use crate::log::{EpochHistory, PartitionLog, RecoveryPoint, SegmentCheckpoint};
 pub const CHECKPOINT_FORMAT_VERSION: u16 = 4;
 /// Version of a checkpoint in which a log has been cut for a mirror. That happens from level 1 on.
 const MIRROR_VERSION: u16 = 5;
+/// Version of a checkpoint in which a log has records in another tier, or has got some back. That needs level 1 too.
+pub(crate) const TIERED_VERSION: u16 = 6;
 /// First bytes of the file: "CHCK".
 pub const CHECKPOINT_MAGIC: u32 = 0x4B43_4843;
 /// No log gets here in its life, and all offsets can be counted up from here.
-const MAX_OFFSET: Offset = Offset(i64::MAX / 2);
+pub(crate) const MAX_OFFSET: Offset = Offset(i64::MAX / 2);
 /// The two generations; a new checkpoint replaces the older one.
 pub const CHECKPOINT_PATHS: [&str; 2] = ["checkpoint.0", "checkpoint.1"];
 
@@ -64,8 +66,10 @@ pub struct LogCheckpoint {
     pub cuts: Vec<CutCheckpoint>,
     /// Why the log can not be used, if so; it stays unusable until it is deleted.
     pub failed: Option<String>,
-    /// The local start of the log; may be above the recovery point.
+    /// The log start; at most the local start.
     pub log_start: Offset,
+    /// The local start; may be above the recovery point.
+    pub local_start: Offset,
     /// What lies below was compacted.
     pub clean_end: Offset,
     /// Everything below is durable in the segments.
@@ -82,6 +86,8 @@ pub struct LogCheckpoint {
     pub transactions: TransactionsCheckpoint,
     /// The leader epoch of the last cut for a mirror, or -1.
     pub cut_in: LeaderEpoch,
+    /// How often records were put before the first segment, in this incarnation of the journal.
+    pub returns: u32,
 }
 
 impl LogCheckpoint {
@@ -101,7 +107,9 @@ impl LogCheckpoint {
             generation: log.journaled_generation(),
             cuts: pending_cuts(log),
             failed: log.failed.clone(),
-            log_start: log.local_start,
+            log_start: log.log_start,
+            local_start: log.local_start,
+            returns: log.returns,
             clean_end: log.compaction.clean_end,
             recovery_point,
             segments: segments.collect(),
@@ -117,15 +125,27 @@ impl LogCheckpoint {
         }
     }
 
+    /// The oldest version of the file that can hold this.
+    fn version(&self) -> u16 {
+        if self.log_start != self.local_start || self.returns > 0 {
+            TIERED_VERSION
+        } else if self.cut_in == LeaderEpoch::NONE {
+            CHECKPOINT_FORMAT_VERSION
+        } else {
+            MIRROR_VERSION
+        }
+    }
+
     /// Whether a log can ever be like this: recovery removes what its checkpoint does not tell of. The
     /// log start may lie above the recovery point, where only the journal has what follows.
-    fn is_possible(&self) -> bool {
+    pub(crate) fn is_possible(&self) -> bool {
         let RecoveryPoint {
             offset, segment, ..
         } = self.recovery_point;
         let bases = self.segments.iter().map(|segment| segment.id.base_offset);
-        let mut bounds = bases.clone().chain([segment, offset, self.log_start]);
+        let mut bounds = bases.clone().chain([segment, offset, self.local_start]);
         bounds.all(|bound| (Offset::ZERO..=MAX_OFFSET).contains(&bound))
+            && (Offset::ZERO..=self.local_start).contains(&self.log_start)
             && bases
                 .clone()
                 .zip(bases.skip(1))
@@ -195,12 +215,10 @@ impl Checkpoint {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
-        let has_cuts = self.logs.iter().any(|it| it.cut_in != LeaderEpoch::NONE);
+        let versions = self.logs.iter().map(LogCheckpoint::version);
+        let version = versions.fold(CHECKPOINT_FORMAT_VERSION, u16::max);
         out.put_u32_le(CHECKPOINT_MAGIC);
-        out.put_u16_le(match has_cuts {
-            true => MIRROR_VERSION,
-            false => CHECKPOINT_FORMAT_VERSION,
-        });
+        out.put_u16_le(version);
         out.put_u16_le(0);
         out.put_u64_le(self.generation);
         out.put_slice(&self.directory_id);
@@ -214,10 +232,7 @@ impl Checkpoint {
         out.put_u64_le(self.next_log_id);
         put_count(&mut out, self.logs.len());
         for log in &self.logs {
-            encode_log(log, &mut out);
-            if has_cuts {
-                out.put_i32_le(log.cut_in.0);
-            }
+            encode_log(log, &mut out, version);
         }
         let checksum = crc32c::crc32c(&out);
         out.put_u32_le(checksum);
@@ -240,7 +255,7 @@ impl Checkpoint {
         let magic = reader.u32()?;
         let version = reader.u16()?;
         let _flags = reader.u16()?;
-        if magic != CHECKPOINT_MAGIC || !(1..=MIRROR_VERSION).contains(&version) {
+        if magic != CHECKPOINT_MAGIC || !(1..=TIERED_VERSION).contains(&version) {
             return Ok(None);
         }
         let generation = reader.u64()?;
@@ -292,7 +307,7 @@ fn pending_cuts(log: &PartitionLog) -> Vec<CutCheckpoint> {
         .collect()
 }
 
-fn encode_log(log: &LogCheckpoint, out: &mut BytesMut) {
+pub(crate) fn encode_log(log: &LogCheckpoint, out: &mut BytesMut, version: u16) {
     out.put_u64_le(log.log_id.0);
     out.put_slice(&log.partition.topic_id.0);
     out.put_i32_le(log.partition.partition.0);
@@ -305,7 +320,7 @@ fn encode_log(log: &LogCheckpoint, out: &mut BytesMut) {
         out.put_i64_le(cut.restart.map_or(i64::MIN, |restart| restart.0));
     }
     put_string(out, log.failed.as_deref().unwrap_or_default());
-    out.put_i64_le(log.log_start.0);
+    out.put_i64_le(log.local_start.0);
     out.put_i64_le(log.clean_end.0);
     out.put_i64_le(log.recovery_point.offset.0);
     out.put_i64_le(log.recovery_point.segment.0);
@@ -315,17 +330,23 @@ fn encode_log(log: &LogCheckpoint, out: &mut BytesMut) {
     for segment in &log.segments {
         segment.encode(out, CHECKPOINT_FORMAT_VERSION);
     }
-    put_count(out, log.epochs.pairs().len());
-    for (epoch, start) in log.epochs.pairs() {
-        out.put_i32_le(epoch.0);
-        out.put_i64_le(start.0);
-    }
+    log.epochs.encode(out);
     log.producers.encode(out);
     out.put_i64_le(log.high_watermark.map_or(-1, |known| known.0));
     log.transactions.encode(out);
+    if version >= MIRROR_VERSION {
+        out.put_i32_le(log.cut_in.0);
+    }
+    if version >= TIERED_VERSION {
+        out.put_i64_le(log.log_start.0);
+        out.put_u32_le(log.returns);
+    }
 }
 
-fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Truncated> {
+pub(crate) fn decode_log(
+    reader: &mut Reader<'_>,
+    version: u16,
+) -> Result<LogCheckpoint, Truncated> {
     let log_id = LogId(reader.u64()?);
     let topic_id = TopicId(reader.id()?);
     let partition = TopicPartition {
@@ -334,16 +355,9 @@ fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Tr
     };
     let directory = reader.string()?.into();
     let generation = reader.u32()?;
-    let mut cuts = Vec::new();
-    for _ in 0..reader.count(20)? {
-        cuts.push(CutCheckpoint {
-            generation: reader.u32()?,
-            end: Offset(reader.i64()?),
-            restart: Some(Offset(reader.i64()?)).filter(|restart| restart.0 != i64::MIN),
-        });
-    }
+    let cuts = decode_cuts(reader)?;
     let failed = Some(reader.string()?).filter(|reason| !reason.is_empty());
-    let log_start = Offset(reader.i64()?);
+    let local_start = Offset(reader.i64()?);
     let clean_end = Offset(if version < 2 { i64::MIN } else { reader.i64()? });
     let recovery_point = RecoveryPoint {
         offset: Offset(reader.i64()?),
@@ -355,10 +369,7 @@ fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Tr
     let segments = (0..count)
         .map(|_| SegmentCheckpoint::decode(reader, version))
         .collect::<Result<_, _>>()?;
-    let mut epochs = Vec::new();
-    for _ in 0..reader.count(12)? {
-        epochs.push((LeaderEpoch(reader.i32()?), Offset(reader.i64()?)));
-    }
+    let epochs = EpochHistory::decode(reader)?;
     let producers = ProducerTable::decode(reader, version)?;
     let mut high_watermark = None;
     if version >= 3 {
@@ -371,6 +382,14 @@ fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Tr
         ..4 => TransactionsCheckpoint::none(recovery_point.offset),
         4.. => TransactionsCheckpoint::decode(reader)?,
     };
+    let cut_in = match version {
+        ..MIRROR_VERSION => LeaderEpoch::NONE,
+        MIRROR_VERSION.. => LeaderEpoch(reader.i32()?),
+    };
+    let (log_start, returns) = match version {
+        ..TIERED_VERSION => (local_start, 0),
+        TIERED_VERSION.. => (Offset(reader.i64()?), reader.u32()?),
+    };
     Ok(LogCheckpoint {
         log_id,
         partition,
@@ -379,19 +398,29 @@ fn decode_log(reader: &mut Reader<'_>, version: u16) -> Result<LogCheckpoint, Tr
         cuts,
         failed: failed.map(str::to_owned),
         log_start,
+        local_start,
         clean_end,
         recovery_point,
         segments,
-        epochs: EpochHistory::from_pairs(epochs),
+        epochs,
         producers,
         high_watermark,
         transactions,
-        cut_in: LeaderEpoch(if version < MIRROR_VERSION {
-            -1
-        } else {
-            reader.i32()?
-        }),
+        cut_in,
+        returns,
     })
+}
+
+fn decode_cuts(reader: &mut Reader<'_>) -> Result<Vec<CutCheckpoint>, Truncated> {
+    let mut cuts = Vec::new();
+    for _ in 0..reader.count(20)? {
+        cuts.push(CutCheckpoint {
+            generation: reader.u32()?,
+            end: Offset(reader.i64()?),
+            restart: Some(Offset(reader.i64()?)).filter(|restart| restart.0 != i64::MIN),
+        });
+    }
+    Ok(cuts)
 }
 
 #[cfg(test)]
@@ -415,6 +444,7 @@ mod tests {
             }],
             failed: Some("gone".to_owned()),
             log_start: Offset(4),
+            local_start: Offset(4),
             clean_end: Offset(50),
             recovery_point: RecoveryPoint {
                 offset: Offset(90),
@@ -439,6 +469,7 @@ mod tests {
             high_watermark: Some(Offset(70)),
             transactions: TransactionsCheckpoint::none(Offset(90)),
             cut_in: LeaderEpoch::NONE,
+            returns: 0,
         };
         Checkpoint {
             generation: 9,
@@ -523,6 +554,19 @@ mod tests {
     }
 
     #[test]
+    fn only_records_in_another_tier_need_version_6() {
+        let (mut evicted, mut returned) = (sample(), sample());
+        evicted.logs[0].local_start = Offset(50);
+        evicted.logs[0].cut_in = LeaderEpoch(7);
+        returned.logs[0].returns = 2;
+        for mut tiered in [evicted, returned] {
+            tiered.logs.extend(sample().logs);
+            assert_eq!(tiered.encode()[4], 6);
+            assert_eq!(Checkpoint::decode(&tiered.encode()), Some(tiered));
+        }
+    }
+
+    #[test]
     fn a_log_that_can_not_be_is_damage() {
         let check = |change: &dyn Fn(&mut LogCheckpoint), possible: bool| {
             let mut changed = sample();
@@ -530,7 +574,9 @@ mod tests {
             let decoded = Checkpoint::decode(&changed.encode());
             assert_eq!(decoded.is_some(), possible, "{:?}", changed.logs[0]);
         };
-        check(&|log| log.log_start = Offset(91), true);
+        check(&|log| log.local_start = Offset(91), true);
+        check(&|log| log.local_start = Offset(3), false);
+        check(&|log| log.local_start = Offset(i64::MAX), false);
         check(&|log| log.log_start = Offset(-1), false);
         check(&|log| log.log_start = Offset(i64::MAX), false);
         check(&|log| log.recovery_point.offset = Offset(-1), false);

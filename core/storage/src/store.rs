@@ -6,6 +6,7 @@ use std::sync::Arc;
 use chronik_model::batch::{BatchHeader, BatchMut, TimestampType};
 use chronik_model::{LeaderEpoch, LogId, Offset, PartitionIndex, TopicId, TopicPartition, mutant};
 
+use crate::journal::format::FRAME_ALIGNMENT;
 use crate::journal::frame::{CHUNK_BYTES, CommittedFrame};
 use crate::journal::{OpenFrame, Operation, SealedFrame};
 use crate::log::placement::{NewBatch, Placement};
@@ -17,6 +18,7 @@ mod bulk;
 mod compact;
 mod complete;
 mod cut;
+mod eviction;
 mod find;
 mod indexes;
 mod invariants;
@@ -29,10 +31,13 @@ mod read;
 mod removals;
 mod replica;
 mod resident;
+mod returns;
 mod side_files;
 mod slots;
 mod space;
 mod transactions;
+mod transfers;
+mod uploads;
 mod walk;
 mod write_back;
 
@@ -52,6 +57,8 @@ use resident::Resident;
 use slots::Slots;
 use space::Space;
 use transactions::Transactional;
+use transfers::Transfers;
+pub use transfers::{Transfer, TransferError};
 
 /// Directory of all partition logs.
 pub const TOPICS_DIRECTORY: &str = "topics";
@@ -111,6 +118,15 @@ impl Default for StoreLimits {
     }
 }
 
+impl StoreLimits {
+    /// Most bytes of an operation that carries the state of a log.
+    fn operation_bytes(&self) -> usize {
+        let in_frame = self.frame_bytes.saturating_sub(3 * FRAME_ALIGNMENT);
+        let most = in_frame.max(self.journaled_batch_bytes);
+        most.max(FRAME_ALIGNMENT / 2)
+    }
+}
+
 /// Why the store refuses.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
@@ -152,6 +168,7 @@ pub struct LogStore {
     removals: Removals,
     compactor: Compactor,
     transactional: Transactional,
+    transfers: Transfers,
     /// See [`LogStore::take_advanced`].
     advanced: Vec<LogSlot>,
     /// The journal waits until the frames below this sequence are durable in the segments.
@@ -181,6 +198,7 @@ impl LogStore {
             flushing: false,
             compactor: Compactor::default(),
             transactional: Transactional::default(),
+            transfers: Transfers::default(),
             offline: None,
         }
     }
@@ -432,12 +450,13 @@ impl LogStore {
         for slot in touched {
             self.go_on(slot);
         }
-        self.evict();
+        self.shrink_tail();
     }
 
     /// The directory can no longer be trusted: nothing is acknowledged or written from here on.
     pub fn go_offline(&mut self, reason: &str) {
         self.offline.get_or_insert_with(|| reason.to_owned());
+        self.fail_returns(reason);
     }
 
     /// Why the directory is offline, if it is.
@@ -536,12 +555,13 @@ impl LogStore {
         self.push_switch(slot);
     }
 
-    /// Continues the change of mode, the commit in bulk, the trim and the transactions of a log, after a write, sync or commit.
+    /// Continues the change of mode, the commit in bulk, the trim, the transactions and the return of a log, after a write, sync or commit.
     fn go_on(&mut self, slot: LogSlot) {
         self.push_switch(slot);
         self.push_bulk(slot);
         self.continue_trim(slot);
         self.push_transactions(slot);
+        self.push_returns();
     }
 }
 

@@ -16,6 +16,7 @@
 
 pub mod filter;
 pub mod offset_map;
+mod pass;
 mod plan;
 mod step;
 mod transactions;
@@ -25,6 +26,7 @@ use std::fmt;
 use chronik_model::{Mono, Offset};
 
 pub use offset_map::OffsetMap;
+pub use pass::Pass;
 pub(crate) use plan::group;
 pub use plan::{Dirt, MAX_REPLACED_SEGMENTS, Source};
 pub use step::{Kept, Step, Work};

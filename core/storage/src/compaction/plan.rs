@@ -95,7 +95,7 @@ impl PartitionLog {
         let Some(active) = self.segments.back() else {
             return false;
         };
-        self.config.compact.is_some()
+        self.compacts_locally()
             && self.failed.is_none()
             && self.compaction.uncleanable.is_none()
             && !self.compaction.rests_at(active.base_offset)
@@ -106,7 +106,7 @@ impl PartitionLog {
     /// log is not compacted, or its end is being taken back.
     #[must_use]
     pub fn dirt(&self, now_ms: i64, visible_end: Offset) -> Option<Dirt> {
-        let config = self.config.compact?;
+        let config = self.config.compact.filter(|_| self.compacts_locally())?;
         let usable = self.failed.is_none() && self.compaction.uncleanable.is_none();
         if !usable || !self.cuts.is_empty() || self.switch.is_some() {
             return None;

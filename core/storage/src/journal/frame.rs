@@ -175,7 +175,7 @@ impl OpenFrame {
 
     /// Adds an operation without a batch; `token` comes back when it is durable.
     pub fn control(&mut self, log_id: LogId, operation: &Operation<'_>, token: Option<u64>) {
-        self.make_room(0);
+        self.make_room(operation.state_bytes());
         operation.write(log_id, &mut self.chunk);
         self.controls.extend(token);
     }

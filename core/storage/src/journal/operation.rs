@@ -5,10 +5,11 @@ use chronik_model::{
     Form, LeaderEpoch, Level, LogId, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition,
 };
 
+use crate::checkpoint::{LogCheckpoint, TIERED_VERSION, decode_log, encode_log};
 use crate::codec::{Reader, Truncated, put_count, put_string};
-use crate::log::producers::Entry;
+use crate::log::producers::{Entry, ProducerTable};
 use crate::log::transactions::OpenTransaction;
-use crate::log::{RecoveryPoint, SegmentCheckpoint, SegmentId};
+use crate::log::{RecoveryPoint, SegmentCheckpoint, SegmentId, Starts};
 
 /// Bytes of an operation's header.
 const OPERATION_HEADER_BYTES: usize = 16;
@@ -99,6 +100,19 @@ pub enum Operation<'a> {
     OpenTransaction(OpenTransaction),
     /// The log has carried out the cuts of its mirror up to this leader epoch. Level 1.
     CutIn(LeaderEpoch),
+    /// Records below the local start are gone from this disk, and another tier has them. Level 1.
+    Evict(Starts),
+    /// The log starts anew, empty, behind records that another tier has. Level 1.
+    Base {
+        /// The log ends at the local start.
+        starts: Starts,
+        /// Generation that the log enters with it.
+        generation: u32,
+        /// What producers have written below the local start.
+        producers: ProducerTable,
+    },
+    /// Durable segments were put before the first one. This is the whole log with them, as a checkpoint has it. Level 1.
+    Returned(Box<LogCheckpoint>),
 }
 
 /// One segment in the place of others, by compaction. All that was in them lies below the recovery
@@ -132,6 +146,9 @@ const PRODUCER_BATCH: u8 = 11;
 const PRODUCER: u8 = 12;
 const OPEN_TRANSACTION: u8 = 13;
 const CUT_IN: u8 = 14;
+const EVICT: u8 = 15;
+const BASE: u8 = 16;
+const RETURNED: u8 = 17;
 
 /// Version of the checkpoint whose layout of a segment SEGMENTS_REPLACED uses.
 const SEGMENT_LAYOUT: u16 = 2;
@@ -170,14 +187,28 @@ impl Operation<'_> {
             Self::Producer { .. } => PRODUCER,
             Self::OpenTransaction(_) => OPEN_TRANSACTION,
             Self::CutIn(_) => CUT_IN,
+            Self::Evict(_) => EVICT,
+            Self::Base { .. } => BASE,
+            Self::Returned(_) => RETURNED,
         }
+    }
+
+    /// Bytes of an operation that carries the state of a log, and may not fit a block; 0 for the others.
+    pub(crate) fn state_bytes(&self) -> usize {
+        let mut body = BytesMut::new();
+        if (EVICT..=RETURNED).contains(&self.kind()) {
+            self.write_body(&mut body);
+        }
+        body.len()
     }
 
     /// Appends the operation to a frame.
     pub fn write(&self, log_id: LogId, out: &mut BytesMut) {
-        // A store is not told the level. Only metadata of level 1 orders a cut.
-        let is_cut = matches!(self, Self::CutIn(_));
-        let level = if is_cut { Level::ONE } else { Level::ZERO };
+        // A store is not told the level. Only metadata of level 1 orders a cut, or has a tiered topic.
+        let level = match self.kind() {
+            CUT_IN..=RETURNED => Level::ONE,
+            _ => Level::ZERO,
+        };
         Form::JournalOperation(self.kind()).assert_allowed(level);
         let start = out.len();
         out.put_u32_le(0);
@@ -189,6 +220,7 @@ impl Operation<'_> {
         put_length(out, start);
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind")]
     fn write_body(&self, out: &mut BytesMut) {
         match self {
             Self::Open {
@@ -253,6 +285,17 @@ impl Operation<'_> {
             }
             Self::OpenTransaction(transaction) => transaction.encode(out),
             Self::CutIn(epoch) => out.put_i32_le(epoch.0),
+            Self::Evict(starts) => starts.encode(out),
+            Self::Base {
+                starts,
+                generation,
+                producers,
+            } => {
+                out.put_u32_le(*generation);
+                starts.encode(out);
+                out.put_slice(&producers.to_base());
+            }
+            Self::Returned(log) => encode_log(log, out, TIERED_VERSION),
         }
     }
 }
@@ -415,6 +458,17 @@ fn read_operation(kind: u8, mut body: Reader<'_>) -> Result<Option<Operation<'_>
         },
         OPEN_TRANSACTION => Operation::OpenTransaction(OpenTransaction::decode(&mut body)?),
         CUT_IN => Operation::CutIn(LeaderEpoch(body.i32()?)),
+        EVICT => Operation::Evict(Starts::decode(&mut body)?),
+        BASE => Operation::Base {
+            generation: body.u32()?,
+            starts: Starts::decode(&mut body)?,
+            producers: ProducerTable::from_base(body.rest()).or(Err(Truncated))?,
+        },
+        RETURNED => {
+            let log = Some(decode_log(&mut body, TIERED_VERSION)?);
+            let log = log.filter(LogCheckpoint::is_possible).ok_or(Truncated)?;
+            Operation::Returned(Box::new(log))
+        }
         _ => return Ok(None),
     };
     Ok(Some(operation))
@@ -446,6 +500,7 @@ mod tests {
     use crate::compaction::MAX_REPLACED_SEGMENTS;
     use crate::journal::format::FRAME_ALIGNMENT;
     use crate::log::producers::RememberedBatch;
+    use crate::log::{LogConfig, PartitionLog};
 
     fn every_operation() -> Vec<Operation<'static>> {
         vec![
@@ -517,6 +572,28 @@ mod tests {
         ]
     }
 
+    fn operations_of_tiers() -> [Operation<'static>; 3] {
+        let partition = TopicPartition {
+            topic_id: TopicId([7; 16]),
+            partition: PartitionIndex(3),
+        };
+        let mut log = PartitionLog::new(LogId(9), partition, "t".into(), LogConfig::UNKNOWN);
+        log.epochs.assign(LeaderEpoch(4), Offset(10));
+        if let Operation::Producer { producer_id, entry } = producer() {
+            log.producers.remember(producer_id, entry, Offset::ZERO);
+        }
+        let starts = Starts::new(Offset(20), Offset(60), &log.epochs);
+        [
+            Operation::Evict(starts.clone()),
+            Operation::Base {
+                starts,
+                generation: 5,
+                producers: log.producers.clone(),
+            },
+            Operation::Returned(Box::new(LogCheckpoint::of(&log))),
+        ]
+    }
+
     fn producer() -> Operation<'static> {
         Operation::Producer {
             producer_id: ProducerId(7),
@@ -546,15 +623,13 @@ mod tests {
     #[test]
     fn operations_come_back_as_they_were_written() {
         let mut bytes = BytesMut::new();
-        for operation in every_operation() {
+        let all = [every_operation(), operations_of_tiers().into()].concat();
+        for operation in &all {
             operation.write(LogId(9), &mut bytes);
         }
         assert!(bytes.len() < FRAME_ALIGNMENT, "operations fit a block");
         let read: Vec<_> = Operations::new(&bytes).map(|read| read.unwrap()).collect();
-        let expected: Vec<_> = every_operation()
-            .into_iter()
-            .map(|op| (LogId(9), op))
-            .collect();
+        let expected: Vec<_> = all.into_iter().map(|op| (LogId(9), op)).collect();
         assert_eq!(read, expected);
     }
 

@@ -23,6 +23,8 @@ pub struct LogConfig {
     pub cleanup_delete: bool,
     /// How `cleanup.policy` compacts, if it does.
     pub compact: Option<CompactionConfig>,
+    /// `remote.storage.enable`: retention and compaction work in the other tier, and leave the segments alone.
+    pub is_tiered: bool,
 }
 
 impl LogConfig {
@@ -38,6 +40,7 @@ impl LogConfig {
         index_interval_bytes: 4096,
         cleanup_delete: true,
         compact: None,
+        is_tiered: false,
     };
 
     /// The mode that `flush.messages` asks for.

@@ -1,6 +1,9 @@
 //! Which leader epoch wrote which offsets (KIP-101, KIP-279).
 
+use bytes::{BufMut, BytesMut};
 use chronik_model::{LeaderEpoch, Offset};
+
+use crate::codec::{Reader, Truncated, put_count};
 
 /// Epochs of one log with their first offsets, both strictly rising.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -9,6 +12,9 @@ pub struct EpochHistory {
 }
 
 impl EpochHistory {
+    /// Bytes of one epoch with its first offset, in a checkpoint or in the journal.
+    pub(crate) const PAIR_BYTES: usize = 12;
+
     /// Rebuilds a history from stored pairs; pairs that do not rise are dropped.
     #[must_use]
     pub fn from_pairs(pairs: impl IntoIterator<Item = (LeaderEpoch, Offset)>) -> Self {
@@ -25,7 +31,8 @@ impl EpochHistory {
         if self.starts.last().is_some_and(|(last, _)| *last >= epoch) {
             return false;
         }
-        self.starts.retain(|(_, earlier)| *earlier < start);
+        let earlier = self.starts.partition_point(|(_, earlier)| *earlier < start);
+        self.starts.truncate(earlier);
         self.starts.push((epoch, start));
         true
     }
@@ -87,6 +94,22 @@ impl EpochHistory {
     /// Epochs and first offsets, oldest first.
     pub fn pairs(&self) -> impl ExactSizeIterator<Item = (LeaderEpoch, Offset)> + '_ {
         self.starts.iter().copied()
+    }
+
+    pub(crate) fn encode(&self, out: &mut BytesMut) {
+        put_count(out, self.starts.len());
+        for (epoch, start) in self.pairs() {
+            out.put_i32_le(epoch.0);
+            out.put_i64_le(start.0);
+        }
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, Truncated> {
+        let mut history = Self::default();
+        for _ in 0..reader.count(Self::PAIR_BYTES)? {
+            history.assign(LeaderEpoch(reader.i32()?), Offset(reader.i64()?));
+        }
+        Ok(history)
     }
 }
 

@@ -91,6 +91,13 @@ impl SegmentIndex {
         entry.map_or_else(|| start_of(base), boundary_of)
     }
 
+    /// The first known boundary at or behind an offset.
+    #[must_use]
+    pub fn ceiling(&self, offset: Offset) -> Option<Boundary> {
+        let first = self.entries.partition_point(|entry| entry.offset < offset);
+        self.entries.get(first).map(boundary_of)
+    }
+
     /// The last known boundary at or before both a position and an offset.
     #[must_use]
     pub fn last_within(&self, position: u64, offset: Offset) -> Option<Boundary> {

@@ -20,8 +20,10 @@ mod replica;
 mod retention;
 pub mod segment;
 mod segment_checkpoint;
+mod starts;
 mod stored;
 mod tail;
+mod tiered;
 pub mod transactions;
 
 pub use age::Newest;
@@ -35,4 +37,6 @@ pub(crate) use progress::Progress;
 pub use retention::{Expired, Retention};
 pub use segment::{Segment, SegmentId};
 pub use segment_checkpoint::SegmentCheckpoint;
+pub use starts::Starts;
 pub use stored::{Bookmark, Stored};
+pub use tiered::{Base, BaseError, ClosedSegment, MAX_BASE_PRODUCERS};

@@ -56,8 +56,7 @@ pub struct PartitionLog {
     pub(super) naming: Naming,
     /// First offset that clients can read, and that they are told. Leader epochs are kept from here on.
     pub log_start: Offset,
-    /// First offset that can be read from this disk. Checkpoints and the journal have this one. It equals the log start
-    /// while no other tier has records.
+    /// First offset that can be read from this disk. It equals the log start while no other tier has records.
     pub local_start: Offset,
     /// Offset of the next record.
     pub log_end: Offset,
@@ -93,6 +92,8 @@ pub struct PartitionLog {
     pub compaction: CompactionState,
     /// The leader epoch of the last cut that it has carried out for a mirror, or -1. `None` if that is lost with the checkpoints.
     pub cut_in: Option<LeaderEpoch>,
+    /// Counts the returns since the process started, so that recovery can tell which of them a checkpoint reflects.
+    pub(crate) returns: u32,
     /// Why the log can not be used, if so.
     pub failed: Option<String>,
 }
@@ -132,6 +133,7 @@ impl PartitionLog {
             append_time_ms: None,
             compaction: CompactionState::default(),
             cut_in: Some(LeaderEpoch::NONE),
+            returns: 0,
             failed: None,
         }
     }
@@ -433,8 +435,13 @@ impl PartitionLog {
     /// files can go; the active segment stays.
     pub(crate) fn advance_start(&mut self, start: Offset) -> Vec<SegmentId> {
         self.log_start = self.log_start.max(start.min(self.log_end));
-        self.local_start = self.local_start.max(self.log_start);
         self.epochs.truncate_start(self.log_start);
+        self.advance_local_start(self.log_start)
+    }
+
+    /// The same for the local start alone.
+    pub(crate) fn advance_local_start(&mut self, start: Offset) -> Vec<SegmentId> {
+        self.local_start = self.local_start.max(start);
         let mut gone = Vec::new();
         while self
             .segments

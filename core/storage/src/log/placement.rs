@@ -35,7 +35,7 @@ impl<'a> NewBatch<'a> {
     }
 
     /// What a segment needs to know of it.
-    pub(super) fn appended(&self) -> AppendedBatch {
+    pub(crate) fn appended(&self) -> AppendedBatch {
         AppendedBatch {
             base_offset: self.base_offset,
             last_offset: self.base_offset + i64::from(self.header.last_offset_delta()),

@@ -2,6 +2,7 @@
 //!
 //! State is a function of the log: the leader checks a batch before it appends, replay only records.
 
+mod base;
 mod check;
 mod checkpoint;
 mod entry;
@@ -15,6 +16,7 @@ use std::ops::Range;
 use chronik_model::{Offset, ProducerEpoch, ProducerId};
 use rustc_hash::FxHashMap;
 
+pub use self::base::BASE_FORMAT_VERSION;
 pub use self::check::{MarkerError, SequenceCheck, SequenceError};
 pub use self::entry::{Entry, RememberedBatch, Unsequenced};
 use self::forgotten::Forgotten;

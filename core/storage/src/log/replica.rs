@@ -35,6 +35,20 @@ impl PartitionLog {
         bytes
     }
 
+    /// The batches from this offset on have no fewer bytes than this. A segment without its index counts only as a whole.
+    #[must_use]
+    pub fn least_bytes_from(&self, offset: Offset) -> u64 {
+        let mut bytes = 0;
+        for segment in self.segments.iter().rev() {
+            if segment.base_offset < offset {
+                let known = segment.index.ceiling(offset);
+                return bytes + known.map_or(0, |it| segment.bytes.saturating_sub(it.position));
+            }
+            bytes += segment.bytes;
+        }
+        bytes
+    }
+
     /// End of the records that neither a crash nor a cleanly elected leader takes back.
     pub(crate) fn final_end(&self) -> Offset {
         let durable = self.durable_end();

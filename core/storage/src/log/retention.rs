@@ -33,7 +33,7 @@ impl LogConfig {
     #[must_use]
     pub const fn retention(&self) -> Retention {
         Retention {
-            deletes: self.cleanup_delete,
+            deletes: self.cleanup_delete && !self.is_tiered,
             ms: self.retention_ms,
             bytes: self.retention_bytes,
         }
@@ -67,7 +67,7 @@ impl Retention {
         if !self.deletes || log.failed.is_some() {
             return None;
         }
-        let total: u64 = log.segments.iter().map(|segment| segment.bytes).sum();
+        let total = log.local_bytes();
         let ends = log.segments.iter().skip(1).map(|next| next.base_offset);
         let mut expired: Option<Expired> = None;
         for (segment, end) in log.segments.iter().zip(ends.chain(closed_at)) {

@@ -17,13 +17,22 @@ use crate::select::Boundary;
 pub struct SegmentId {
     /// First offset it may hold.
     pub base_offset: Offset,
-    /// 0 or [`SegmentId::WITH_GAPS`] for segments that were appended to, from 1 for those that compaction wrote.
+    /// 0 or [`SegmentId::WITH_GAPS`] for segments that were appended to, from 1 for those that compaction or a return wrote.
     pub generation: u32,
 }
 
 impl SegmentId {
     /// Generation of an appended segment whose offsets may have gaps: a follower's copy of a compacted log.
     pub const WITH_GAPS: u32 = 1 << 31;
+
+    /// The empty file that stands beside the first segment, at `base_offset`, while records are put before that.
+    #[must_use]
+    pub const fn return_mark(base_offset: Offset) -> Self {
+        Self {
+            base_offset,
+            generation: Self::WITH_GAPS - 1,
+        }
+    }
 
     /// Which compaction of the log wrote the segment; 0 if it was appended to.
     #[must_use]

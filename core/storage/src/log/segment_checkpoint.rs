@@ -26,6 +26,9 @@ pub struct SegmentCheckpoint {
 }
 
 impl SegmentCheckpoint {
+    /// Its bytes in a checkpoint.
+    pub(crate) const BYTES: usize = 56;
+
     /// The durable part of a segment.
     #[must_use]
     pub const fn of(segment: &Segment) -> Self {

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use chronik_model::{LeaderEpoch, LogId, Offset, TopicPartition, mutant};
 
-use crate::checkpoint::CutCheckpoint;
+use crate::checkpoint::LogCheckpoint;
 use crate::journal::{Operation, Replacement};
-use crate::log::RecoveryPoint;
 use crate::log::transactions::OpenTransaction;
+use crate::log::{RecoveryPoint, Starts};
 
 /// The plans of all logs that the journal names.
 #[derive(Debug, Default)]
@@ -27,9 +27,11 @@ pub(super) struct LogPlan {
     pub(super) replacements: Vec<Replacement>,
     /// The newest recovery point and its generation.
     pub(super) point: Option<(u32, RecoveryPoint)>,
-    /// Highest log start since the last reset.
-    pub(super) log_start: Option<Offset>,
-    /// The transactions that were open there.
+    /// The highest starts since the last reset or return.
+    pub(super) starts: Option<Starts>,
+    /// The log as its last return has left it.
+    pub(super) returned: Option<Box<LogCheckpoint>>,
+    /// The transactions that were open at the local start.
     open_at_start: Vec<OpenTransaction>,
     /// Those of a log start that is still to come.
     open_at_next: Vec<OpenTransaction>,
@@ -112,8 +114,21 @@ impl Plans {
                 start_offset,
                 generation,
             } => {
-                log.log_start = None;
+                log.starts = None;
                 log.cut(order, generation, Offset(i64::MIN), Some(start_offset));
+            }
+            Operation::Base {
+                ref starts,
+                generation,
+                ..
+            } => {
+                (log.starts, log.open_at_start) = (Some(starts.clone()), Vec::new());
+                log.cut(order, generation, Offset(i64::MIN), Some(starts.local));
+            }
+            Operation::Evict(ref starts) => log.start_at(starts),
+            Operation::Returned(ref returned) if returned.log_id != log_id => {}
+            Operation::Returned(ref returned) => {
+                (log.starts, log.returned) = (None, Some(returned.clone()));
             }
             Operation::RecoveryPoint {
                 offset,
@@ -132,7 +147,7 @@ impl Plans {
                 log.point = Some((generation, point));
             }
             Operation::LogStart { .. } if mutant!(LogStartForgotten) => {}
-            Operation::LogStart { start_offset } => log.start_at(start_offset),
+            Operation::LogStart { start_offset } => log.start_at(&Starts::at(start_offset)),
             Operation::OpenTransaction(transaction) => log.open_at_next.push(transaction),
             Operation::CutIn(epoch) => log.cut_in = Some(epoch),
             Operation::Delete => log.deleted = true,
@@ -164,16 +179,30 @@ impl Plans {
 }
 
 impl LogPlan {
-    fn start_at(&mut self, start: Offset) {
+    fn start_at(&mut self, told: &Starts) {
         let open = std::mem::take(&mut self.open_at_next);
-        if Some(start) >= self.log_start {
-            (self.log_start, self.open_at_start) = (Some(start), open);
+        if Some(told.local) >= self.local_start() {
+            self.open_at_start = open;
         }
+        self.starts.get_or_insert_with(|| told.clone()).follow(told);
+    }
+
+    /// The highest local start since the last reset or return.
+    pub(super) fn local_start(&self) -> Option<Offset> {
+        self.starts.as_ref().map(|starts| starts.local)
+    }
+
+    /// These starts, after all that the journal says of them.
+    pub(super) fn raised(&self, mut starts: Starts) -> Starts {
+        if let Some(told) = &self.starts {
+            starts.follow(told);
+        }
+        starts
     }
 
     /// The transactions that were open at `start`, if the journal says so.
     pub(super) fn open_at(&self, start: Offset) -> &[OpenTransaction] {
-        if self.log_start == Some(start) {
+        if self.local_start() == Some(start) {
             &self.open_at_start
         } else {
             &[]
@@ -194,16 +223,23 @@ impl LogPlan {
         });
     }
 
-    /// Adds a cut that a checkpoint has; if the journal does not have it, it has nothing behind it
-    /// either.
-    pub(super) fn add(&mut self, cut: &CutCheckpoint) {
-        let known = |planned: &PlannedCut| planned.generation == cut.generation;
-        if !self.cuts.iter().any(known) {
-            if cut.restart.is_some() {
-                self.log_start = None;
+    /// Adds the cuts that a checkpoint has; if the journal does not have one, it has nothing behind it either.
+    ///
+    /// Returns where the log goes on if such a cut has emptied it. What the checkpoint knows of the offsets below is its base.
+    pub(super) fn add_cuts(&mut self, from: &LogCheckpoint) -> Option<Offset> {
+        let mut emptied = None;
+        for cut in &from.cuts {
+            let known = |planned: &PlannedCut| planned.generation == cut.generation;
+            if !self.cuts.iter().any(known) {
+                emptied = cut.restart.or(emptied);
+                self.cut(u64::MAX, cut.generation, cut.end, cut.restart);
             }
-            self.cut(u64::MAX, cut.generation, cut.end, cut.restart);
         }
+        let end = emptied?;
+        self.starts =
+            (from.log_start < end).then(|| Starts::new(from.log_start, end, &from.epochs));
+        self.open_at_start.clear();
+        Some(end)
     }
 
     /// Whether an operation's data up to `last_offset` is there in the end.

@@ -70,8 +70,12 @@ fn empty_log(log_id: LogId, partition: TopicPartition, directory: &str) -> Parti
 ///
 /// Where compaction has put a file in place of others, the journal says so until the others are
 /// gone. Of several files with one base offset that it says nothing of, all but the oldest were
-/// never put in place.
+/// never put in place. The files before the mark of a return may lack records.
 fn in_place(mut files: Vec<(SegmentId, u64)>, plan: &LogPlan) -> Vec<(SegmentId, u64)> {
+    let is_mark = |id: &SegmentId| *id == SegmentId::return_mark(id.base_offset);
+    let marks = files.iter().map(|(id, _)| *id).filter(is_mark);
+    let first = marks.map(|id| id.base_offset).max();
+    files.retain(|(id, _)| Some(id.base_offset) >= first && !is_mark(id));
     for replacement in &plan.replacements {
         let id = replacement.segment.id;
         if !files.iter().any(|(known, _)| *known == id) {
@@ -88,9 +92,9 @@ fn in_place(mut files: Vec<(SegmentId, u64)>, plan: &LogPlan) -> Vec<(SegmentId,
     files
 }
 
-/// How many of the first files lie wholly before the log start: some may be gone already.
+/// How many of the first files lie wholly before the local start: some may be gone already.
 fn removed(files: &[(SegmentId, u64)], plan: &LogPlan) -> usize {
-    let below = |(next, _): &&(SegmentId, u64)| Some(next.base_offset) <= plan.log_start;
+    let below = |(next, _): &&(SegmentId, u64)| Some(next.base_offset) <= plan.local_start();
     files.iter().skip(1).take_while(below).count()
 }
 

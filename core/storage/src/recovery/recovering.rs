@@ -23,7 +23,7 @@ use crate::log::segment::{Checked, IndexState};
 use crate::log::transactions::Transactions;
 use crate::log::{
     EpochHistory, IndexKind, LogConfig, Mode, PartitionLog, Progress, RecoveryPoint, Segment,
-    SegmentCheckpoint, SegmentId,
+    SegmentCheckpoint, SegmentId, Starts,
 };
 
 /// Bytes gathered per log before they are written.
@@ -41,8 +41,8 @@ pub(super) struct Recovering {
     /// Segments from here on may have changed without a sync: a killed process leaves writes and cuts
     /// in the page cache, where they can be read but may still vanish.
     unsure_from: Option<Offset>,
-    /// The log start that checkpoint and journal know.
-    start: Offset,
+    /// The starts that checkpoint and journal know.
+    starts: Starts,
     /// The log did not journal, so a crash may have taken batches. Those of the journal behind them were not acknowledged.
     may_lack_batches: bool,
     /// Whether the checkpoint has a high watermark for the log.
@@ -64,14 +64,16 @@ impl Recovering {
         rebuilt: bool,
         unsynced: &mut Unsynced,
     ) -> Result<Self, DiskError> {
-        for cut in &from.cuts {
-            plan.add(cut);
-        }
+        // A return has a checkpoint of its own. After a scan the journal may lack the appends that this one needs.
+        let is_newer = |returned: &mut Box<LogCheckpoint>| returned.returns > from.returns;
+        let returned = plan.returned.take_if(|it| !rebuilt && is_newer(it));
+        let from = returned.as_deref().unwrap_or(from);
+        let emptied = plan.add_cuts(from);
         let (partition, directory) = (from.partition, from.directory.clone());
         let mut log = PartitionLog::new(from.log_id, partition, directory, LogConfig::UNKNOWN);
         log.note_recovered();
         log.failed.clone_from(&from.failed);
-        (log.log_start, log.local_start) = (from.log_start, from.log_start);
+        (log.log_start, log.local_start) = (from.log_start, from.local_start);
         log.epochs = from.epochs.clone();
         log.producers = from.producers.clone();
         log.transactions = Transactions::recovering(&from.transactions);
@@ -92,7 +94,7 @@ impl Recovering {
             buffer: Vec::new(),
             buffer_at: (Offset(-1), 0),
             unsure_from: None,
-            start: from.log_start,
+            starts: Starts::new(from.log_start, from.local_start, &from.epochs),
             may_lack_batches: false,
             has_high_watermark: from.high_watermark.is_some(),
             lowest_cut: Offset(i64::MAX),
@@ -102,6 +104,11 @@ impl Recovering {
         this.set_end(from.recovery_point.offset);
         if this.log.failed.is_none() {
             this.settle(disk, from, unsynced)?;
+        }
+        if let Some(end) = emptied {
+            for (producer_id, entry) in from.producers.entries_in(Offset::ZERO..end) {
+                this.log.producers.remember(producer_id, entry, end);
+            }
         }
         Ok(this)
     }
@@ -118,19 +125,19 @@ impl Recovering {
             .plan
             .point
             .filter(|(known, point)| (*known, point.offset) > newest);
-        let (generation, point) = newer.unwrap_or((from.generation, from.recovery_point));
+        let (mut generation, point) = newer.unwrap_or((from.generation, from.recovery_point));
         self.may_lack_batches = point.unjournaled;
         let mut known = from.generation;
         if self.rebuilt {
-            // The scan found whatever a journaled point vouches for, and more.
+            // The scan found whatever a journaled point vouches for, and more. A return waits until the files have all cuts.
+            let returned = self.plan.returned.as_ref();
+            generation = generation.max(returned.map_or(0, |it| it.generation));
             known = generation;
         }
         self.start_from(from.recovery_point);
         let files = segment_files(disk, &self.log.directory)?;
         let by_files = newer.is_some() || point.unjournaled;
-        self.start = from
-            .log_start
-            .max(self.plan.log_start.unwrap_or(from.log_start));
+        self.starts = self.plan.raised(self.starts.clone());
         self.drop_missing(&files, by_files);
         self.apply_changes(disk, &files, known)?;
         self.drop_missing(&files, by_files);
@@ -176,7 +183,7 @@ impl Recovering {
                 Change::Restart(start) => {
                     self.log.restart_at(start);
                     self.log.lower_high_watermark(start);
-                    self.start = plan.log_start.map_or(start, |known| known.max(start));
+                    self.starts = plan.raised(Starts::at(start));
                     self.log.epochs.truncate_end(Offset(i64::MIN));
                     self.log.producers.truncate_end(Offset(i64::MIN));
                     self.log.compaction.taken_back(Offset(i64::MIN));
@@ -268,7 +275,7 @@ impl Recovering {
     /// Lets go of segments that lie wholly before the log start: their files may be gone. Where the
     /// journal does not have what follows, the files tell where the log goes on.
     fn drop_missing(&mut self, files: &[(SegmentId, u64)], by_files: bool) {
-        let start = self.start;
+        let start = self.starts.local;
         let log = &mut self.log;
         while let Some(segment) = log.segments.front() {
             let first = segment.base_offset;
@@ -317,7 +324,7 @@ impl Recovering {
         files: &[(SegmentId, u64)],
         end: Offset,
     ) -> Result<bool, DiskError> {
-        let start = self.start;
+        let start = self.starts.local;
         let log = &mut self.log;
         // These may be ahead of the recovery point.
         log.epochs.truncate_end(end);
@@ -356,7 +363,7 @@ impl Recovering {
             return Ok(());
         }
         self.scan(disk, files, end)?;
-        if self.log.log_end < end && self.start >= end {
+        if self.log.log_end < end && self.starts.local >= end {
             // All of it lies before the log start and may be gone.
             self.has_skipped = true;
             self.log.restart_at(end);
@@ -555,16 +562,26 @@ impl Recovering {
     }
 
     fn apply_log_start(&mut self) {
-        let log = &mut self.log;
-        if self.start > log.log_end || (self.start == log.log_end && self.has_skipped) {
+        let (log, starts) = (&mut self.log, &self.starts);
+        let start = starts.local;
+        let later = log.epochs.pairs().filter(|(_, first)| *first >= start);
+        let later = EpochHistory::from_pairs(later);
+        if start > log.log_end || (start == log.log_end && self.has_skipped) {
             // An empty log names no epoch rather than one that is too old: its leader would have it truncate (rule T3).
-            let later = log.epochs.pairs().filter(|(_, first)| *first >= self.start);
-            log.epochs = EpochHistory::from_pairs(later);
+            log.epochs = later.clone();
         }
-        if self.start > log.log_end {
-            log.restart_at(self.start);
+        if start > log.log_end {
+            log.restart_at(start);
         } else {
-            log.advance_start(self.start);
+            log.advance_start(start);
+        }
+        // A scan may have found the first record later. The offsets between are then not known.
+        if starts.is_evicted() && log.local_start == start {
+            log.log_start = starts.log;
+            if starts.epochs.latest().is_some() {
+                log.epochs = EpochHistory::from_pairs(starts.epochs.pairs().chain(later.pairs()));
+                log.epochs.truncate_start(starts.log);
+            }
         }
     }
 }

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::{LogId, Offset, TopicPartition, batch, mutant};
+use chronik_model::{LogId, Offset, ProducerId, TopicPartition, batch, mutant};
 
 use super::plan::Plans;
 use super::recovering::Recovering;
 use crate::checkpoint::{LogCheckpoint, Vote};
 use crate::disk::{Disk, DiskError, Unsynced};
 use crate::journal::Operation;
+use crate::log::producers::Entry;
 use crate::log::{LogConfig, PartitionLog};
 use crate::store::{DELETION_UNDERWAY, TOPICS_DIRECTORY};
 
@@ -129,14 +130,13 @@ impl Replayer {
                 Ok(())
             }
             Operation::Producer { producer_id, entry } => {
-                if let Some(recovering) = self.logs.get_mut(&log_id)
-                    && recovering.plan.survives(self.order, entry.last_offset())
-                {
-                    let log = &mut recovering.log;
-
-                    log.producers
-                        .remember(*producer_id, *entry, log.final_end());
-                }
+                self.remember(log_id, [(*producer_id, *entry)]);
+                Ok(())
+            }
+            Operation::Base {
+                starts, producers, ..
+            } => {
+                self.remember(log_id, producers.entries_in(Offset::ZERO..starts.local));
                 Ok(())
             }
             // The plan has these already.
@@ -147,8 +147,22 @@ impl Replayer {
             | Operation::LogStart { .. }
             | Operation::OpenTransaction(_)
             | Operation::CutIn(_)
+            | Operation::Evict(_)
+            | Operation::Returned(_)
             | Operation::RecoveryPoint { .. }
             | Operation::SegmentsReplaced(_) => Ok(()),
+        }
+    }
+
+    /// Takes in what producers wrote in records that are gone, unless a later cut takes that back.
+    fn remember(&mut self, log_id: LogId, entries: impl IntoIterator<Item = (ProducerId, Entry)>) {
+        let Some(Recovering { log, plan, .. }) = self.logs.get_mut(&log_id) else {
+            return;
+        };
+        for (producer_id, entry) in entries {
+            if plan.survives(self.order, entry.last_offset()) {
+                log.producers.remember(producer_id, entry, log.final_end());
+            }
         }
     }
 

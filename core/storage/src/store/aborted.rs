@@ -66,15 +66,14 @@ impl CommittedRead {
             self.request.bound = self.request.bound.min(end);
         }
     }
+}
 
-    /// Each transaction once, by first offset.
-    fn into_aborted(mut self) -> Vec<AbortedTransaction> {
-        let found = &mut self.found;
-        found.sort_unstable_by_key(|it| (it.marker_offset, it.first_offset));
-        found.dedup_by_key(|it| it.marker_offset);
-        found.sort_unstable_by_key(|it| it.first_offset);
-        self.found
-    }
+/// Each transaction once, by first offset.
+pub(super) fn each_once(mut found: Vec<AbortedTransaction>) -> Vec<AbortedTransaction> {
+    found.sort_unstable_by_key(|it| (it.marker_offset, it.first_offset));
+    found.dedup_by_key(|it| it.marker_offset);
+    found.sort_unstable_by_key(|it| it.first_offset);
+    found
 }
 
 impl LogStore {
@@ -99,7 +98,7 @@ impl LogStore {
         {
             read.missing.end = *next_offset;
             let Err(segment) = log.find_aborted(&mut read.missing, &mut read.found) else {
-                return (outcome, read.into_aborted());
+                return (outcome, each_once(read.found));
             };
             read.held = Some(read_completion(request.from, pieces, *next_offset, ticket));
             self.load_list(slot, segment, Waiter::Read { ticket });
@@ -139,7 +138,7 @@ impl LogStore {
         };
         read.missing.end = next_offset;
         let Err(segment) = log.find_aborted(&mut read.missing, &mut read.found) else {
-            *aborted = read.into_aborted();
+            *aborted = each_once(read.found);
             return Some(completion);
         };
         read.held = Some(completion);

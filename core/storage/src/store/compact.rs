@@ -218,7 +218,7 @@ impl LogStore {
             segment.is_some_and(|segment| segment.bytes == source.bytes)
         };
         let mut needed = run.groups.iter().flatten().chain(&run.all);
-        log.generation == run.generation && log.config.compact.is_some() && needed.all(there)
+        log.generation == run.generation && log.compacts_locally() && needed.all(there)
     }
 
     /// Asks the disk for what comes next; [`Phase::Done`] when nothing does.

@@ -68,11 +68,13 @@ impl LogStore {
     /// Takes in a finished operation.
     pub fn disk_done(&mut self, done: DiskDone) -> Option<Completion> {
         let pending = self.outbox.complete(done.token);
-        if let Pending::Transactions(job) = pending {
-            return self.job_done(*job, done.result);
-        }
-        let completion = self.complete(pending, done.result)?;
-        self.add_aborted(completion)
+        let completion = if let Pending::Transactions(job) = pending {
+            self.job_done(*job, done.result)?
+        } else {
+            let completion = self.complete(pending, done.result)?;
+            self.add_aborted(completion)?
+        };
+        self.unless_of_upload(completion)
     }
 
     fn complete(
@@ -135,6 +137,7 @@ impl LogStore {
             | Pending::Cut { .. }
             | Pending::Removal { .. }
             | Pending::Compact { .. }
+            | Pending::Return { .. }
             | Pending::Superseded
             | Pending::SyncName
             | Pending::Chore) => {
@@ -206,6 +209,9 @@ impl LogStore {
                 self.removals.deletion_done(log_id);
             }
             Pending::Compact { run } => self.compaction_done(run, result),
+            Pending::Return { log_id, number } => {
+                self.return_step_done(log_id, number, result.map(drop));
+            }
             Pending::Superseded => self.removals.end_replaced(),
             // Records may have come to the file meanwhile, and those that a failed sync was to write are lost. A file
             // that is not there had no space.
@@ -283,7 +289,7 @@ impl LogStore {
         if mutant!(TrimBeforeSync) {
             self.sync_done(slot, log_id, extent, Ok(DiskData::Done));
         }
-        self.evict();
+        self.shrink_tail();
     }
 
     /// Segments that take no more appends get their index files and are made durable.
@@ -343,7 +349,7 @@ impl LogStore {
             self.write_back(slot, stalled);
             self.continue_trim(slot);
         }
-        self.evict();
+        self.shrink_tail();
         if !self.outbox.has_writes() {
             self.space.end_exhaustion();
         }

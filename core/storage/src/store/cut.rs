@@ -6,13 +6,13 @@ use super::{LogStore, Pending, Token};
 use crate::disk::{DiskError, DiskErrorKind};
 use crate::journal::Operation;
 use crate::log::cuts::Cut;
-use crate::log::{LogSlot, Mode, PartitionLog, SegmentId};
+use crate::log::{LogSlot, Mode, PartitionLog, SegmentId, Starts};
 use crate::request::{DiskData, DiskOp};
 use crate::select::{Selected, Selection};
 
 impl LogStore {
     /// Removes all records at and behind `end_offset`. The log then ends at its
-    /// [truncation point](PartitionLog::truncation_point), which may be lower. At or below the log start it is emptied.
+    /// [truncation point](PartitionLog::truncation_point), which may be lower. At or below the local start it is emptied.
     /// Appends may follow at once; `token` comes back when the truncation is durable.
     ///
     /// If `end_offset` lies inside a batch that is not in memory, the log fails once that batch is seen.
@@ -59,8 +59,14 @@ impl LogStore {
     }
 
     /// Empties the log, but keeps the state of producers whose batches lie below `end`. Open transactions are forgotten, as none
-    /// of their records is left.
+    /// of their records is left. If another tier has records below `end`, their epochs and the log start stay too.
     fn truncate_all(&mut self, slot: LogSlot, end: Offset, token: Option<u64>) {
+        let log = self.held(slot);
+        if log.log_start < end {
+            let starts = Starts::new(log.log_start, end, &log.epochs);
+            let producers = log.producers.clone();
+            return self.begin_at(slot, starts, &producers, token);
+        }
         let kept = self.held(slot).producers.entries_in(Offset::ZERO..end);
         self.reset(slot, end, token);
         for (producer_id, entry) in kept {
@@ -83,7 +89,7 @@ impl LogStore {
         self.tell_cut(slot);
     }
 
-    fn cut(&mut self, slot: LogSlot, end: Offset, cut: impl FnOnce(&mut PartitionLog)) {
+    pub(super) fn cut(&mut self, slot: LogSlot, end: Offset, cut: impl FnOnce(&mut PartitionLog)) {
         let log = self.held_mut(slot);
         let log_id = log.log_id;
         let before = log.unwritten_bytes();
@@ -102,7 +108,7 @@ impl LogStore {
     }
 
     /// The files are cut once the operation that was just added is durable.
-    fn tell_cut(&mut self, slot: LogSlot) {
+    pub(super) fn tell_cut(&mut self, slot: LogSlot) {
         self.open.tell(Token::Cut(self.held(slot).log_id).encode());
     }
 
@@ -274,6 +280,6 @@ impl LogStore {
         self.reconsider_mode(slot);
         self.write_back(slot, unjournaled);
         self.go_on(slot);
-        self.evict();
+        self.shrink_tail();
     }
 }

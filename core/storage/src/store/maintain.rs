@@ -3,11 +3,11 @@
 use chronik_model::{LogId, Now, Offset};
 
 use super::removals::Doomed;
-use super::{LogStore, Pending, Token};
+use super::{LogStore, Pending, Token, TransferError};
 use crate::checkpoint::LogCheckpoint;
 use crate::journal::Operation;
 
-use crate::log::{Expired, LogSlot, Mode, PartitionLog};
+use crate::log::{Expired, LogSlot, Mode, PartitionLog, SegmentId};
 use crate::request::DiskOp;
 
 /// The failure of a recovered log whose deletion was cut short by a crash. The caller deletes it again.
@@ -149,13 +149,15 @@ impl LogStore {
     pub fn delete_records(&mut self, slot: LogSlot, start_offset: Offset, token: Option<u64>) {
         self.journal_producers_below(slot, start_offset);
         self.journal_control(slot, &Operation::LogStart { start_offset }, token);
+        let gone = self.held_mut(slot).advance_start(start_offset);
+        self.doom_segments(slot, &gone);
+    }
+
+    /// The local start has moved. The files of the segments that are `gone` go once the last operation is durable.
+    pub(super) fn doom_segments(&mut self, slot: LogSlot, gone: &[SegmentId]) {
         let log = self.held_mut(slot);
-        let gone = log.advance_start(start_offset);
         log.compaction.reconsider();
-        let kept = log
-            .segments
-            .front()
-            .map_or(log.local_start, |segment| segment.base_offset);
+        let kept = log.first_base();
         // Segments go only when written whole, and what is removed needs no sync.
         log.progress.sync(kept.min(log.written_end()));
         log.invariants();
@@ -171,7 +173,7 @@ impl LogStore {
         }
     }
 
-    /// Removes segments that have only deleted records, and that [`LogStore::delete_records`] had to leave: the active one,
+    /// Removes segments that lie below the local start, and that a deletion or an eviction had to leave: the active one,
     /// and those that were not written whole. The latter are written now, and go at the next call.
     #[inline]
     pub fn remove_emptied(&mut self, slot: LogSlot) {
@@ -194,12 +196,16 @@ impl LogStore {
             }
             self.held_mut(slot).roll();
         }
-        self.delete_records(slot, start, None);
+        if self.held(slot).is_evicted() {
+            self.evict_below(slot, start);
+        } else {
+            self.delete_records(slot, start, None);
+        }
     }
 
     /// Journals the producers' batches that a new log start removes, and the transactions that are open there. The last
     /// checkpoint may lack them. A start would then refuse the next sequences, and take the transactions for ended.
-    fn journal_producers_below(&mut self, slot: LogSlot, start_offset: Offset) {
+    pub(super) fn journal_producers_below(&mut self, slot: LogSlot, start_offset: Offset) {
         let log = self.held(slot);
         let open = log.transactions_open_at(start_offset);
         for (producer_id, entry) in log.producers.entries_in(log.local_start..start_offset) {
@@ -235,7 +241,7 @@ impl LogStore {
     }
 
     /// Creates the empty file of a log that has no other. If the checkpoints are lost, its name tells the log end.
-    fn keep_a_file(&mut self, slot: LogSlot) {
+    pub(super) fn keep_a_file(&mut self, slot: LogSlot) {
         // Any other file tells the end as well.
         let Some(file) = self.held(slot).unwritten_file() else {
             return;
@@ -250,16 +256,20 @@ impl LogStore {
         self.request(DiskOp::Sync { file }, Pending::SyncName);
     }
 
-    /// Applies `retention.ms` and `retention.bytes` to what one log holds before `visible_end`.
+    /// Applies `retention.ms` and `retention.bytes` to what one log holds before `visible_end`. Of a tiered log it only
+    /// dates the segments that have no timestamps.
     pub fn retain(&mut self, slot: LogSlot, now: Now, visible_end: Offset) {
         let log = self.held_mut(slot);
-        if !log.config.cleanup_delete || log.failed.is_some() {
+        if !(log.config.cleanup_delete || log.config.is_tiered) || log.failed.is_some() {
             return;
         }
         for segment in &mut log.segments {
             segment.note_seen(now.wall_ms);
         }
         let retention = log.config.retention();
+        if !retention.deletes {
+            return;
+        }
         let stable = log.stable_end().min(visible_end);
         let active_expired = retention.closes_active(log, now.wall_ms);
         // An expired tail is written first; a later look finds it closed.
@@ -288,6 +298,7 @@ impl LogStore {
 
     /// Removes a log for good. Its id is never used again.
     pub fn delete(&mut self, slot: LogSlot) {
+        self.end_return(self.held(slot).log_id, Err(TransferError::Changed));
         let log = self.logs.remove(slot);
         self.space.release(log.unwritten_bytes());
         if log.is_opened() {

@@ -84,6 +84,8 @@ pub(super) enum Pending {
     Transactions(Box<Job>),
     /// A step of a compaction.
     Compact { run: u64 },
+    /// A step of the return with this number.
+    Return { log_id: LogId, number: u64 },
     /// Removes a segment that compaction has replaced.
     Superseded,
     /// Syncs a file without records, whose name tells where its log ends.
@@ -136,6 +138,7 @@ impl Pending {
             | Self::Removal { .. }
             | Self::Transactions(_)
             | Self::Compact { .. }
+            | Self::Return { .. }
             | Self::Superseded
             | Self::SyncName
             | Self::Chore => return,
@@ -166,6 +169,7 @@ pub(super) enum Token {
     Start(LogId),
     Cut(LogId),
     Bulk(LogId),
+    Return(LogId),
 }
 
 impl Token {
@@ -179,6 +183,7 @@ impl Token {
             Self::Start(log_id) => (3, log_id),
             Self::Cut(log_id) => (4, log_id),
             Self::Bulk(log_id) => (5, log_id),
+            Self::Return(log_id) => (6, log_id),
         };
 
         kind << Self::SHIFT | log_id.0
@@ -192,6 +197,7 @@ impl Token {
             3 => Self::Start(log_id),
             4 => Self::Cut(log_id),
             5 => Self::Bulk(log_id),
+            6 => Self::Return(log_id),
             _ => Self::Callers,
         }
     }

@@ -31,7 +31,7 @@ impl LogStore {
                 self.write_back(slot, true);
             }
         }
-        self.evict();
+        self.shrink_tail();
     }
 
     pub(super) fn write_back_if_due(&mut self, slots: &[LogSlot]) {
@@ -134,7 +134,7 @@ impl LogStore {
 
     /// Lets the oldest frames go while there are more than the budget allows; those that are not
     /// written yet are written first.
-    pub(super) fn evict(&mut self) {
+    pub(super) fn shrink_tail(&mut self) {
         while self.resident.bytes() > self.limits.tail_bytes {
             let entries = self.resident.oldest().to_vec();
             let mut waits = false;
@@ -268,6 +268,7 @@ impl LogStore {
             Token::Callers => return Some(token),
             Token::Delete(log_id) => self.remove_deleted(log_id),
             Token::Start(log_id) => self.remove_doomed(log_id),
+            Token::Return(log_id) => self.return_committed(log_id),
             Token::Bulk(log_id) => {
                 if let Some(slot) = self.slot_of(log_id) {
                     self.bulk_committed(slot);
@@ -284,6 +285,7 @@ impl LogStore {
                 }
             }
         }
+        self.push_returns();
         None
     }
 

@@ -194,6 +194,7 @@ pub(crate) fn config(segment_bytes: u64, flush_messages: u64) -> LogConfig {
         index_interval_bytes: 4096,
         cleanup_delete: true,
         compact: None,
+        is_tiered: false,
     }
 }
 

@@ -167,6 +167,11 @@ impl Ledger {
         !self.aborted.is_empty()
     }
 
+    /// A list of the log has a transaction with so many offsets between its first record and its marker.
+    pub(crate) fn note_span(&mut self, offsets: i64) {
+        self.longest = self.longest.max(offsets);
+    }
+
     /// Whether the log never had a transaction.
     pub(super) fn is_untouched(&self) -> bool {
         self.open.is_empty() && self.longest == 0

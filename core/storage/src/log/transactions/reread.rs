@@ -118,7 +118,7 @@ impl PartitionLog {
 
     /// The segments below the first one are gone.
     pub(crate) fn drop_transactions_of_removed(&mut self) {
-        let first = self.base_of(Offset(i64::MIN));
+        let first = self.first_base();
         self.transactions.ledger.forget_before(first);
         let unread = self.unread_transactions();
         // Recovery skips them by itself, as the journal tells it what is open at the log start.
@@ -200,7 +200,7 @@ impl PartitionLog {
     }
 
     /// Base of the segment that holds `offset`, or of the first one.
-    pub(super) fn base_of(&self, offset: Offset) -> Offset {
+    pub(crate) fn base_of(&self, offset: Offset) -> Offset {
         let segment = self.segment_of(offset);
         segment.map_or(self.local_start, |it| it.base_offset)
     }
