@@ -2,6 +2,7 @@
 
 mod groups;
 mod logs;
+mod remote;
 mod restoring;
 mod rules;
 mod settings;
@@ -18,6 +19,7 @@ use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::messages::MetadataRequest;
 
 pub(crate) use logs::Read;
+pub(crate) use remote::heads_in;
 pub(crate) use settings::Owner;
 
 /// Where a cluster keeps its groups.

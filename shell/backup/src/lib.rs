@@ -2,7 +2,7 @@
 //!
 //! A backup is a set of snapshots. Each names the data files that it needs, and shares them with the others. Creating
 //! one takes Kafka's own requests only, so any Kafka can be the source. `docs/internals/formats/backup.md` has the format.
-//! [`mirror`] says beforehand what such a move will not bring.
+//! [`mirror`] says beforehand what such a move will not bring. [`remote`] has the commands of tiered storage.
 
 mod args;
 mod backup;
@@ -16,6 +16,7 @@ mod error;
 mod inspect;
 pub mod mirror;
 mod prune;
+pub mod remote;
 mod report;
 mod restore;
 mod snapshot;

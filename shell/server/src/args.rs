@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use chronik_backup::BackupCommand;
 use chronik_backup::mirror::MirrorCommand;
+use chronik_backup::remote::RemoteCommand;
 use chronik_cli::{ClientCommand, GlobalArgs};
 use chronik_settings::ServerFlags;
 use clap::error::ErrorKind;
@@ -64,6 +65,8 @@ enum Command {
     Backup(BackupCommand),
     #[command(subcommand)]
     Mirror(MirrorCommand),
+    #[command(subcommand)]
+    Remote(RemoteCommand),
 }
 
 /// A command line that was understood.
@@ -85,6 +88,8 @@ pub(crate) enum Invocation {
     Backup(BackupCommand, GlobalArgs),
     /// Run a command of `mirror`.
     Mirror(MirrorCommand, GlobalArgs),
+    /// Run a command of `remote`.
+    Remote(RemoteCommand, GlobalArgs),
     /// Print [`completions`].
     Completions(Shell),
     /// Print [`VERSION_LINE`] behind the name of the program.
@@ -194,7 +199,7 @@ fn invocation(cli: Cli) -> Result<Invocation, clap::Error> {
         Command::Sweep { directory } => Ok(Invocation::Sweep(directory)),
         Command::Completions { shell } => Ok(Invocation::Completions(shell)),
         Command::Version => Ok(Invocation::Version),
-        Command::Client(_) | Command::Backup(_) | Command::Mirror(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
+        Command::Client(_) | Command::Backup(_) | Command::Mirror(_) | Command::Remote(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
             ErrorKind::ArgumentConflict,
             "server flags such as --kafka-port go with `standalone` or `start`; client commands \
              find their cluster with --brokers",
@@ -202,6 +207,7 @@ fn invocation(cli: Cli) -> Result<Invocation, clap::Error> {
         Command::Client(command) => Ok(Invocation::Client(command, cli.client)),
         Command::Backup(command) => Ok(Invocation::Backup(command, cli.client)),
         Command::Mirror(command) => Ok(Invocation::Mirror(command, cli.client)),
+        Command::Remote(command) => Ok(Invocation::Remote(command, cli.client)),
     }
 }
 

@@ -55,6 +55,7 @@ fn main() -> ExitCode {
             chronik_backup::run(&command, &globals, dev::throwaway::start)
         }
         Invocation::Mirror(command, globals) => chronik_backup::mirror::run(&command, &globals),
+        Invocation::Remote(command, globals) => chronik_backup::remote::run(&command, &globals),
         Invocation::Completions(shell) => print(&args::completions(shell)),
         Invocation::Version => print(format!("chronik-server {}\n", args::VERSION_LINE).as_bytes()),
     }

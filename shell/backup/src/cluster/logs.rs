@@ -122,6 +122,30 @@ impl Cluster {
     /// Reads from an offset that lies below the stable end. An answer without batches is repeated, unless `may_be_empty`.
     pub(crate) fn fetch(
         &mut self,
+        named: Named<'_>,
+        from: i64,
+        may_be_empty: bool,
+    ) -> ClientResult<Read> {
+        self.read(READER, named, from, may_be_empty)
+    }
+
+    /// Reads from an offset that lies below the high watermark.
+    pub(crate) fn fetch_uncommitted(&mut self, named: Named<'_>, from: i64) -> ClientResult<Read> {
+        let isolation = Isolation::ReadUncommitted;
+        self.read(
+            Reader {
+                isolation,
+                ..READER
+            },
+            named,
+            from,
+            true,
+        )
+    }
+
+    fn read(
+        &mut self,
+        reader: Reader,
         (topic, index): Named<'_>,
         from: i64,
         may_be_empty: bool,
@@ -130,7 +154,7 @@ impl Cluster {
         let from = (PartitionIndex(index), Offset(from));
         self.patiently(Some(topic), |it| {
             let leader = it.leader((topic, index))?;
-            match READER.read(&mut it.client, leader, topic, from)? {
+            match reader.read(&mut it.client, leader, topic, from)? {
                 Some(Fetched::Batches { bytes, aborted, .. }) if !bytes.is_empty() => {
                     Ok(Read::Batches(bytes, aborted))
                 }

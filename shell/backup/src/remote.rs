@@ -1,0 +1,78 @@
+//! The commands of `chronik-server remote`, which look at tiered storage and bring a cluster back from its bucket.
+
+mod bucket;
+mod groups;
+mod plan;
+mod recover;
+mod status;
+mod verify;
+
+use std::process::ExitCode;
+
+use chronik_cli::GlobalArgs;
+use chronik_model::tier::{CatalogTopic, Head};
+use chronik_model::{PartitionIndex, TopicId, TopicName, TopicPartition};
+use clap::Subcommand;
+
+/// The timestamp with which ListOffsets asks for the first offset on the leader's disk.
+const LOCAL_START: i64 = -4;
+
+/// Look at tiered storage, and bring a cluster back from its bucket.
+#[derive(Debug, Clone, Subcommand)]
+pub enum RemoteCommand {
+    /// Show what each tiered topic has in the bucket and on its leaders' disks. The status is 3 if uploads are stopped.
+    Status(status::StatusArgs),
+    /// Read everything in the bucket back and check it. The status is 3 if an object is damaged or missing.
+    Verify(verify::VerifyArgs),
+    /// Give a cluster the topics, settings and group offsets of a bucket. No record is downloaded.
+    Recover(recover::RecoverArgs),
+}
+
+/// A partition of a catalog that has a head.
+#[derive(Debug, Clone)]
+struct Tiered {
+    topic: TopicName,
+    partition: TopicPartition,
+    head: Head,
+}
+
+/// Runs a command. The status is 0 when all went well, 1 if the cluster or the bucket fails, 2 if the arguments do not fit them,
+/// and 3 if there is a problem.
+pub fn run(command: &RemoteCommand, globals: &GlobalArgs) -> ExitCode {
+    crate::exit_status(match command {
+        RemoteCommand::Status(args) => status::run(args, globals),
+        RemoteCommand::Verify(args) => verify::run(args, globals),
+        RemoteCommand::Recover(args) => recover::run(args, globals),
+    })
+}
+
+impl Tiered {
+    fn all_of(topic: &CatalogTopic) -> impl Iterator<Item = Self> {
+        let name = TopicName::new(&topic.name).expect("a catalog has valid names");
+        let partitions = (0..).zip(&topic.partitions);
+        partitions.filter_map(move |(index, (_, head))| {
+            Some(Self {
+                topic: name.clone(),
+                partition: partition_of(topic.id, index),
+                head: (*head)?,
+            })
+        })
+    }
+
+    const fn named(&self) -> (&TopicName, i32) {
+        (&self.topic, self.partition.partition.0)
+    }
+}
+
+impl std::fmt::Display for Tiered {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} [{}]", self.topic, self.partition.partition.0)
+    }
+}
+
+const fn partition_of(topic_id: TopicId, index: i32) -> TopicPartition {
+    TopicPartition {
+        topic_id,
+        partition: PartitionIndex(index),
+    }
+}

@@ -1,0 +1,253 @@
+//! `remote recover`: gives a cluster the newest catalog of a bucket. The cluster is new, or a foreign catalog has stopped it.
+//!
+//! Each step may be repeated, and the cluster is stopped until the last. So a run that is broken off is simply run again.
+
+use std::time::Duration;
+
+use chronik_cli::GlobalArgs;
+use chronik_client::{LATEST, LogMark, Retry, plain};
+use chronik_model::calendar;
+use chronik_model::tier::{Catalogs, Recovery};
+use chronik_tier::catalog::Catalog;
+use chronik_tier::{inspect, name};
+use clap::Args;
+use serde_json::json;
+
+use super::bucket::Bucket;
+use super::groups::{self, ByPartition};
+use super::plan::Plan;
+use super::{Tiered, verify};
+use crate::cluster::Cluster;
+use crate::error::BackupError::{self, Failed, Usage};
+use crate::report::{Report, count, size, topics_by};
+use crate::work::Work;
+
+/// Settings, ACLs and quotas of one step.
+const RECORDS_AT_ONCE: usize = 500;
+/// Time for the cluster's own first catalog.
+const FENCE_TIME: Duration = Duration::from_secs(120);
+
+/// Arguments of `remote recover`.
+#[derive(Debug, Clone, Args)]
+pub struct RecoverArgs {
+    /// The bucket, which the nodes at --brokers have as chronik.remote.url. Stop the cluster that wrote it first.
+    url: String,
+    /// Replicas of each partition that is created [default: as many as it had].
+    #[arg(long, value_parser = clap::value_parser!(i16).range(1..), value_name = "N")]
+    replicas: Option<i16>,
+    /// Say what would happen, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Replace logs that have other records than the bucket, and go on although objects are damaged or missing.
+    #[arg(long)]
+    accept_data_loss: bool,
+}
+
+pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
+    let (bucket, mut cluster) = (Bucket::at(&args.url)?, crate::cluster(globals)?);
+    let (_, brokers) = cluster.introduce()?;
+    let (catalog, damaged) = bucket.catalog()?;
+    let tiers = cluster.tiers()?;
+    if owns(&tiers.catalogs, &catalog) {
+        let why = format!(
+            "the cluster owns {} already: there is nothing to recover",
+            bucket.url
+        );
+        return Err(Usage(why));
+    }
+    let mut plan = Plan::make(&bucket, &catalog.contents, &mut cluster, &tiers)?;
+    fit_replicas(&mut plan, args.replicas, brokers)?;
+    let faults = faults(&bucket, &plan, !damaged.is_empty())?;
+    let stored = groups::read(&bucket)?;
+    let mut report = describe(&catalog, &plan, args.dry_run);
+    report
+        .notes
+        .extend(faults.iter().chain(&stored.faults).cloned());
+    if args.dry_run {
+        return report.print(globals.output);
+    }
+    if let Some(first) = faults
+        .first()
+        .or_else(|| plan.losses.first())
+        .filter(|_| !args.accept_data_loss)
+    {
+        return Err(Usage(format!(
+            "{} would lose records, such as {}. See all with --dry-run, and go on with --accept-data-loss",
+            count(faults.len() + plan.losses.len(), "partition"),
+            plain(first)
+        )));
+    }
+    cluster.recover(Recovery::Begin, "begin the recovery")?;
+    let finish = |cluster: &mut Cluster| {
+        send(cluster, &catalog, &plan)?;
+        let ends = ends(cluster, &plan)?;
+        let restored = stored.restore(cluster, &ends)?;
+        cluster.recover(last_step(&catalog, &damaged), "end the recovery")?;
+        Ok::<_, BackupError>(restored)
+    };
+    let (groups, busy) = finish(&mut cluster).map_err(|error| {
+        Failed(format!(
+            "{error}. Uploads stay stopped: run the command again to continue"
+        ))
+    })?;
+    report.summary += &format!(", and the offsets of {}", count(groups, "group"));
+    report.figures["groups"] = json!(groups);
+    let left = |group| format!("group {group} has members, so its offsets were not restored");
+    report.notes.extend(busy.iter().map(left));
+    await_fence(&bucket, &mut cluster, catalog.number)?;
+    report.print(globals.output)
+}
+
+fn owns(catalogs: &Catalogs, catalog: &Catalog) -> bool {
+    let attempts = catalogs.attempts.iter().map(|it| it.0);
+    let mut tokens = attempts.chain(catalogs.published.map(|it| it.1));
+    !catalogs.is_stopped && tokens.any(|it| it == catalog.token)
+}
+
+fn fit_replicas(plan: &mut Plan, replicas: Option<i16>, brokers: usize) -> Result<(), BackupError> {
+    for (topic, _) in plan.topics.iter_mut().filter(|(_, exists)| !exists) {
+        topic.replication_factor = replicas.unwrap_or(topic.replication_factor);
+        if usize::try_from(topic.replication_factor).is_ok_and(|it| it > brokers) {
+            return Err(Usage(format!(
+                "topic {} needs {} replicas, and the cluster has {}. Start more, or give --replicas {brokers}",
+                topic.name,
+                topic.replication_factor,
+                count(brokers, "broker")
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The root of each head is read. Behind a damaged catalog everything is: the cluster may have deleted by that one.
+fn faults(bucket: &Bucket, plan: &Plan, reads_all: bool) -> Result<Vec<String>, BackupError> {
+    let partitions: Vec<_> = tiered(plan).collect();
+    if reads_all {
+        return Ok(verify::read_all(bucket, &partitions, None, None)?.faults);
+    }
+    let root = |(): &mut (), it: &Tiered| {
+        let base = bucket.run(|patience| inspect::base(it.partition, it.head, patience));
+        let fault = base
+            .err()
+            .map(|failure| bucket.fault(&failure))
+            .transpose()?;
+        Ok(fault.map(|fault| format!("{it}: {fault}")))
+    };
+    let found = Work::new(("read", "partitions"), None).run(&partitions, || (), root)?;
+    Ok(found.into_iter().flatten().collect())
+}
+
+fn tiered(plan: &Plan) -> impl Iterator<Item = Tiered> {
+    plan.topics
+        .iter()
+        .flat_map(|(topic, _)| Tiered::all_of(topic))
+}
+
+fn send(cluster: &mut Cluster, catalog: &Catalog, plan: &Plan) -> Result<(), BackupError> {
+    for records in catalog.contents.records.0.chunks(RECORDS_AT_ONCE) {
+        let step = Recovery::Records(records.to_vec());
+        cluster.recover(step, "recover settings, ACLs and quotas")?;
+    }
+    for (topic, _) in &plan.topics {
+        let what = format!("recover topic {}", topic.name);
+        cluster.recover(Recovery::Topic(topic.clone()), &what)?;
+    }
+    Ok(())
+}
+
+/// Where each partition ends, as far as is sure. A leader of a tiered one may still wait for the bucket.
+fn ends(cluster: &mut Cluster, plan: &Plan) -> Result<ByPartition<i64>, BackupError> {
+    let mut ends = ByPartition::new();
+    for (topic, exists) in &plan.topics {
+        let name = chronik_model::TopicName::new(&topic.name).expect("a catalog has valid names");
+        for (index, (_, head)) in (0..).zip(&topic.partitions) {
+            let end = match head {
+                Some(head) => head.end().0,
+                None if *exists => cluster.mark((&name, index), LogMark::uncommitted(LATEST))?,
+                None => 0,
+            };
+            ends.insert((topic.name.clone(), index), end);
+        }
+    }
+    Ok(ends)
+}
+
+fn last_step(catalog: &Catalog, damaged: &[String]) -> Recovery {
+    let newer = damaged.iter().filter_map(|it| name::catalog_number(it));
+    Recovery::Finish {
+        number: catalog.number,
+        token: catalog.token,
+        newest_number: newer.fold(catalog.number, u64::max),
+        deleted: catalog.contents.deleted.0.clone(),
+    }
+}
+
+/// Waits for a catalog of the cluster itself, which shows that its nodes have this bucket.
+fn await_fence(bucket: &Bucket, cluster: &mut Cluster, recovered: u64) -> Result<(), BackupError> {
+    let (mut retry, url) = (Retry::within(FENCE_TIME), &bucket.url);
+    loop {
+        let catalogs = cluster.tiers()?.catalogs;
+        if catalogs.published.is_some_and(|it| it.0 > recovered) && !catalogs.is_stopped {
+            return Ok(());
+        }
+        // A broker that has not heard of the last step yet has no such catalog.
+        let is_stopped_anew = catalogs.is_stopped && bucket.catalog()?.0.number > recovered;
+        if is_stopped_anew {
+            return Err(Failed(format!(
+                "another cluster still writes to {url}. Stop it, and run the command again"
+            )));
+        }
+        if !retry.again() {
+            return Err(Failed(format!(
+                "the topics are there, but the cluster has written no catalog to {url} within {FENCE_TIME:?}. Check chronik.remote.url and the keys of its nodes"
+            )));
+        }
+    }
+}
+
+fn describe(catalog: &Catalog, plan: &Plan, is_dry_run: bool) -> Report {
+    let bytes: u64 = tiered(plan).map(|it| it.head.all.bytes).sum();
+    let new = plan.topics.iter().filter(|(_, exists)| !exists);
+    let empty = new.filter(|(topic, _)| Tiered::all_of(topic).next().is_none());
+    let empty: Vec<_> = empty.map(|(topic, _)| topic.name.as_str()).collect();
+    let passed_over = plan.passed_over.iter();
+    let passed_over = passed_over.map(|it| {
+        (
+            it.as_str(),
+            "the cluster has its own of that name, which stays",
+        )
+    });
+    let not_tiered = empty
+        .iter()
+        .map(|it| (*it, "created empty, as the bucket has no records of it"));
+    let notes = topics_by(not_tiered.chain(passed_over)).into_iter();
+    let mut notes: Vec<_> = notes
+        .map(|(why, topics)| format!("{topics}: {why}"))
+        .collect();
+    let replaced = |it| format!("{it}: the bucket replaces its log, whose last records are others");
+    notes.extend(plan.losses.iter().map(replaced));
+    Report {
+        summary: format!(
+            "{} catalog {} of {}: {} with {} in the bucket",
+            if is_dry_run {
+                "Would recover"
+            } else {
+                "Recovered"
+            },
+            catalog.number,
+            calendar::format(catalog.written_ms),
+            count(plan.topics.len(), "topic"),
+            size(bytes)
+        ),
+        figures: json!({
+            "catalog": catalog.number,
+            "written_ms": catalog.written_ms,
+            "topics": plan.topics.len(),
+            "bytes": bytes,
+            "empty_topics": empty,
+            "replaced": plan.losses,
+        }),
+        notes,
+        fault: None,
+    }
+}
