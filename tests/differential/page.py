@@ -85,8 +85,8 @@ OTHERS = (
     ),
     Row(
         Subject.MISSING,
-        "`remote.storage.enable`",
-        "There is no tiered storage. The value `true` is refused.",
+        "Tiered storage",
+        "There are no plug-ins, and the buckets of Kafka's plug-ins are not read. The store is S3 or a directory.",
     ),
     Row(
         Subject.MISSING,

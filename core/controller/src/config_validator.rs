@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use chronik_model::config::{
-    BrokerConfig, ConfigKey, ConfigType, Layers, TopicConfig, UpdateScope, broker_key,
-    check_dynamic_update, check_live_values, check_topic_update, group_key, is_one_for_a_cluster,
-    max_request_bytes, topic_key, validate_group, validate_topic,
+    BrokerConfig, ConfigKey, ConfigType, Layers, TopicConfig, TopicTiering, UpdateScope,
+    broker_key, check_dynamic_update, check_live_values, check_topic_update, group_key,
+    is_one_for_a_cluster, max_request_bytes, topic_key, validate_group, validate_topic,
 };
 use chronik_model::{Level, NodeId};
 
@@ -117,12 +117,23 @@ fn key_of(scope: ConfigScope, key: &str) -> Option<&'static ConfigKey> {
 impl ConfigValidator for RegistryValidator {
     fn topic(&self, key: &str, value: &str) -> Result<(), String> {
         check_topic_update(key, value).map_err(|error| error.to_string())?;
+        let tiers = key == TopicTiering::KEY && value.trim().eq_ignore_ascii_case("true");
+        if tiers && !BrokerConfig::resolve(&self.layers()).remote.has_bucket {
+            return Err(format!(
+                "{key} can not be true: tiered storage is not set up. Set chronik.remote.url on all nodes"
+            ));
+        }
         self.check_batches(key, value)
     }
 
     fn topic_as_a_whole(&self, configs: &BTreeMap<String, String>) -> Result<(), String> {
         let of_broker = BTreeMap::new();
-        let checked = validate_topic(configs, &Layers::of_static(&of_broker));
+        // A local retention is bounded by a retention that may be the brokers'.
+        let layers = match TopicTiering::is_on(configs) {
+            true => self.layers(),
+            false => Layers::of_static(&of_broker),
+        };
+        let checked = validate_topic(configs, &layers);
         checked.map_err(|error| error.to_string())
     }
 
@@ -274,6 +285,24 @@ pub fn failover_settings(static_broker: &BTreeMap<String, String>) -> FailoverSe
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_topic_is_tiered_with_a_bucket_and_within_the_brokers_retention() {
+        let map = |pairs: &[(&str, &str)]| -> ConfigMap {
+            pairs.iter().map(|it| (it.0.into(), it.1.into())).collect()
+        };
+        let refusal = RegistryValidator::default().topic(TopicTiering::KEY, " True ");
+        assert!(refusal.unwrap_err().contains("chronik.remote.url"));
+        let of_broker = [
+            ("remote.log.storage.system.enable", "true"),
+            ("log.retention.ms", "5"),
+        ];
+        let validator = RegistryValidator::new(&map(&of_broker), usize::MAX);
+        assert_eq!(validator.topic(TopicTiering::KEY, "true"), Ok(()));
+        let keeps = |ms| map(&[(TopicTiering::KEY, "true"), ("local.retention.ms", ms)]);
+        assert_eq!(validator.topic_as_a_whole(&keeps("5")), Ok(()));
+        assert!(validator.topic_as_a_whole(&keeps("6")).is_err());
+    }
 
     #[test]
     fn a_batch_is_not_allowed_to_be_larger_than_a_request() {

@@ -79,6 +79,13 @@ fn alter(
         ConfigTarget::Group(_) => context.validator.group(&altered),
     };
     together.map_err(|message| RequestError::new(ErrorCode::InvalidConfig, message))?;
+    let emptied = match target {
+        ConfigTarget::Topic(topic_id) => {
+            let topic = context.image.topic(topic_id).expect("it was found");
+            crate::tiers::switch::alter(context.image, topic, &altered)?
+        }
+        ConfigTarget::Broker(_) | ConfigTarget::Group(_) => None,
+    };
     let sets = difference(&target, current, &altered);
     let anonymous = || Principal::ANONYMOUS.to_string();
     let mut history = Vec::with_capacity(sets.len());
@@ -100,6 +107,7 @@ fn alter(
     Ok(sets
         .into_iter()
         .map(MetadataRecord::ConfigSet)
+        .chain(emptied)
         .chain(history)
         .collect())
 }

@@ -251,7 +251,7 @@ impl MetadataImage {
         }
     }
 
-    fn has_had_topic_id(&self, topic_id: TopicId) -> bool {
+    pub(crate) fn has_had_topic_id(&self, topic_id: TopicId) -> bool {
         self.topic(topic_id).is_some()
             || self.tiers.is_buried(topic_id)
             || (self.mirrors.retired_ids.contains(&topic_id) && !mutant!(DeletedIdReturns))

@@ -136,7 +136,7 @@ impl MetadataImage {
                 Ok(())
             }
             MetadataRecord::Mirror(record) => self.replay_mirror(record, delta),
-            MetadataRecord::Tier(record) => self.replay_tier(record, delta),
+            MetadataRecord::Tier(record) => self.replay_tier(offset, record, delta),
             MetadataRecord::Login(record) => {
                 self.logins.replay(record);
                 Ok(())

@@ -2,10 +2,16 @@
 //!
 //! The rules are those of [`Heads::after`] and [`Catalogs::apply`].
 
+mod recovery;
+pub(crate) mod switch;
+
 use bytes::Bytes;
 use chronik_model::codec::field::Field;
-use chronik_model::config::broker_key;
-use chronik_model::tier::{CatalogChange, Catalogs, Commit, HeadChange, Heads, Refusal};
+use chronik_model::config::{TopicTiering, broker_key};
+use chronik_model::rng::Rng;
+use chronik_model::tier::{
+    CatalogChange, Catalogs, Commit, Head, HeadChange, Heads, Recovery, Refusal,
+};
 use chronik_model::{ErrorCode, Form, Level, NodeId, Offset, TopicId, TopicPartition, fields};
 use imbl::OrdMap;
 
@@ -47,6 +53,15 @@ pub enum TierRequest {
     },
     /// A deleted topic has no objects any more.
     Purged(TopicId),
+    /// A partition whose topic is tiered no more has no objects any more.
+    Swept {
+        /// The partition.
+        partition: TopicPartition,
+        /// The revision of its emptied head.
+        revision: u64,
+    },
+    /// A step of `remote recover`. Its errors are no [`Refusal`]s.
+    Recover(Recovery),
 }
 
 /// One change of what is kept for tiered storage. Level 1.
@@ -70,18 +85,26 @@ pub enum TierRecord {
         /// The offset of its deletion; `None` once its objects are gone.
         at: Option<Offset>,
     },
+    /// The topic is tiered no more. Each of its heads is followed by one that reaches no object.
+    Emptied(TopicId),
+    /// The partition has no heads any more.
+    Forgotten(TopicPartition),
 }
 
 fields!(enum TierRequest {
     0 => Commit { partition, commit },
     1 => Catalog { node_id, change },
     2 => Purged(topic_id),
+    3 => Swept { partition, revision },
+    4 => Recover(step),
 });
 fields!(enum TierRecord {
     0 => Heads { partition, heads },
     1 => Catalogs(catalogs),
     2 => Published(as_of),
     3 => Deleted { topic_id, at },
+    4 => Emptied(topic_id),
+    5 => Forgotten(partition),
 });
 
 /// The part of an image for tiered storage. It lies beside the topics, so that a commit copies no list of partitions.
@@ -98,6 +121,19 @@ impl MetadataImage {
     #[must_use]
     pub fn heads(&self, partition: TopicPartition) -> Option<&Heads> {
         self.tiers.heads.get(&partition).map(|it| &**it)
+    }
+
+    /// All partitions that have heads.
+    pub fn all_heads(&self) -> impl Iterator<Item = (TopicPartition, &Heads)> {
+        let all = self.tiers.heads.iter();
+        all.map(|(partition, heads)| (*partition, &**heads))
+    }
+
+    /// Whether a topic is or was tiered. Until then nothing is written to the bucket.
+    #[must_use]
+    pub fn uses_bucket(&self) -> bool {
+        let tiers = &self.tiers;
+        !tiers.heads.is_empty() || !tiers.deleted.is_empty() || tiers.catalogs.number > 0
     }
 
     /// Which catalogs are this cluster's.
@@ -133,6 +169,7 @@ impl MetadataImage {
 
     pub(crate) fn replay_tier(
         &mut self,
+        offset: Offset,
         record: &TierRecord,
         delta: &mut MetadataDelta,
     ) -> Result<(), ReplayError> {
@@ -150,6 +187,19 @@ impl MetadataImage {
                     ));
                 }
                 self.tiers.heads.insert(*partition, heads.clone());
+                delta.heads_changed.insert(*partition);
+                return Ok(());
+            }
+            TierRecord::Emptied(topic_id) => {
+                let topic = self.topic(*topic_id);
+                let partitions = topic.ok_or(ReplayError::NoTopic(*topic_id))?.identities();
+                for partition in Vec::from_iter(partitions) {
+                    self.tiers.empty(partition, offset, delta);
+                }
+                return Ok(());
+            }
+            TierRecord::Forgotten(partition) => {
+                self.tiers.heads.remove(partition);
                 delta.heads_changed.insert(*partition);
                 return Ok(());
             }
@@ -209,6 +259,19 @@ impl Tiers {
         self.deleted.contains_key(&topic_id)
     }
 
+    fn empty(&mut self, partition: TopicPartition, at: Offset, delta: &mut MetadataDelta) {
+        if let Some(heads) = self.heads.get_mut(&partition) {
+            let last = heads.committed;
+            heads.committed = Head {
+                revision: last.revision.saturating_add(1),
+                floor: last.floor,
+                ..Head::first(last.end(), last.floor.epoch, last.uploaded_ms)
+            };
+            heads.committed_at = at;
+            delta.heads_changed.insert(partition);
+        }
+    }
+
     fn publish(&mut self, as_of: Offset, delta: &mut MetadataDelta) {
         self.published_below = as_of;
         for (partition, before) in &self.heads.clone() {
@@ -239,24 +302,33 @@ impl RequestError {
 }
 
 /// `at` is where the records will be. Every yes has a record: only its commit shows that this controller is not deposed.
-pub(crate) fn decide(context: &Context<'_>, request: &TierRequest, at: Offset) -> Outcome {
+pub(crate) fn decide(
+    context: &Context<'_>,
+    rng: &mut Rng,
+    request: &TierRequest,
+    at: Offset,
+) -> Outcome {
     let allowed = (context.image.level()).allows("tiered storage", Form::Question(TIER).level());
     let allowed = allowed.map_err(|why| RequestError::new(ErrorCode::UnsupportedVersion, why));
     let decided = allowed.and_then(|()| {
-        records_of(context, request, at).map_err(|refusal| {
+        if let TierRequest::Recover(step) = request {
+            return recovery::decide(context, rng, step, at);
+        }
+        let records = records_of(context, request, at).map_err(|refusal| {
             let known = REFUSALS.iter().find(|(known, _)| *known == refusal);
             RequestError::new(
                 known.expect("each refusal has a code").1,
                 refusal.to_string(),
             )
-        })
+        })?;
+        Ok(records.into_iter().map(MetadataRecord::Tier).collect())
     });
     let (records, result) = match decided {
         Ok(records) => (records, Ok(())),
         Err(error) => (Vec::new(), Err(error)),
     };
     Outcome {
-        records: records.into_iter().map(MetadataRecord::Tier).collect(),
+        records,
         reply: ControllerReply::Partitions(vec![result]),
     }
 }
@@ -276,6 +348,13 @@ fn records_of(
             let leadership = (state.leader.ok_or(Refusal::NotLeader)?, state.leader_epoch);
             if image.catalogs().is_stopped && matches!(commit.change, HeadChange::Next(_)) {
                 return Err(Refusal::Foreign);
+            }
+            // The emptied head of a topic that is tiered no more may still get a higher floor.
+            let adds = |head: Head| head.root.is_some() || image.heads(partition).is_none();
+            if matches!(commit.change, HeadChange::Next(head) if adds(head))
+                && !is_tiered(image, partition)
+            {
+                return Err(Refusal::Overtaken);
             }
             let heads = Box::new(Heads::after(
                 image.heads(partition),
@@ -305,5 +384,23 @@ fn records_of(
             }
             Ok(vec![TierRecord::Deleted { topic_id, at: None }])
         }
+        TierRequest::Swept {
+            partition,
+            revision,
+        } => {
+            let heads = image.heads(partition);
+            let heads = heads.filter(|it| it.committed.revision == revision && it.is_published());
+            if heads.is_none_or(|it| it.committed.root.is_some()) || is_tiered(image, partition) {
+                return Err(Refusal::Overtaken);
+            }
+            Ok(vec![TierRecord::Forgotten(partition)])
+        }
+        TierRequest::Recover(_) => unreachable!("it has errors of its own"),
     }
+}
+
+/// A mirror may cut the logs of its topics, which no head allows.
+fn is_tiered(image: &MetadataImage, partition: TopicPartition) -> bool {
+    let topic = image.topic(partition.topic_id);
+    topic.is_some_and(|it| TopicTiering::is_on(&it.configs) && !it.is_mirrored())
 }

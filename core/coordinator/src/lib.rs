@@ -33,7 +33,7 @@ pub use group::response::{
     ConsumerHeartbeatResponse, ConsumerMemberDescription, FetchedOffset, FetchedTopic,
     GroupResponse, JoinResponse, LeftMember, ListedGroup, SyncResponse,
 };
-pub use group::status::{CommittedOffset, GroupStatus};
+pub use group::status::{CommittedOffset, GroupStatus, StoredOffset};
 pub use machine::{Appends, Coordinator};
 pub use outcome::{Outcome, Record, Waiter};
 pub use topics::{NoTopics, TopicInfo, Topics};

@@ -88,6 +88,7 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod partitions;
 mod registry;
+mod remote;
 mod renew_delegation_token;
 mod restore;
 mod sasl_authenticate;
@@ -364,6 +365,7 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::Handover, 0, 0, any_node, handover::handle, &[Describe.on(Cluster), Alter.on(Cluster)]),
     row(ApiKey::Registry, 0, 0, registry_leader, registry::handle,
         &[Describe.on(Topic), Write.on(Topic), Delete.on(Topic), AlterConfigs.on(Topic), Alter.on(Cluster), ClusterAction.on(Cluster)]),
+    row(ApiKey::Remote, 0, 0, any_node, remote::handle, &[Describe.on(Cluster), Alter.on(Cluster)]),
 ];
 
 /// The row of an API.

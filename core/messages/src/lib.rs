@@ -15,6 +15,7 @@ mod peers;
 mod permissions;
 mod quorum;
 mod registry;
+mod remote;
 mod requests;
 pub mod setbacks;
 mod settings;
@@ -38,6 +39,7 @@ pub use peers::{Levels, LinkId, Peer, PeerTicket, PeersInput, Roster, below_leve
 pub use permissions::Permissions;
 pub use quorum::{Echo, Greeting, Pong, QuorumInput, Sign, SnapshotWritten, micros};
 pub use registry::{RegistryAnswer, RegistryQuestion};
+pub use remote::RemoteInput;
 pub use requests::{
     Acks, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, InBucket,
     Login, Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart,
@@ -46,7 +48,7 @@ pub use requests::{
 };
 pub use settings::{index_bytes, log_config};
 pub use shard::ShardInput;
-pub use tiering::{BucketReads, Leadership, TierInput, TierNews};
+pub use tiering::{BucketReads, GroupsPage, Leadership, TierInput, TierNews};
 pub use validation::{SchemaQuestion, SchemaVerdict, UncheckedBatch};
 pub use view::{ClusterView, Heirs, Identity, ViewBuilder, ViewTopics, topic_settings};
 pub use wiring::{DirectoryWrite, Message, Order, Severity};

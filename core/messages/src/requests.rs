@@ -151,6 +151,8 @@ pub enum Asker {
     Quorum,
     /// Another node, which takes this one for the controller.
     Node(PeerTicket),
+    /// The remote machine, for the job that waits for this token.
+    Remote(chronik_tier::Token),
     /// Whoever asked sees the outcome in the views, and wants no answer.
     Nobody,
 }
@@ -341,6 +343,8 @@ pub enum PartitionOp {
         is_committed: bool,
         /// Epoch that the client believes in, or [`LeaderEpoch::NONE`].
         current_leader_epoch: LeaderEpoch,
+        /// How long it waits for the bucket; 0 for `remote.list.offsets.request.timeout.ms`.
+        timeout_ms: i32,
     },
     /// DeleteRecords: everything before the offset; -1 means the high watermark.
     DeleteRecords {

@@ -2,10 +2,13 @@
 //!
 //! A shard has the logs and answers clients. The remote machine has the rounds, the cache and the way to the store.
 
+use bytes::Bytes;
 use chronik_model::tier::Head;
 use chronik_model::{LeaderEpoch, TopicPartition};
 use chronik_tier::ask::{Ask, Reply};
-use chronik_tier::manifest::Base;
+use chronik_tier::catalog::CommittedOffset;
+use chronik_tier::format::Many;
+use chronik_tier::manifest::{Aborted, Base};
 use chronik_tier::reads::{Outcome, Seat, Wanted};
 use chronik_tier::replica::Space;
 use chronik_tier::round::Facts;
@@ -36,12 +39,16 @@ pub enum TierNews {
     Facts(Leadership, Option<Box<Facts>>),
     /// The answer to [`TierInput::Ask`].
     Reply(Token, Box<Reply>),
+    /// The answer to [`Ask::Read`], in pieces. To join them takes too long for a shard.
+    Batches(Token, Vec<Bytes>, Vec<Aborted>),
     /// A new leader needs the [base](chronik_tier::inspect::base) of this head: [`TierInput::Base`] follows.
     FindBase(Leadership, Box<Head>),
     /// [`TierInput::Read`] follows, without a wait for the store.
     Read(BucketReads),
     /// The [client](Seat::client) reads no more.
     Forget(u64),
+    /// The answer to [`TierInput::Groups`]; `None` if that coordinator does not answer now.
+    Groups(Leadership, Option<GroupsPage>),
 }
 
 /// What the remote machine tells a shard.
@@ -53,7 +60,7 @@ pub enum TierInput {
     Space(Space),
     /// A round is to begin: [`TierNews::Facts`] follows.
     Survey(Leadership),
-    /// A question of a round about the log: [`TierNews::Reply`] follows.
+    /// [`Ask::Read`] or [`Ask::Base`] of a round: [`TierNews::Batches`] or [`TierNews::Reply`] follows.
     Ask(Leadership, Token, Box<Ask>),
     /// The answer to [`TierNews::FindBase`]. After a failure the shard asks again.
     Base(Leadership, Result<Base, Failure>),
@@ -61,6 +68,17 @@ pub enum TierInput {
     Read(u64, Vec<Option<Outcome>>),
     /// Readers of this shard's partitions that were told [`Outcome::Loading`] should ask again.
     Woken(Vec<Seat>),
+    /// The next groups behind this id, of a partition of `__consumer_offsets`: [`TierNews::Groups`] follows.
+    Groups(Leadership, Option<String>),
+}
+
+/// Some groups of one coordinator.
+#[derive(Debug, Default)]
+pub struct GroupsPage {
+    /// Those that have offsets, by id.
+    pub groups: Vec<(String, Many<CommittedOffset>)>,
+    /// The next page begins behind this id; `None` after the last one.
+    pub after: Option<String>,
 }
 
 /// What one round of a Fetch, or one lookup, wants of the bucket.
@@ -91,7 +109,7 @@ impl BucketReads {
             }
             let outcome = (room > 0).then(|| read(*seat, head, wanted))?;
             if let Outcome::Batches { pieces, .. } = &outcome {
-                room = room.saturating_sub(pieces.iter().map(bytes::Bytes::len).sum());
+                room = room.saturating_sub(pieces.iter().map(Bytes::len).sum());
             }
             Some(outcome)
         });

@@ -39,6 +39,8 @@ pub enum Message {
     Peers(PeersInput),
     /// From a shard, for the remote machine.
     Tier(crate::TierNews),
+    /// For the remote machine. A host without one drops it.
+    Remote(Box<crate::RemoteInput>),
     /// For the process.
     Process(Order),
 }

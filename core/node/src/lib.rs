@@ -1,10 +1,11 @@
-//! One broker: five deterministic machines, joined by [messages](Message).
+//! One broker: six deterministic machines, joined by [messages](Message).
 //!
 //! - [`Frontend`]: connections of one event loop: frames in, replies out in request order.
 //! - [`Shard`]: owns partitions: appends, reads, parked replies.
 //! - [`Quorum`]: the controller and the metadata log.
 //! - [`Peers`]: connections to other nodes.
 //! - [`Directory`]: checkpoints, and the order of a stop.
+//! - [`Remote`]: tiered storage. Only a node with a bucket has it.
 //!
 //! The first three are crates of their own. [`Start`] makes the machines from a data directory. A host, such as the server
 //! or the simulator, imports all that it needs of them from here.
@@ -15,6 +16,7 @@ mod metadata_log;
 mod metadata_snapshot;
 mod obstacle;
 mod peers;
+mod remote;
 mod start;
 
 pub use chronik_controller::{
@@ -30,8 +32,10 @@ pub use chronik_protocol::ApiKey;
 pub use chronik_protocol::frame::{FrameError, FrameLimits, FrameReader};
 pub use chronik_quorum::*;
 pub use chronik_shard::*;
+pub use chronik_tier::replica::Space;
 pub use directory::Directory;
 pub use founding::Rescue;
 pub use obstacle::Obstacle;
 pub use peers::{Peers, PeersConfig, PeersOutput};
+pub use remote::{Remote, RemoteConfig, RemoteOutput};
 pub use start::{Start, StartError, Started, seed};

@@ -475,6 +475,10 @@ fn answer(asker: Asker, reply: ControllerReply, offset: Offset) -> Option<Messag
             Message::Shard(shard, ShardInput::ProducerIds(producer_ids(&reply)))
         }
         (Asker::Node(ticket), reply) => Message::Peers(PeersInput::Answer(ticket, reply, offset)),
+        (Asker::Remote(token), reply) => {
+            let input = chronik_messages::RemoteInput::Controller(token, reply, offset);
+            Message::Remote(Box::new(input))
+        }
         (Asker::Errand(..), _) => panic!("errands are for shards"),
         (Asker::Quorum, reply) => {
             let reason = if let ControllerReply::RegisterBroker(Err(error)) = reply {

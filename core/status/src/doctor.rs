@@ -78,7 +78,7 @@ impl Finding {
     }
 }
 
-/// The findings about peers, versions, quorum, replicas, transactions, disks, clocks and open files.
+/// The findings about peers, versions, quorum, replicas, transactions, disks, tiered storage, clocks and open files.
 #[must_use]
 pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings: Vec<Finding> = status.healed.blocked_by.iter().map(of_blocker).collect();
@@ -105,6 +105,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
         );
     }
     findings.extend(crate::versions::finding(status));
+    findings.extend(crate::remote::findings(status));
     findings.extend(clocks(status));
     let order = [
         "nodes",
@@ -115,6 +116,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
         "transactions",
         "sync",
         "disk",
+        "remote",
         "clocks",
         "files",
     ];

@@ -12,6 +12,7 @@ mod freeze;
 mod hanging;
 mod layout;
 mod mirrors;
+mod remote;
 mod report;
 mod status;
 mod survey;
@@ -29,6 +30,7 @@ pub use freeze::{LOOK_INTERVAL, Stillness};
 pub use hanging::{Hanging, HangingTransaction, MOST_HANGING};
 pub use layout::{Layout, NodeLayout, PartitionLayout};
 pub use mirrors::{MOST_MIRRORS, MirrorStatus};
+pub use remote::{RemoteStatus, StoreRequests};
 pub use report::{Backlog, Frozen, Pace, RaftReport, Report, ShardsReport, Vitals};
 pub use status::{
     Blocker, ClusterStatus, Election, Node, NodeState, NodeStatus, Partitions, Question,

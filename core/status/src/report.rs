@@ -53,6 +53,9 @@ pub struct Report {
     /// Its share of each mirror; at most [`crate::MOST_MIRRORS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mirrors: Vec<MirrorStatus>,
+    /// Its part in tiered storage; `None` if neither it nor its cluster has a bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remote: Option<crate::RemoteStatus>,
 }
 
 /// Raft, as one node sees it.

@@ -9,6 +9,7 @@
 pub mod ask;
 pub mod catalog;
 pub mod format;
+pub mod groups;
 pub mod inspect;
 mod job;
 pub mod manifest;
@@ -28,3 +29,4 @@ pub use job::{Failure, Input, Job, Outbox};
 pub use object::{
     Listed, ObjectData, ObjectDone, ObjectError, ObjectOp, ObjectRequest, Patience, Token,
 };
+pub use requests::READ_BACK_BYTES;

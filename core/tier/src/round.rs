@@ -123,6 +123,10 @@ pub struct Report {
     pub deleted: u64,
     /// It has stopped at a limit. The next round should not wait longer than for the next catalog.
     pub has_more: bool,
+    /// A pass of compaction is under way, and needs its map of keys in the next round.
+    pub is_compacting: bool,
+    /// A sweep of this leader has come to its end, and it knows of no garbage since.
+    pub is_swept: bool,
     /// The first thing that went wrong. The next round tries again.
     pub failure: Option<Failure>,
 }
@@ -188,7 +192,12 @@ impl Round {
             };
             let result = turn.run().await;
             turn.note(result);
-            turn.report
+            let memory = turn.memory;
+            Report {
+                is_compacting: memory.compactor.is_at_work(),
+                is_swept: memory.garbage.is_gone() && !memory.writer.has_littered,
+                ..turn.report
+            }
         });
         self.step(now, Input::Time, out)
     }

@@ -20,7 +20,7 @@ use chronik_http::Service;
 use chronik_metrics::ClusterCounters;
 use chronik_node::{
     Client, ClusterView, ConnectionId, DirectoryInput, FrontendId, FrontendInput, Message, Order,
-    Quorum, QuorumInput, Shard, ShardOutputs, ShardReply,
+    Quorum, QuorumInput, RemoteInput, Shard, ShardOutputs, ShardReply,
 };
 use chronik_ports::tls::TlsStore;
 use chronik_runtime::clock::Clock;
@@ -35,6 +35,7 @@ use crate::journal::JournalHandle;
 use crate::links::{LinkThreads, LinksHandle};
 use crate::logins::LoginHandle;
 use crate::memory::{ColdReads, Lease, Memory, Waiters};
+use crate::remote::RemoteHandle;
 use crate::seat::Services;
 
 /// What other threads hand to an event loop.
@@ -93,6 +94,8 @@ pub(crate) struct Hub {
     pub(crate) services: Services,
     pub(crate) tls: Arc<TlsStore>,
     pub(crate) logins: LoginHandle,
+    /// The machine of tiered storage; a node without a bucket has none.
+    pub(crate) remote: OnceLock<Arc<RemoteHandle>>,
     cold_reads: ColdReads,
     quorum: Mutex<Option<Quorum>>,
     /// For the controller. Whoever steps it takes what others bring meanwhile.
@@ -174,6 +177,7 @@ impl Hub {
             services: Services::default(),
             tls: Arc::default(),
             logins: LoginHandle::default(),
+            remote: OnceLock::new(),
             cold_reads: ColdReads::default(),
             quorum: Mutex::new(None),
             for_quorum: Mutex::default(),
@@ -300,6 +304,8 @@ impl Hub {
                         links.send(input);
                     }
                 }
+                Message::Tier(news) => self.to_remote(|| RemoteInput::News(news)),
+                Message::Remote(input) => self.to_remote(|| *input),
                 Message::Process(order) => self.event(HubEvent::Order(order)),
             }
         }
@@ -322,6 +328,7 @@ impl Hub {
         *lock(&self.view) = Some(Arc::clone(view));
         self.views.fetch_add(1, Ordering::Release);
         self.services.all().for_each(Service::on_view);
+        self.to_remote(|| RemoteInput::View(Arc::clone(view)));
         for handle in self.loops() {
             handle.send([LoopMessage::NewView]);
         }
@@ -335,6 +342,12 @@ impl Hub {
     /// How many views were published: [`Hub::view`] is at least as new as the last of them.
     pub(crate) fn views(&self) -> u64 {
         self.views.load(Ordering::Acquire)
+    }
+
+    fn to_remote(&self, input: impl FnOnce() -> RemoteInput) {
+        if let Some(remote) = self.remote.get() {
+            remote.send(input());
+        }
     }
 
     pub(crate) fn to_frontend(&self, frontend: FrontendId, message: FrontendInput) {

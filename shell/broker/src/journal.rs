@@ -564,6 +564,9 @@ impl Journal {
             return;
         }
         self.handle.shared.grown_bytes.store(0, Ordering::Relaxed);
+        if let Some(remote) = self.hub.remote.get().filter(|_| !self.disk_full) {
+            remote.look_at_free_space();
+        }
         let Ok(free) = free_bytes(&self.data_dir) else {
             return;
         };

@@ -12,6 +12,7 @@ mod logging;
 mod logins;
 mod memory;
 mod quotas;
+mod remote;
 mod report;
 mod seat;
 mod server;

@@ -61,6 +61,7 @@ impl Reporter {
             level: view.as_ref().map_or(0, |view| view.image.level().0),
             at_ms: now.wall_ms,
             uptime_ms: now.mono.0 / 1_000_000,
+            remote: hub.remote_status(view.as_deref()),
             epoch: view.and_then(|view| Some(view.broker_epoch()?.0)),
             process: self.process.clone(),
             serves: !hub.loops().is_empty(),

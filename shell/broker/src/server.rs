@@ -34,6 +34,7 @@ use chronik_settings::{Place, ServerConfig, ServerFlags};
 
 use crate::hub::HubEvent;
 use crate::logging;
+use crate::remote::Bucket;
 use directory::DataDirectory;
 use process::Process;
 use startup::Startup;
@@ -150,10 +151,11 @@ fn serve(
         let stores = stores.map_err(|problem| Failure::new(Failure::CONFIG, problem))?;
         let logins = logins::load(config)?;
         own_rights::check(config, &stores)?;
+        let bucket = open_bucket(config)?;
         let directory = DataDirectory::open(config)?;
-        Ok((stores, logins, directory, listeners::bind(config)?))
+        Ok((stores, logins, bucket, directory, listeners::bind(config)?))
     };
-    let (stores, logins, directory, sockets) = open_or_stay_alone(&mut config, open)?;
+    let (stores, logins, bucket, directory, sockets) = open_or_stay_alone(&mut config, open)?;
     let (events_in, events) = channel();
     let startup = Startup {
         config: &config,
@@ -161,6 +163,7 @@ fn serve(
         sockets,
         logins,
         stores,
+        bucket,
         clock,
         events_in: events_in.clone(),
         events,
@@ -206,6 +209,28 @@ fn open_or_stay_alone<T>(
         *config = *alone;
         open(config).inspect(|_| log!(WARN, "{}", chronik_settings::stays_alone(&cause)))
     })
+}
+
+/// Earlier versions took the keys of a plug-in without effect, so those never stop a start.
+fn open_bucket(config: &mut ServerConfig) -> Result<Option<Bucket>, Failure> {
+    let Some(settings) = &config.bucket else {
+        return Ok(None);
+    };
+    match Bucket::open(settings) {
+        Ok(bucket) => {
+            log!(INFO, "tiered storage has its bucket at {}", settings.url);
+            Ok(Some(bucket))
+        }
+        Err(why) if settings.is_of_plugin => {
+            let warning = config.give_up_bucket(&why);
+            log!(WARN, "{warning}");
+            Ok(None)
+        }
+        Err(why) => Err(Failure::new(
+            Failure::CONFIG,
+            format!("chronik.remote.url: {why}"),
+        )),
+    }
 }
 
 fn disk_failure(error: &dyn fmt::Display) -> Failure {

@@ -113,6 +113,8 @@ pub struct StoreSample {
     pub mirrored: Vec<MirroredSample>,
     /// The mirrors of the cluster.
     pub mirrors: Vec<MirrorSample>,
+    /// Tiered storage; `None` if neither the node nor its cluster has a bucket.
+    pub remote: Option<chronik_status::RemoteStatus>,
     /// The topics whose batches this node has checked against schemas.
     pub validated: Vec<ValidatedSample>,
     /// The schema registry.

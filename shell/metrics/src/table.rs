@@ -6,6 +6,7 @@ mod mirrors;
 mod process;
 mod quotas;
 mod registry;
+mod remote;
 mod replication;
 mod schemas;
 mod tls;
@@ -46,6 +47,10 @@ pub(super) const TABLE: &[Section] = &[
     Section {
         question: "Do transactions end?",
         families: transactions::TRANSACTIONS,
+    },
+    Section {
+        question: "Does the bucket keep up?",
+        families: remote::REMOTE,
     },
     Section {
         question: "Do mirrors keep up?",

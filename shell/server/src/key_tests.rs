@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use chronik_model::config::{
-    BrokerConfig, ConfigKey, Effect, Layers, TopicConfig, broker_keys, process_keys, topic_keys,
-    validate,
+    BrokerConfig, ConfigKey, Effect, Layers, TopicConfig, TopicTiering, broker_keys, process_keys,
+    topic_keys, validate,
 };
 
 use crate::manual::{SERVER_CRATES, repository};
@@ -86,16 +86,14 @@ fn every_setting_is_read_by_some_machine() {
 /// Whether some other value of the key changes what the machines are told.
 fn changes_settings(key: &ConfigKey, of_broker: bool) -> bool {
     let settings = |values: BTreeMap<String, String>| {
-        let none = BTreeMap::new();
-        let (broker, topic) = if of_broker {
-            (&values, &none)
-        } else {
-            (&none, &values)
-        };
-        let layers = Layers::of_static(broker);
+        // Some keys count for tiered topics only.
+        let mut topic = BTreeMap::from([(TopicTiering::KEY.to_owned(), "true".to_owned())]);
+        let mut broker = BTreeMap::new();
+        if of_broker { &mut broker } else { &mut topic }.extend(values);
+        let layers = Layers::of_static(&broker);
         (
             BrokerConfig::resolve(&layers),
-            TopicConfig::resolve(topic, &layers),
+            TopicConfig::resolve(&topic, &layers),
         )
     };
     let unset = settings(BTreeMap::new());

@@ -23,6 +23,7 @@ mod only_voter;
 mod properties;
 mod provided;
 mod providers;
+mod remote;
 mod routing;
 mod server_config;
 mod settings;
@@ -58,6 +59,8 @@ pub use log::{LOGGERS, LogConfig, LogFormat, parse_level, parse_loggers};
 pub use logins::{Issuer, KeySource, LoginConfig};
 use network::{Network, Peers};
 pub use only_voter::stays_alone;
+pub use remote::BucketConfig;
+use remote::Remote;
 pub use server_config::{DEFAULT_NODE_ID, ServerConfig};
 use settings::{Origin, Setting, Settings, is_known, is_of_others};
 use sizing::Sizing;
@@ -119,10 +122,11 @@ fn load_from(
     let node_id = node_id(&settings, &mut failure);
     let data_dir =
         data_dir(&settings, &mut failure).unwrap_or_else(|| default_data_dir(shared_host));
+    let remote = Remote::of(&settings, &mut failure);
     failure.unless_any(())?;
 
     let sizing = Sizing::of(&settings, cgroup::memory_limit(read_file));
-    let static_broker = static_broker(&settings, &data_dir, &sizing);
+    let static_broker = static_broker(&settings, &data_dir, &sizing, &remote);
     let search_port = flags.search_port.or(environment.search_port);
     let registry_port = flags.registry_port.or(environment.registry_port);
     let address = |key, port| http::optional_address(&settings, key, port, &listeners);
@@ -145,6 +149,7 @@ fn load_from(
         broker: BrokerConfig::resolve(&Layers::of_static(&static_broker)),
         static_broker,
         sizing,
+        remote,
         in_container: environment.in_container,
         notes,
         warnings: environment.warnings,
@@ -157,10 +162,12 @@ fn static_broker(
     settings: &Settings,
     data_dir: &Path,
     sizing: &Sizing,
+    remote: &Remote,
 ) -> BTreeMap<String, String> {
     let mut values = settings.static_broker();
     values.insert("log.dirs".to_owned(), data_dir.display().to_string());
     sizing.add_budget(&mut values);
+    remote.add_to(&mut values);
     values
 }
 
@@ -180,6 +187,7 @@ struct Given<'a> {
     static_broker: BTreeMap<String, String>,
     broker: BrokerConfig,
     sizing: Sizing,
+    remote: Remote,
     in_container: bool,
     notes: Vec<String>,
     warnings: Vec<String>,
@@ -231,6 +239,7 @@ impl Given<'_> {
             log: LogConfig::of(settings),
             console: ConsoleConfig::of(settings),
             mirror_config_dir: settings.text("chronik.mirror.config.dir").map(Into::into),
+            bucket: self.remote.bucket.clone(),
             shutdown_timeout: Duration::from_millis(shutdown_ms),
             exits_when_removed: settings.is_on("chronik.removed.exit.enable"),
             in_container: self.in_container,
@@ -258,6 +267,7 @@ impl Given<'_> {
         all.extend(unreachable_replicas(&self.static_broker).filter(|_| config.cluster.is_none()));
         all.extend(access::warnings(config));
         all.extend(routing::warning(self));
+        all.extend(self.remote.warning.clone());
         all.extend(self.sizing.warning(&config.limits));
         all
     }
@@ -440,7 +450,8 @@ fn without_effect(settings: &Settings) -> Option<String> {
         let key = broker_key(name);
         is_key_of_kafka_3(name)
             || key.is_some_and(|key| {
-                (key.name != name && !OF_LISTENERS.iter().any(|it| key.name.starts_with(it)))
+                (name.starts_with("listener.name.")
+                    && !OF_LISTENERS.iter().any(|it| key.name.starts_with(it)))
                     || key.effect == Effect::AcceptedNoEffect
             })
     };

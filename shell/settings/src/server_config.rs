@@ -50,6 +50,8 @@ pub struct ServerConfig {
     pub console: ConsoleConfig,
     /// `chronik.mirror.config.dir`.
     pub mirror_config_dir: Option<PathBuf>,
+    /// The bucket of tiered storage, if there is one.
+    pub bucket: Option<crate::BucketConfig>,
     /// How long a graceful stop may take.
     pub shutdown_timeout: Duration,
     /// `chronik.removed.exit.enable`.

@@ -65,6 +65,8 @@ impl Cluster {
         let pair = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         let settings = Arc::new(settings.iter().map(pair).collect());
         let initial_level = controller_settings(&settings).initial_level;
+        let mut of_bucket = BTreeMap::clone(&settings);
+        of_bucket.retain(|key, _| key.starts_with("remote."));
         let config = ControllerConfig {
             node_id,
             voters: vec![node_id],
@@ -77,7 +79,7 @@ impl Cluster {
                 failover,
                 ..ControllerSettings::default()
             },
-            validator: Box::new(RegistryValidator::default()),
+            validator: Box::new(RegistryValidator::new(&of_bucket, usize::MAX)),
             snapshots: SnapshotPolicy::default(),
         };
         let mut out = Vec::new();
@@ -205,6 +207,15 @@ impl Cluster {
 
     /// Both brokers have sessions, and `min.insync.replicas` is 2.
     pub fn with_failover() -> Self {
+        Self::failing_over(&[])
+    }
+
+    /// The same, and topics may be tiered.
+    pub fn with_bucket() -> Self {
+        Self::failing_over(&[("remote.log.storage.system.enable", "true")])
+    }
+
+    fn failing_over(settings: &[(&str, &str)]) -> Self {
         let failover = FailoverSettings {
             session_timeout: Duration::from_secs(3),
             recovery_timeout: Duration::from_secs(20),
@@ -213,7 +224,7 @@ impl Cluster {
             unclean_leader_election: false,
             sets_nodes_aside: true,
         };
-        let mut cluster = Self::with(&[], Some(failover));
+        let mut cluster = Self::with(settings, Some(failover));
         cluster.wish(1, BrokerWish::Unfence);
         cluster.wish(2, BrokerWish::Unfence);
         cluster

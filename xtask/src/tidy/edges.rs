@@ -77,6 +77,8 @@ const EDGES: &[(&str, &[&str])] = &[
             "frontend",
             "shard",
             "quorum",
+            "status",
+            "tier",
         ],
     ),
     ("runtime", &["model", "status"]),
@@ -102,7 +104,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "broker",
         &[
             "model", "storage", "security", "status", "node", "client", "disk", "http", "metrics",
-            "ports", "runtime", "settings", "tls",
+            "objects", "ports", "runtime", "settings", "tls",
         ],
     ),
     (
@@ -190,6 +192,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "sim",
         &[
             "model", "protocol", "storage", "security", "mirror", "registry", "node", "sim-disk",
+            "tier",
         ],
     ),
     (
@@ -204,6 +207,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "security",
             "registry",
             "node",
+            "tier",
             "tls",
         ],
     ),
@@ -214,7 +218,7 @@ const TEST_EDGES: &[(&str, &[&str])] = &[
     ("storage", &["sim-disk"]),
     ("frontend", &["test-cluster"]),
     ("shard", &["sim-disk", "test-cluster"]),
-    ("node", &["sim-disk"]),
+    ("node", &["sim-disk", "test-cluster"]),
     ("sim", &["controller"]),
 ];
 

@@ -264,7 +264,9 @@ fn handle(
         ControllerRequest::Mirror(request) => {
             crate::mirrors::changes::decide(context, rng, request, next_offset)
         }
-        ControllerRequest::Tier(request) => crate::tiers::decide(context, request, next_offset),
+        ControllerRequest::Tier(request) => {
+            crate::tiers::decide(context, rng, request, next_offset)
+        }
         ControllerRequest::Reassign(request) => reassign(context, request),
         ControllerRequest::Login(request) => crate::logins::requests::decide(context, request),
         ControllerRequest::ElectLeaders(request) => elect_leaders(context, request),

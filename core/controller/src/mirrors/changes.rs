@@ -288,6 +288,11 @@ impl Changes<'_> {
             }
             return invalid(format!("topic {name} follows mirror {}", known.mirror));
         }
+        if chronik_model::config::TopicTiering::is_on(&topic.configs) {
+            return invalid(format!(
+                "topic {name} is tiered: delete it, and the mirror copies it anew"
+            ));
+        }
         // Its logs pass over the transactions of restored epochs. Only a copy of this topic has none there.
         let known = topic.mirrored.as_ref().map(|it| it.source_id);
         let is_twin = source_id == topic_id || Some(source_id) == known;

@@ -34,6 +34,7 @@ impl ConfigValidator for Keys {
     fn topic(&self, key: &str, value: &str) -> Result<(), String> {
         match key {
             "cleanup.policy" | "min.insync.replicas" | "unclean.leader.election.enable" => Ok(()),
+            "remote.storage.enable" | "remote.log.delete.on.disable" => Ok(()),
             "retention.ms" | "segment.bytes" if value.parse::<i64>().is_ok() => Ok(()),
             "retention.ms" | "segment.bytes" => Err(format!("{key}: {value} is not a number")),
             unknown => Err(format!("{unknown} is not a topic config")),

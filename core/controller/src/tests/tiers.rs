@@ -1,14 +1,42 @@
 //! Heads and catalogs in the metadata.
 
-use chronik_model::tier::{CatalogChange, CatalogToken, Commit, Head, HeadChange, Heads, Refusal};
-use chronik_model::{LeaderEpoch, Level, NodeId, Offset, TopicPartition};
+use chronik_model::tier::{
+    CatalogChange, CatalogToken, CatalogTopic, Commit, Head, HeadChange, Heads, Link, ObjectId,
+    Recovery, Refusal,
+};
+use chronik_model::{LeaderEpoch, Level, NodeId, Offset, TopicId, TopicPartition};
 
 use super::{Node, config, text, through_snapshot};
 use crate::{
     AlterConfigs, ChangeOrigin, ConfigChange, ConfigOp, ConfigResource, ControllerReply,
-    ControllerRequest, DeleteTopics, MetadataRecord, ResourceChanges, TierRequest, TopicRef,
-    decode_batch,
+    ControllerRequest, DeleteTopics, MetadataRecord, NewTopic, RequestError, ResourceChanges,
+    TierRequest, TopicRef, decode_batch,
 };
+
+const KEY: &str = "remote.storage.enable";
+
+fn tiered(name: &str) -> NewTopic {
+    NewTopic {
+        configs: vec![(KEY.to_owned(), Some("true".to_owned()))],
+        ..super::topic(name, 1, 1)
+    }
+}
+
+/// Sets keys of one resource, and gives the reply as text.
+fn set(node: &mut Node, resource: ConfigResource, keys: &[(&str, &str)]) -> String {
+    let change = |(key, value): &(&str, &str)| ConfigChange {
+        key: (*key).to_owned(),
+        op: ConfigOp::Set,
+        value: Some((*value).to_owned()),
+    };
+    let changes = keys.iter().map(change).collect();
+    text(&node.ask(ControllerRequest::AlterConfigs(AlterConfigs {
+        resources: vec![ResourceChanges { resource, changes }],
+        incremental: true,
+        validate_only: false,
+        origin: ChangeOrigin::default(),
+    })))
+}
 
 /// A lone broker that leads one partition.
 struct Bench {
@@ -20,7 +48,7 @@ struct Bench {
 impl Bench {
     fn new() -> Self {
         let mut node = Node::with_brokers(config(1), 1);
-        node.ask(super::create(vec![super::topic("events", 1, 1)]));
+        node.ask(super::create(vec![tiered("events")]));
         let (partition, state) = node.published.partitions().next().unwrap();
         let epoch = state.leader_epoch;
         Self {
@@ -30,8 +58,19 @@ impl Bench {
         }
     }
 
-    /// Each request goes through its bytes, and each image through a snapshot.
     fn ask(&mut self, request: TierRequest) -> Result<(), Refusal> {
+        self.decide(request)
+            .map_err(|it| it.tier_refusal().unwrap())
+    }
+
+    /// The error is the message.
+    fn recover(&mut self, step: Recovery) -> Result<(), String> {
+        self.decide(TierRequest::Recover(step))
+            .map_err(|it| it.message)
+    }
+
+    /// Each request goes through its bytes, and each image through a snapshot.
+    fn decide(&mut self, request: TierRequest) -> Result<(), RequestError> {
         let request = ControllerRequest::Tier(request);
         assert_eq!(
             ControllerRequest::decode(&request.encode()).as_ref(),
@@ -44,7 +83,7 @@ impl Bench {
             through_snapshot(&self.node.published).tiers,
             self.node.published.tiers
         );
-        results[0].clone().map_err(|it| it.tier_refusal().unwrap())
+        results[0].clone()
     }
 
     fn commit(&mut self, change: HeadChange) -> Result<(), Refusal> {
@@ -184,19 +223,12 @@ fn a_deleted_topic_is_remembered_until_its_objects_are_gone() {
 fn a_catalog_has_no_secret_settings() {
     let mut node = Node::with_brokers(config(1), 1);
     let keys = ["log.retention.ms", "ssl.key.password", "a.plugin.secret"];
-    let changes = Vec::from(keys.map(|key| ConfigChange {
-        key: key.to_owned(),
-        op: ConfigOp::Set,
-        value: Some("1".to_owned()),
-    }));
-    let resource = ConfigResource::Broker(None);
-    let reply = node.ask(ControllerRequest::AlterConfigs(AlterConfigs {
-        resources: vec![ResourceChanges { resource, changes }],
-        incremental: true,
-        validate_only: false,
-        origin: ChangeOrigin::default(),
-    }));
-    assert_eq!(text(&reply), "Broker(None) ok");
+    let reply = set(
+        &mut node,
+        ConfigResource::Broker(None),
+        &keys.map(|it| (it, "1")),
+    );
+    assert_eq!(reply, "Broker(None) ok");
     let entries = node.published.catalog_entries();
     let records: Vec<_> = entries.flat_map(|it| decode_batch(&it).unwrap()).collect();
     assert!(
@@ -216,4 +248,147 @@ fn nothing_is_tiered_at_level_0() {
         reply.contains("chronik cluster upgrade --finalize"),
         "{reply}"
     );
+    let reply = text(&node.ask(super::create(vec![tiered("events")])));
+    assert!(reply.contains("--finalize"), "{reply}");
+    // Tools set these on any topic.
+    node.ask(super::create(vec![super::topic("plain", 1, 1)]));
+    let plain = || ConfigResource::Topic("plain".to_owned());
+    assert!(set(&mut node, plain(), &[(KEY, "false")]).ends_with("ok"));
+    assert!(set(&mut node, plain(), &[(KEY, "true")]).contains("--finalize"));
+}
+
+#[test]
+fn an_internal_topic_is_not_tiered() {
+    let mut node = Node::with_brokers(config(1), 1);
+    let reply = text(&node.ask(super::create(vec![tiered("__consumer_offsets")])));
+    assert!(reply.contains("is an internal topic"), "{reply}");
+}
+
+#[test]
+fn switching_off_empties_the_heads_and_they_go_once_that_is_published_and_swept() {
+    let mut bench = Bench::new();
+    let (partition, first) = (bench.partition, Head::first(Offset::ZERO, bench.epoch, 0));
+    let id = ObjectId {
+        first: Offset(9),
+        stamp: first.floor,
+        incarnation: 1,
+    };
+    let mut head = Head {
+        root: Some(Link {
+            id,
+            bytes: 1,
+            checksum: 1,
+        }),
+        ..first
+    };
+    (head.all.end, head.floor.number) = (Offset(9), 5);
+    bench.commit(HeadChange::Next(head)).unwrap();
+    bench.publish();
+    let swept = |revision| TierRequest::Swept {
+        partition,
+        revision,
+    };
+    assert_eq!(bench.ask(swept(1)), Err(Refusal::Overtaken));
+    let topic = || ConfigResource::Topic("events".to_owned());
+    let off = [(KEY, "false"), ("remote.log.delete.on.disable", "true")];
+    assert!(set(&mut bench.node, topic(), &off[..1]).contains("give up the records"));
+    assert!(set(&mut bench.node, topic(), &off).ends_with("ok"));
+    let emptied = bench.heads().committed;
+    assert!(!emptied.has_records());
+    assert_eq!((emptied.root, emptied.floor), (None, head.floor));
+    assert_eq!(bench.ask(swept(2)), Err(Refusal::Overtaken));
+    bench.publish();
+    let upload = HeadChange::Next(Head {
+        revision: 3,
+        root: head.root,
+        ..emptied
+    });
+    assert_eq!(bench.commit(upload), Err(Refusal::Overtaken));
+    assert!(set(&mut bench.node, topic(), &[(KEY, "true")]).contains("try again"));
+    assert_eq!(bench.ask(swept(1)), Err(Refusal::Overtaken));
+    assert_eq!(bench.ask(swept(2)), Ok(()));
+    assert_eq!(bench.next(1), Err(Refusal::Overtaken));
+    assert!(set(&mut bench.node, topic(), &[(KEY, "true")]).ends_with("ok"));
+    assert_eq!(bench.ask(swept(2)), Err(Refusal::Overtaken));
+    assert_eq!(bench.next(1), Ok(()));
+}
+
+fn of_catalog(name: &str, id: TopicId) -> CatalogTopic {
+    let head = Head::first(Offset(3), LeaderEpoch(7), 0);
+    CatalogTopic {
+        name: name.to_owned(),
+        id,
+        replication_factor: 1,
+        configs: vec![(KEY.to_owned(), "true".to_owned())],
+        partitions: vec![(LeaderEpoch(8), Some(head))],
+    }
+}
+
+#[test]
+fn a_recovery_gives_unpublished_heads_and_higher_epochs_to_a_stopped_cluster() {
+    let mut bench = Bench::new();
+    let (known, new, gone) = (bench.partition.topic_id, TopicId([5; 16]), TopicId([6; 16]));
+    bench.next(1).unwrap();
+    bench.commit(HeadChange::Start(Offset(4))).unwrap();
+    bench.publish();
+    let early = bench.recover(Recovery::Topic(of_catalog("new", new)));
+    assert_eq!(early, Err("no recovery is under way".to_owned()));
+    bench.recover(Recovery::Begin).unwrap();
+    for (name, id, start) in [("events", known, 4), ("new", new, 3), ("new", new, 3)] {
+        bench
+            .recover(Recovery::Topic(of_catalog(name, id)))
+            .unwrap();
+        let image = &bench.node.published;
+        let partition = image.topic(id).unwrap().identities().next().unwrap();
+        assert!(image.partition(partition).unwrap().leader_epoch > LeaderEpoch(8));
+        let heads = image.heads(partition).unwrap();
+        assert_eq!((heads.committed.start.0, heads.published), (start, None));
+    }
+    let finish = Recovery::Finish {
+        number: 20,
+        token: CatalogToken([2; 16]),
+        newest_number: 21,
+        deleted: vec![known, gone],
+    };
+    for _ in 0..2 {
+        bench.recover(finish.clone()).unwrap();
+        let image = &bench.node.published;
+        assert_eq!(
+            (image.catalogs().next(), image.catalogs().is_stopped),
+            (22, false)
+        );
+        assert!(image.deleted_tiered_topics().eq([(gone, false)]));
+    }
+    bench.publish();
+    assert!(bench.heads().is_published());
+}
+
+#[test]
+fn a_recovery_takes_nothing_that_no_catalog_has() {
+    let mut bench = Bench::new();
+    let (known, new) = (bench.partition.topic_id, TopicId([5; 16]));
+    bench.recover(Recovery::Begin).unwrap();
+    let mut check = |step, words: &str| {
+        let refusal = bench.recover(step).unwrap_err();
+        assert!(refusal.contains(words), "{refusal}");
+    };
+    let changed = |name, id, change: fn(&mut CatalogTopic)| {
+        let mut topic = of_catalog(name, id);
+        change(&mut topic);
+        Recovery::Topic(topic)
+    };
+    check(changed("events", new, |_| {}), "delete it first");
+    check(changed("other", known, |_| {}), "into a new cluster");
+    check(changed("a b", new, |_| {}), "a b");
+    check(
+        changed("new", new, |it| it.partitions.clear()),
+        "above zero",
+    );
+    check(changed("new", new, |it| it.partitions[0].0.0 = 6), "epochs");
+    check(changed("events", known, |it| it.configs.clear()), "=false");
+    let double = |it: &mut CatalogTopic| it.partitions.push(it.partitions[0]);
+    check(changed("events", known, double), "2 partitions first");
+    let deletion = crate::encode_batch(&[MetadataRecord::TopicDeleted { topic_id: known }]);
+    check(Recovery::Records(vec![deletion]), "no such record");
+    check(Recovery::Records(vec![vec![9; 9].into()]), "damaged");
 }

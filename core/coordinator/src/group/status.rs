@@ -35,7 +35,47 @@ pub struct CommittedOffset {
     pub offset: Offset,
 }
 
+/// A committed offset with all that its consumer has said.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoredOffset<'a> {
+    /// Topic; it may be gone.
+    pub topic: &'a str,
+    /// Partition; it may be gone.
+    pub partition: i32,
+    /// Next offset to consume.
+    pub offset: Offset,
+    /// Leader epoch of the last consumed record, or -1.
+    pub leader_epoch: i32,
+    /// The client's own.
+    pub metadata: &'a str,
+    /// Wall clock of the commit, in ms.
+    pub commit_ms: i64,
+}
+
 impl GroupCoordinator {
+    /// The groups behind `after`, or all, in order of their ids, each with its offsets.
+    pub fn stored_offsets(
+        &self,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = (&str, Vec<StoredOffset<'_>>)> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let groups = self.groups.by_id.range::<str, _>((start, Bound::Unbounded));
+        groups.map(|(group_id, _)| {
+            let topics = self.groups.offsets.of_group(group_id).into_iter().flatten();
+            let offsets = topics.flat_map(|(topic, partitions)| {
+                partitions.iter().map(|(partition, value)| StoredOffset {
+                    topic,
+                    partition: *partition,
+                    offset: value.offset,
+                    leader_epoch: value.leader_epoch,
+                    metadata: &value.metadata,
+                    commit_ms: value.commit_ms,
+                })
+            });
+            (&**group_id, offsets.collect())
+        })
+    }
+
     /// All groups behind `after`, or all, in order of their ids. Each is made when it is asked for and
     /// costs as much as it has offsets and members, so a caller that takes some at a time and comes
     /// back with the last id keeps its steps short.

@@ -1,7 +1,7 @@
 //! Settings that the target refuses, ignores, or does not get.
 
 use chronik_model::config::{
-    Effect, UpdateScope, check_dynamic_update, check_topic_update, topic_key,
+    Effect, TopicTiering, UpdateScope, check_dynamic_update, check_topic_update, topic_key,
 };
 
 use super::{Findings, Settings, Survey, Trial};
@@ -47,7 +47,8 @@ const NOTICED_KEYS: [&str; 32] = [
 #[must_use]
 pub fn settings_to_try(settings: &Settings) -> Settings {
     let mut tried = settings.clone();
-    tried.retain(|key, value| key != "max.message.bytes" && check_topic_update(key, value).is_ok());
+    let is_found = |key: &str| key == "max.message.bytes" || key == TopicTiering::KEY;
+    tried.retain(|key, value| !is_found(key) && check_topic_update(key, value).is_ok());
     tried
 }
 
@@ -67,6 +68,12 @@ pub(super) fn of_topics(survey: &Survey, found: &mut Findings) -> String {
                     "schema validation refuses the records of producers unless Chronik has their schemas",
                     "Bring the topic _schemas along, import the schemas, or set registry.url.",
                 )
+            } else if key == TopicTiering::KEY && value == "true" {
+                let advice = survey.words(
+                    "A mirror copies all their records to the disks. Switch tiering on after the promotion.",
+                    "Set chronik.remote.url first, or restore with --unset remote.storage.enable.",
+                );
+                found.warning("topics use tiered storage", advice)
             } else if !survey.is_by_backup {
                 match refusal {
                     Some(error) => found.warning(

@@ -311,11 +311,11 @@ fn every_refused_or_idle_setting_of_a_topic_is_named() {
         change,
         &[
             ("Problem settings", "confluent.tier.enable", &["a", "b"]),
-            ("Problem settings", "tiered storage", &["a", "b"]),
             ("Problem settings", "a conflict", &["b"]),
             ("Warning settings", "schema validation", &["a", "b"]),
             ("Warning settings", "flush.messages", &["a", "b"]),
             ("Warning settings", "preallocate", &["a", "b"]),
+            ("Warning settings", "tiered storage", &["a", "b"]),
         ],
     );
 }

@@ -2,6 +2,7 @@
 
 mod status;
 mod transactions;
+mod upload;
 
 use std::sync::Arc;
 

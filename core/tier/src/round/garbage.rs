@@ -47,6 +47,11 @@ impl Garbage {
         });
     }
 
+    pub(super) fn is_gone(&self) -> bool {
+        let has_swept = self.sweep_at > Mono(0) && self.swept_to.is_none();
+        has_swept && self.spared.is_none() && self.heaps.iter().all(|it| it.dropped.is_empty())
+    }
+
     pub(super) fn wants_floor_above(&self, floor: Stamp) -> bool {
         self.spared.is_some_and(|it| it >= floor) && !mutant!(OrphansStay)
     }

@@ -162,6 +162,8 @@ impl Control {
                 | Message::Published(_)
                 | Message::Suspect(_)
                 | Message::Status(..)
+                | Message::Tier(_)
+                | Message::Remote(_)
                 | Message::Process(_) => {
                     self.hub.carry([message]);
                 }

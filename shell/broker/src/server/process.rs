@@ -328,9 +328,7 @@ impl Process {
                 }
             }
             Order::Drain => self.tell_loops(|| LoopMessage::Drain),
-            // A node that waits for its cluster has none.
-            Order::EndFrontends if self.loops_left == 0 => self.end_links(),
-            Order::EndFrontends => self.tell_loops(|| LoopMessage::Stop),
+            Order::EndFrontends => self.end_frontends(),
             Order::EndJournal => {
                 if let JournalState::Ended(successor) = self.journal {
                     return self.journal_ended(successor);
@@ -339,6 +337,18 @@ impl Process {
                 self.hub.journal.stop();
             }
             Order::End { clean } => self.ended = Some(clean),
+        }
+    }
+
+    fn end_frontends(&mut self) {
+        if let Some(remote) = self.hub.remote.get() {
+            remote.end();
+        }
+        // A node that waits for its cluster has no loops.
+        if self.loops_left == 0 {
+            self.end_links();
+        } else {
+            self.tell_loops(|| LoopMessage::Stop);
         }
     }
 

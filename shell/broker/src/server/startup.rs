@@ -39,6 +39,7 @@ use crate::hub::{Hub, HubEvent, LoopHandle};
 use crate::journal::{Journal, JournalHandle};
 use crate::logging;
 use crate::memory::Memory;
+use crate::remote::Bucket;
 
 /// Requests of one connection that may wait for their replies.
 const MAX_PIPELINED: usize = 256;
@@ -52,6 +53,7 @@ pub(super) struct Startup<'a> {
     pub(super) sockets: Sockets,
     pub(super) stores: Loaded,
     pub(super) logins: logins::Listeners,
+    pub(super) bucket: Option<Bucket>,
     pub(super) clock: Clock,
     pub(super) events_in: Sender<HubEvent>,
     pub(super) events: Receiver<HubEvent>,
@@ -86,6 +88,7 @@ impl Startup<'_> {
             spare,
         );
         let seed = seed(data.incarnation);
+        start_remote(&hub, self.bucket, config, &identity, seed)?;
         let (disk, lock) = data.into_parts();
         let directory = (started.directory, disk);
         let (events, timeout) = (self.events, config.shutdown_timeout);
@@ -133,6 +136,21 @@ impl Startup<'_> {
             _lock: lock,
         }))
     }
+}
+
+/// `seed` comes from the operating system.
+fn start_remote(
+    hub: &Arc<Hub>,
+    bucket: Option<Bucket>,
+    config: &ServerConfig,
+    identity: &Identity,
+    seed: u64,
+) -> Result<(), Failure> {
+    if let Some(bucket) = bucket {
+        let (cluster_id, data_dir) = (identity.cluster_id.clone(), config.data_dir.clone());
+        spawn("remote", bucket.attach(hub, seed, cluster_id, data_dir))?;
+    }
+    Ok(())
 }
 
 fn start_freeze_detector(hub: Arc<Hub>) -> Result<(), Failure> {

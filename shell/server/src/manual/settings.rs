@@ -104,13 +104,14 @@ fn values(key: &ConfigKey) -> String {
 
 /// The sections about brokers, each with how the names of its keys begin.
 #[rustfmt::skip] // A table has one line for each row.
-const SUBJECTS: [(&str, &str); 16] = [
+const SUBJECTS: [(&str, &str); 17] = [
     ("Node and cluster", "broker. chronik.cores chronik.removed. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
     ("Listeners and connections", "advertised. chronik.forwarding. connections. controller.listener. fetch. inter. listener max. security. socket."),
     ("Disk and memory", "chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
     ("New topics and records", "auto.create. compression. default. delete. log.message. message. num."),
     ("Retention and segments", "log.cleanup. log.index. log.retention. log.roll. log.segment."),
     ("Compaction", "log.cleaner."),
+    ("Tiered storage", "chronik.remote. follower.fetch.last. log.local. log.segment.delete. remote."),
     ("Replication and leaders", "auto.leader. chronik.slow. follower. leader. min. replica. unclean."),
     ("Consumer groups and offsets", "group. offset"),
     ("Transactions and producers", "add. producer. transaction"),
@@ -182,5 +183,5 @@ const IDLE: &str = "
 ## Keys without effect
 
 Chronik accepts these keys of Kafka, so that your files and tools keep working. They change nothing. The same holds for `zookeeper.*` and for the keys that only Kafka 3 had.
-The log names those that a broker was started with. Only `remote.storage.enable=true` is refused, because there is no tiered storage.
+The log names those that a broker was started with.
 ";

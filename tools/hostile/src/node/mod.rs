@@ -181,7 +181,7 @@ impl Node {
         match message {
             Message::Shard(shard, input) => self.step_shard(usize::from(shard.0), input),
             Message::Frontend(_, input) => self.step_frontend(input),
-            Message::Status(..) => {}
+            Message::Status(..) | Message::Tier(_) | Message::Remote(_) => {}
             Message::Suspect(node_id) => self.step_frontend(FrontendInput::Suspect(node_id)),
             Message::Published(view) => {
                 self.view = Some(Arc::clone(&view));

@@ -33,7 +33,7 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
     match key {
         // Read and written by hand.
         ApiKey::Produce | ApiKey::Fetch | ApiKey::Search | ApiKey::Restore | ApiKey::Turn => {}
-        ApiKey::Mirror | ApiKey::Handover | ApiKey::Registry => {}
+        ApiKey::Mirror | ApiKey::Handover | ApiKey::Registry | ApiKey::Remote => {}
         ApiKey::WriteTxnMarkers => super::markers::exercise(cluster, version),
         // `groups` and `offsets` go through all their versions.
         ApiKey::OffsetCommit

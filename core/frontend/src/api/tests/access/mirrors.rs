@@ -1,10 +1,11 @@
-//! The steps of Mirror and Handover: their bytes, and the right that each needs.
+//! The steps of Mirror, Handover and Remote: their bytes, and the right that each needs.
 
 use chronik_model::codec::field::Field;
 use chronik_model::rights::Operation::{Alter, Describe};
 use chronik_model::{Offset, ProducerEpoch, ProducerId};
 use chronik_protocol::own::handover::*;
 use chronik_protocol::own::mirror::{MirrorChange, MirrorRequest};
+use chronik_protocol::own::remote::RemoteRequest;
 
 use super::*;
 
@@ -61,6 +62,7 @@ fn reading_needs_describe_on_the_cluster_and_writing_needs_alter() {
     let of_mirror = |step: MirrorRequest| (ApiKey::Mirror, step.encode());
     let of_handover = |step: HandoverRequest| (ApiKey::Handover, step.encode());
     let change = MirrorRequest::Change(MirrorChange::default());
+    let recovery = RemoteRequest::Recover(chronik_model::tier::Recovery::Begin);
     for ((key, body), only_reads) in [
         (of_mirror(MirrorRequest::Describe(Vec::new())), true),
         (of_mirror(MirrorRequest::Ends(Vec::new())), true),
@@ -69,6 +71,8 @@ fn reading_needs_describe_on_the_cluster_and_writing_needs_alter() {
         (of_handover(handover(HandoverStep::List)), true),
         (of_handover(groups()), false),
         (of_handover(producers()), false),
+        ((ApiKey::Remote, RemoteRequest::Describe.encode()), true),
+        ((ApiKey::Remote, recovery.encode()), false),
     ] {
         let request = samples::raw(crate::api::find(key.code()).unwrap(), &body);
         // A user of that name is not the node's own principal.

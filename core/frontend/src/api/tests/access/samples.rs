@@ -88,6 +88,7 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::Turn => return Some(raw(row, &TurnRequest { node_id: chronik_model::NodeId(1), step: TurnStep::Wait }.encode())),
         ApiKey::Handover => return Some(raw(row, &HandoverRequest { mirror: "m".into(), step: HandoverStep::List }.encode())),
         ApiKey::Registry => return Some(raw(row, &RegistryRequest::End.encode())),
+        ApiKey::Remote => return Some(raw(row, &chronik_protocol::own::remote::RemoteRequest::Describe.encode())),
         ApiKey::DescribeAcls => ask!(DescribeAclsRequest),
         ApiKey::CreateAcls => ask!(CreateAclsRequest, creations: one()),
         ApiKey::DeleteAcls => ask!(DeleteAclsRequest, filters: one()),

@@ -1,0 +1,68 @@
+//! Switching the tiering of a topic on and off.
+//!
+//! The entry that switches it off also empties its heads. Their leaders sweep once that is published, and then the heads are
+//! forgotten. A topic is not tiered again before that, so a head always continues the local logs.
+
+use chronik_model::config::{Layers, TopicTiering};
+use chronik_model::{ErrorCode, Form, TopicName};
+
+use super::TierRecord;
+use crate::configs::NO_CONFIGS;
+use crate::image::{ConfigMap, MetadataImage, TopicImage};
+use crate::record::MetadataRecord;
+use crate::request::RequestError;
+use crate::request_codec::TIER;
+
+/// Checks a topic that is created with these overrides, or gets them while it is not tiered.
+pub(crate) fn check_new(
+    image: &MetadataImage,
+    name: &TopicName,
+    configs: &ConfigMap,
+) -> Result<(), RequestError> {
+    if !TopicTiering::is_on(configs) {
+        return Ok(());
+    }
+    let allowed = (image.level()).allows(TopicTiering::KEY, Form::Question(TIER).level());
+    allowed.map_err(invalid)?;
+    if name.is_internal() {
+        return Err(refusal(&format!("{name} is an internal topic")));
+    }
+    Ok(())
+}
+
+/// Checks that `topic` may get the overrides `after`. The result is the record that goes with them.
+pub(crate) fn alter(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    after: &ConfigMap,
+) -> Result<Option<MetadataRecord>, RequestError> {
+    let has_heads = || topic.identities().any(|it| image.heads(it).is_some());
+    match [&topic.configs, after].map(TopicTiering::is_on) {
+        [false, true] => {
+            check_new(image, &topic.name, after)?;
+            if topic.is_mirrored() {
+                return Err(refusal("the topic follows a mirror: promote it first"));
+            }
+            if has_heads() {
+                let why = "the topic's old objects are still being deleted: try again in a minute";
+                return Err(refusal(why));
+            }
+            Ok(None)
+        }
+        [true, false] => {
+            let layers = Layers::of_static(NO_CONFIGS);
+            let allowed = TopicTiering::check_change(&topic.configs, after, &layers);
+            allowed.map_err(|error| invalid(error.to_string()))?;
+            Ok(has_heads().then_some(MetadataRecord::Tier(TierRecord::Emptied(topic.id))))
+        }
+        [false, false] | [true, true] => Ok(None),
+    }
+}
+
+fn refusal(why: &str) -> RequestError {
+    invalid(format!("{} can not be true: {why}", TopicTiering::KEY))
+}
+
+fn invalid(message: String) -> RequestError {
+    RequestError::new(ErrorCode::InvalidConfig, message)
+}

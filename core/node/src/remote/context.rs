@@ -1,0 +1,214 @@
+//! What the parts of the remote machine share: one outbox, who waits for which token, and the ways to other machines.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_controller::{ControllerRequest, TierRequest};
+use chronik_messages::{
+    Asker, ClusterView, Message, Order, QuorumInput, Severity, ShardId, ShardInput, TierInput,
+};
+use chronik_model::rng::Rng;
+use chronik_model::tier::Refusal;
+use chronik_model::{Mono, Now, TopicPartition};
+use chronik_status::StoreRequests;
+use chronik_tier::ask::{Ask, Reply};
+use chronik_tier::{ObjectData, ObjectDone, ObjectError, ObjectOp, Outbox, Token};
+
+use super::{RemoteConfig, RemoteOutput};
+
+/// Catalogs, and rounds that are in a hurry, follow each other after this part of the task interval.
+const HURRIED_SHARE: u32 = 16;
+/// The log gets at most one warning in this time. An outage fails the rounds of all partitions.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A job, which waits for one token at a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Owner {
+    Admission,
+    Round(TopicPartition),
+    Publisher,
+    Base(TopicPartition),
+    Groups,
+}
+
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) config: RemoteConfig,
+    pub(super) outbox: Outbox,
+    /// One entry for each job that waits.
+    pub(super) owners: BTreeMap<Token, Owner>,
+    pub(super) rng: Rng,
+    /// This node has read the cluster's catalog, and no foreign one has stopped the cluster.
+    pub(super) is_admitted: bool,
+    pub(super) requests: StoreRequests,
+    /// When the metadata is looked through next.
+    pub(super) look_at: Option<Mono>,
+    looked_at: Option<Mono>,
+    quiet_until: Mono,
+}
+
+/// All that a part may touch beside itself, for one step.
+pub(super) struct Context<'a> {
+    pub(super) now: Now,
+    pub(super) view: &'a ClusterView,
+    pub(super) shared: &'a mut Shared,
+    pub(super) out: &'a mut RemoteOutput,
+}
+
+impl Shared {
+    pub(super) fn new(config: RemoteConfig) -> Self {
+        Self {
+            rng: Rng::new(config.seed),
+            config,
+            outbox: Outbox::default(),
+            owners: BTreeMap::new(),
+            is_admitted: false,
+            requests: StoreRequests::default(),
+            look_at: None,
+            looked_at: None,
+            quiet_until: Mono(0),
+        }
+    }
+
+    pub(super) fn count_answer(&mut self, done: &ObjectDone) {
+        match &done.result {
+            Ok(ObjectData::Bytes(bytes)) => self.requests.read_bytes += bytes.len() as u64,
+            Err(ObjectError::Denied(_) | ObjectError::Failed(_)) => self.requests.failed += 1,
+            Ok(_) | Err(ObjectError::Absent | ObjectError::Exists) => {}
+        }
+    }
+}
+
+impl Context<'_> {
+    /// Sends what the last step of `owner` wants of the store. What it wants of the node is the result.
+    pub(super) fn post(&mut self, owner: Owner) -> Option<(Token, Ask)> {
+        let outbox = &mut self.shared.outbox;
+        assert!(
+            outbox.objects.len() + outbox.asks.len() <= 1,
+            "a job waits for one thing at a time"
+        );
+        let ask = outbox.asks.pop();
+        let of_store = outbox.objects.first().map(|it| it.token);
+        if let Some(token) = of_store.or_else(|| Some(ask.as_ref()?.0)) {
+            self.disown(owner);
+            self.shared.owners.insert(token, owner);
+        }
+        self.send_requests();
+        ask
+    }
+
+    /// `owner` waits for nothing any more.
+    pub(super) fn disown(&mut self, owner: Owner) {
+        self.shared.owners.retain(|_, known| *known != owner);
+    }
+
+    pub(super) fn send_requests(&mut self) {
+        let counts = &mut self.shared.requests;
+        for request in self.shared.outbox.objects.drain(..) {
+            match &request.op {
+                ObjectOp::Put { bytes, .. } | ObjectOp::PutNew { bytes, .. } => {
+                    counts.puts += 1;
+                    counts.written_bytes += bytes.len() as u64;
+                }
+                ObjectOp::Get { .. } => counts.gets += 1,
+                ObjectOp::List { .. } => counts.lists += 1,
+                ObjectOp::Delete { .. } => counts.deletes += 1,
+            }
+            self.out.objects.push(request);
+        }
+    }
+
+    pub(super) fn ask_controller(&mut self, token: Option<Token>, request: TierRequest) {
+        let asker = token.map_or(Asker::Nobody, Asker::Remote);
+        let request = ControllerRequest::Tier(request);
+        let input = QuorumInput::Request { asker, request };
+        self.out.messages.push(Message::Quorum(input));
+    }
+
+    /// The answer to a request that the controller has granted, once the view shows that.
+    pub(super) fn state_for(&self, token: Token) -> Reply {
+        let image = &self.view.image;
+        let Some(Owner::Round(partition)) = self.shared.owners.get(&token) else {
+            return Reply::Catalogs(image.catalogs().clone());
+        };
+        // Without heads the topic is deleted.
+        let heads = image.heads(*partition).map(|it| Box::new(*it));
+        heads.map_or(Reply::Refused(Refusal::NotLeader), Reply::Heads)
+    }
+
+    pub(super) fn tell_shard(&mut self, shard: ShardId, input: TierInput) {
+        let input = ShardInput::Tier(Box::new(input));
+        self.out.messages.push(Message::Shard(shard, input));
+    }
+
+    pub(super) fn tell_shard_of(&mut self, partition: TopicPartition, input: TierInput) {
+        let shard = ShardId::of(partition, self.shared.config.shard_count);
+        self.tell_shard(shard, input);
+    }
+
+    pub(super) fn tell_shards(&mut self, input: impl Fn() -> TierInput) {
+        for shard in 0..self.shared.config.shard_count {
+            self.tell_shard(ShardId(shard), input());
+        }
+    }
+
+    pub(super) fn log(&mut self, severity: Severity, line: String) {
+        let order = Order::Tell(severity, line);
+        self.out.messages.push(Message::Process(order));
+    }
+
+    pub(super) fn warn(&mut self, line: &str) {
+        if self.shared.quiet_until <= self.now.mono {
+            self.shared.quiet_until = self.now.mono + WARNING_INTERVAL;
+            self.log(Severity::Warning, line.to_owned());
+        }
+    }
+
+    /// `remote.log.manager.task.interval.ms`.
+    pub(super) const fn interval(&self) -> Duration {
+        self.view.broker.remote.task_interval
+    }
+
+    /// The least time between two catalogs, and between two rounds of a partition.
+    pub(super) fn gap(&self) -> Duration {
+        self.interval() / HURRIED_SHARE
+    }
+
+    /// When work is tried again that has failed so often in a row.
+    pub(super) fn retry_at(&self, failures: u32) -> Mono {
+        let pause = (self.gap()).saturating_mul(1 << failures.saturating_sub(1).min(8));
+        self.now.mono + pause.min(self.interval())
+    }
+
+    /// A time in the last quarter of `interval` from now, so that work which began together spreads.
+    pub(super) fn spread(&mut self, interval: Duration) -> Mono {
+        let share = u32::try_from(self.shared.rng.below(256)).unwrap_or(0);
+        self.now.mono + interval.saturating_sub(interval / 1024 * share)
+    }
+
+    /// Has the metadata looked through at `at`, or when the gap since the last look is over.
+    pub(super) fn look_again(&mut self, at: Mono) {
+        let earliest = self.shared.looked_at.map(|it| it + self.gap());
+        let at = earliest.map_or(at, |earliest| at.max(earliest));
+        self.shared.look_at = Some(self.shared.look_at.map_or(at, |known| known.min(at)));
+    }
+
+    /// Whether a look is due. The caller takes it.
+    pub(super) fn takes_look(&mut self) -> bool {
+        let now = self.now.mono;
+        let is_due = self.shared.look_at.take_if(|at| *at <= now).is_some();
+        if is_due {
+            self.shared.looked_at = Some(now);
+        }
+        is_due
+    }
+
+    /// A partition as operators name it.
+    pub(super) fn name_of(&self, partition: TopicPartition) -> String {
+        let index = partition.partition.0;
+        match self.view.image.topic(partition.topic_id) {
+            Some(topic) => format!("{}-{index}", topic.name),
+            None => format!("{}-{index}", partition.topic_id),
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! The shards' reads from the bucket, under `remote.log.manager.fetch.max.bytes.per.second`.
+//!
+//! A reader that is over the rate is told to wait, as for a load. When the debt is gone, each that waits gets one read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use chronik_messages::{BucketReads, ShardId, TierInput};
+use chronik_model::Mono;
+use chronik_tier::ObjectDone;
+use chronik_tier::reads::{Limits, Outcome, Reads, Seat, Wanted};
+
+use super::context::Context;
+use super::rate::Rate;
+
+/// Passes that readers have not used are dropped beyond this number.
+const MAX_PASSES: usize = 100_000;
+
+#[derive(Debug)]
+pub(super) struct Reading {
+    reads: Reads,
+    rate: Rate,
+    throttled: BTreeSet<Seat>,
+    /// Readers that have waited for the rate. Otherwise the first to come back would take all of it.
+    passes: BTreeSet<Seat>,
+    resume_at: Option<Mono>,
+}
+
+impl Reading {
+    pub(super) fn new(limits: Limits) -> Self {
+        Self {
+            reads: Reads::new(limits),
+            rate: Rate::default(),
+            throttled: BTreeSet::new(),
+            passes: BTreeSet::new(),
+            resume_at: None,
+        }
+    }
+
+    pub(super) fn read(&mut self, reads: &BucketReads, cx: &mut Context<'_>) {
+        let (now, limit) = (cx.now.mono, cx.view.broker.remote.fetch_bytes_per_second);
+        let outcomes = reads.serve(|seat, head, wanted| {
+            let waits = matches!(wanted, Wanted::Batches { .. })
+                && self.rate.blocks_until(now, limit).is_some()
+                && !self.passes.contains(&seat);
+            if waits {
+                self.throttled.insert(seat);
+                return Outcome::Loading;
+            }
+            let outcome = (self.reads).read(now, seat, head, wanted, &mut cx.shared.outbox);
+            if let Outcome::Batches { pieces, .. } = &outcome {
+                let bytes: usize = pieces.iter().map(Bytes::len).sum();
+                self.rate.charge(now, limit, bytes as u64);
+                self.passes.remove(&seat);
+            }
+            outcome
+        });
+        cx.send_requests();
+        cx.tell_shard(reads.shard, TierInput::Read(reads.number, outcomes));
+    }
+
+    pub(super) fn step(&mut self, done: Option<ObjectDone>, cx: &mut Context<'_>) {
+        self.reads.step(cx.now.mono, done, &mut cx.shared.outbox);
+        cx.send_requests();
+    }
+
+    pub(super) fn forget(&mut self, client: u64, cx: &mut Context<'_>) {
+        self.throttled.retain(|seat| seat.client != client);
+        self.passes.retain(|seat| seat.client != client);
+        (self.reads).forget(cx.now.mono, client, &mut cx.shared.outbox);
+        cx.send_requests();
+    }
+
+    /// Tells the shards whose readers can go on.
+    pub(super) fn go_on(&mut self, cx: &mut Context<'_>) {
+        let mut woken = self.reads.take_woken();
+        let limit = cx.view.broker.remote.fetch_bytes_per_second;
+        let blocked = self.rate.blocks_until(cx.now.mono, limit);
+        self.resume_at = blocked.filter(|_| !self.throttled.is_empty());
+        if blocked.is_none() && !self.throttled.is_empty() {
+            if self.passes.len() > MAX_PASSES {
+                self.passes.clear();
+            }
+            woken.extend(&self.throttled);
+            self.passes.append(&mut self.throttled);
+        }
+        let mut by_shard = BTreeMap::<ShardId, Vec<Seat>>::new();
+        for seat in woken {
+            let shard = ShardId::of(seat.partition, cx.shared.config.shard_count);
+            by_shard.entry(shard).or_default().push(seat);
+        }
+        for (shard, seats) in by_shard {
+            cx.tell_shard(shard, TierInput::Woken(seats));
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        let loads = self.reads.deadline();
+        loads.into_iter().chain(self.resume_at).min()
+    }
+
+    pub(super) const fn held_bytes(&self) -> u64 {
+        self.reads.held_bytes()
+    }
+}

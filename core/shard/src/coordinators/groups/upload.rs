@@ -1,0 +1,52 @@
+//! The committed offsets of one coordinator, for the bucket.
+
+use chronik_coordinator::StoredOffset;
+use chronik_messages::{GroupsPage, Leadership};
+use chronik_model::{LeaderEpoch, PartitionIndex};
+use chronik_tier::catalog::CommittedOffset;
+use chronik_tier::format::Many;
+
+use crate::Shard;
+use crate::coordinators::State;
+
+/// A page ends with the group that brings it to so many groups and offsets.
+const PAGE_WEIGHT: usize = 1000;
+
+impl Shard {
+    /// The next groups behind `after`; `None` unless the coordinator of this epoch answers.
+    pub(crate) fn groups_page(
+        &self,
+        leadership: Leadership,
+        after: Option<&str>,
+    ) -> Option<GroupsPage> {
+        let slot = self.replicas.slot_of(leadership.partition)?;
+        let hosted = self.coordinators.groups.hosted.get(&slot)?;
+        if hosted.state != State::Ready || hosted.leader_epoch != leadership.epoch {
+            return None;
+        }
+        let (mut page, mut weight) = (GroupsPage::default(), 0);
+        for (group_id, offsets) in hosted.machine.stored_offsets(after) {
+            weight += 1 + offsets.len();
+            if !offsets.is_empty() {
+                let offsets = offsets.into_iter().map(committed).collect();
+                page.groups.push((group_id.to_owned(), Many(offsets)));
+            }
+            if weight >= PAGE_WEIGHT {
+                page.after = Some(group_id.to_owned());
+                break;
+            }
+        }
+        Some(page)
+    }
+}
+
+fn committed(stored: StoredOffset<'_>) -> CommittedOffset {
+    CommittedOffset {
+        topic: stored.topic.to_owned(),
+        partition: PartitionIndex(stored.partition),
+        offset: stored.offset,
+        leader_epoch: LeaderEpoch(stored.leader_epoch),
+        metadata: stored.metadata.to_owned(),
+        committed_ms: stored.commit_ms,
+    }
+}

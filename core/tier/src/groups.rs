@@ -1,0 +1,51 @@
+//! Writing the committed offsets of one coordinator's groups. A reader takes the highest epoch of each partition that is whole.
+
+use chronik_model::codec::field::Field;
+use chronik_model::{LeaderEpoch, PartitionIndex};
+
+use crate::catalog::GroupOffsets;
+use crate::format::{MAX_SEALED_BYTES, Sealed};
+use crate::job::{Failure, Job};
+use crate::name;
+use crate::object::Patience;
+
+/// Objects of earlier coordinators that one write deletes.
+const LISTED_WRITERS: usize = 100;
+
+/// Tells offsets from others, whenever they were collected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Fingerprint(u32);
+
+/// Writes `offsets` for the leader of a partition of `__consumer_offsets`, and then deletes those of earlier epochs.
+/// It makes no request if they are those that this leader has `written` before.
+#[must_use]
+pub fn write(
+    (partition, epoch): (PartitionIndex, LeaderEpoch),
+    offsets: GroupOffsets,
+    written: Option<Fingerprint>,
+    patience: Patience,
+) -> Job<Result<Fingerprint, Failure>> {
+    Job::new(patience, async move |io| {
+        let fingerprint = Fingerprint(crc32c::crc32c(&offsets.groups.encode()));
+        if written == Some(fingerprint) {
+            return Ok(fingerprint);
+        }
+        let (own, bytes) = (name::of_groups(partition, epoch), offsets.seal());
+        drop(offsets);
+        if bytes.len() as u64 > u64::from(MAX_SEALED_BYTES) {
+            let why = format!("{own} would have {} bytes, which is too many", bytes.len());
+            return Err(Failure::Host(why));
+        }
+        io.put_and_compare(&own, &bytes).await?;
+        if written.is_none() {
+            let after = own.split('.').next().unwrap_or_default();
+            for object in io.list(name::GROUPS, after, LISTED_WRITERS).await? {
+                let writer = name::groups_writer(&object.name);
+                if writer.is_some_and(|it| it.0 == partition && it.1 < epoch) {
+                    io.delete(object.name).await?;
+                }
+            }
+        }
+        Ok(fingerprint)
+    })
+}

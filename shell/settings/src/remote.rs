@@ -1,0 +1,267 @@
+//! The bucket of tiered storage: `chronik.remote.url`, or the keys of a plug-in for Kafka.
+//!
+//! Earlier versions took those keys without effect. So keys of a plug-in that name no usable bucket do not stop a start: the
+//! node warns, and has none.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::settings::Settings;
+use crate::{ConfigFailure, ServerConfig, parsed};
+
+const URL: &str = "chronik.remote.url";
+const ENABLE: &str = "remote.log.storage.system.enable";
+const CLASS: &str = "remote.log.storage.manager.class.name";
+const AIVEN: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
+
+/// Where the bucket is, and as whom to ask it. AWS's environment variables give what is `None` here.
+#[derive(Clone, PartialEq, Eq)]
+pub struct BucketConfig {
+    /// `s3://BUCKET/PREFIX`, or a directory.
+    pub url: String,
+    /// The address of a server that is not AWS's.
+    pub endpoint: Option<String>,
+    /// The region of the bucket.
+    pub region: Option<String>,
+    /// The access key id, and its secret.
+    pub keys: Option<(String, String)>,
+    /// `chronik.remote.credentials=platform`.
+    pub may_ask_platform: bool,
+    /// `chronik.remote.memory.bytes`.
+    pub memory_bytes: u64,
+    /// The keys of a plug-in have named it, and not `chronik.remote.url`.
+    pub is_of_plugin: bool,
+}
+
+/// What the settings say about a bucket.
+#[derive(Debug, Default)]
+pub(super) struct Remote {
+    pub(super) bucket: Option<BucketConfig>,
+    pub(super) warning: Option<String>,
+}
+
+/// The keys below `remote.log.storage.manager.impl.prefix`.
+struct Plugin<'a> {
+    settings: &'a Settings,
+    prefix: &'a str,
+}
+
+impl Remote {
+    /// Of settings that were checked. `failure` gets what is wrong beside `chronik.remote.url`.
+    pub(super) fn of(settings: &Settings, failure: &mut ConfigFailure) -> Self {
+        let own = settings.get(URL).filter(|it| !it.value.is_empty());
+        let is_on = (settings.text(ENABLE)).map(|it| it.eq_ignore_ascii_case("true"));
+        if !is_on.unwrap_or_else(|| own.is_some()) {
+            let warning = own.map(|_| without_bucket(&format!("{ENABLE} is false")));
+            return Self {
+                bucket: None,
+                warning,
+            };
+        }
+        let prefix = settings.text("remote.log.storage.manager.impl.prefix");
+        let prefix = prefix.unwrap_or("rsm.config.");
+        let plugin = Plugin { settings, prefix };
+        let url = own.map_or_else(|| plugin.url(), |it| Ok(it.value.clone()));
+        match (url.and_then(|url| plugin.bucket(url, own.is_none())), own) {
+            (Ok(bucket), _) => Self {
+                bucket: Some(bucket),
+                warning: None,
+            },
+            (Err(why), Some(own)) => {
+                failure.add(own.problem(&why));
+                Self::default()
+            }
+            (Err(why), None) => Self {
+                bucket: None,
+                warning: Some(without_bucket(&why)),
+            },
+        }
+    }
+
+    /// Tells the machines whether there is a bucket.
+    pub(super) fn add_to(&self, values: &mut BTreeMap<String, String>) {
+        if self.bucket.is_some() || values.contains_key(ENABLE) {
+            values.insert(ENABLE.to_owned(), self.bucket.is_some().to_string());
+        }
+    }
+}
+
+impl ServerConfig {
+    /// Goes on without the bucket, which can not be opened for this reason. The result is the warning.
+    pub fn give_up_bucket(&mut self, why: &str) -> String {
+        self.bucket = None;
+        Remote::default().add_to(&mut self.static_broker);
+        without_bucket(why)
+    }
+}
+
+impl Plugin<'_> {
+    fn text(&self, name: &str) -> Option<&str> {
+        self.settings.text(&format!("{}{name}", self.prefix))
+    }
+
+    fn needed(&self, name: &str) -> Result<&str, String> {
+        let missing = || format!("{}{name} is not set", self.prefix);
+        self.text(name).ok_or_else(missing)
+    }
+
+    fn url(&self) -> Result<String, String> {
+        match self.settings.text(CLASS) {
+            Some(AIVEN) => self.url_of_aiven(),
+            Some(class) if simple_name(class) == "LocalTieredStorage" => {
+                self.needed("dir").map(str::to_owned)
+            }
+            Some(_) => Err(format!(
+                "{CLASS} is neither Aiven's plug-in nor LocalTieredStorage. Set {URL}"
+            )),
+            None => Err(format!("{URL} is not set")),
+        }
+    }
+
+    fn url_of_aiven(&self) -> Result<String, String> {
+        const BACKEND: &str = "storage.backend.class";
+        let top = match simple_name(self.needed(BACKEND)?) {
+            "S3Storage" => format!("s3://{}", self.needed("storage.s3.bucket.name")?),
+            "GcsStorage" => format!("gs://{}", self.needed("storage.gcs.bucket.name")?),
+            "AzureBlobStorage" => format!("az://{}", self.needed("storage.azure.container.name")?),
+            "FileSystemStorage" => self.needed("storage.root")?.to_owned(),
+            _ => return Err(format!("{}{BACKEND} is unknown. Set {URL}", self.prefix)),
+        };
+        match self
+            .text("key.prefix")
+            .unwrap_or_default()
+            .trim_matches('/')
+        {
+            "" => Ok(top),
+            folder => Ok(format!("{}/{folder}", top.trim_end_matches('/'))),
+        }
+    }
+
+    fn bucket(&self, url: String, is_of_plugin: bool) -> Result<BucketConfig, String> {
+        const KEYS: [&str; 2] = ["storage.aws.access.key.id", "storage.aws.secret.access.key"];
+        let encrypts = self.text("encryption.enabled");
+        if encrypts.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+            return Err(format!(
+                "{}encryption.enabled is true, and Chronik does not encrypt objects. Let the store encrypt them, and remove that key",
+                self.prefix
+            ));
+        }
+        let has_keys = KEYS.iter().any(|name| self.text(name).is_some());
+        let [id, secret] = KEYS.map(|name| self.needed(name).map(str::to_owned));
+        let settings = self.settings;
+        Ok(BucketConfig {
+            url,
+            endpoint: self.text("storage.s3.endpoint.url").map(str::to_owned),
+            region: self.text("storage.s3.region").map(str::to_owned),
+            keys: if has_keys { Some((id?, secret?)) } else { None },
+            may_ask_platform: settings.text_or_default("chronik.remote.credentials") == "platform",
+            memory_bytes: parsed(settings, "chronik.remote.memory.bytes").unwrap_or_default(),
+            is_of_plugin,
+        })
+    }
+}
+
+impl fmt::Debug for BucketConfig {
+    /// Leaves the keys out.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "BucketConfig({})", self.url)
+    }
+}
+
+fn simple_name(class: &str) -> &str {
+    class.rsplit('.').next().unwrap_or(class)
+}
+
+fn without_bucket(why: &str) -> String {
+    format!("this node has no bucket, so it tiers no topic: {why}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ServerFlags, load_from};
+
+    const OF_AIVEN: &str = "
+        remote.log.storage.system.enable=true
+        remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager
+        remote.log.storage.manager.class.path=/plugins/*
+        rlmm.config.remote.log.metadata.topic.replication.factor=1
+        rsm.config.chunk.size=4194304
+        rsm.config.key.prefix=kafka/
+        rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.s3.S3Storage
+        rsm.config.storage.s3.bucket.name=records
+        rsm.config.storage.s3.region=eu-west-1
+        rsm.config.storage.s3.endpoint.url=http://127.0.0.1:9000
+        rsm.config.storage.aws.access.key.id=id
+        rsm.config.storage.aws.secret.access.key=hunter2
+    ";
+
+    fn load(text: &str) -> Result<ServerConfig, ConfigFailure> {
+        let flags = ServerFlags {
+            config: Some("server.properties".into()),
+            ..ServerFlags::default()
+        };
+        load_from(&flags, &[], &|path| match path.to_str() {
+            Some("server.properties") => Ok(text.into()),
+            _ => Err(std::io::ErrorKind::NotFound.into()),
+        })
+    }
+
+    /// The address of the bucket, or the warning.
+    fn check(text: &str, expected: Result<&str, &str>) {
+        let config = load(text).unwrap();
+        let told = config.static_broker.get(ENABLE).map(String::as_str);
+        assert_eq!(told == Some("true"), expected.is_ok(), "{text}");
+        assert_eq!(config.bucket.as_ref().map(|it| &*it.url), expected.ok());
+        let warnings = config.warnings.concat();
+        assert_eq!(warnings.contains("no bucket"), expected.is_err(), "{text}");
+        assert!(
+            warnings.contains(expected.err().unwrap_or("")),
+            "{warnings}"
+        );
+    }
+
+    #[test]
+    fn a_node_has_no_bucket_unless_it_is_told() {
+        let config = load("").unwrap();
+        assert_eq!(
+            (config.bucket, config.static_broker.get(ENABLE)),
+            (None, None)
+        );
+        check("chronik.remote.url=/mnt/b", Ok("/mnt/b"));
+        check(&format!("{URL}=/mnt/b\n{ENABLE}=false"), Err("is false"));
+    }
+
+    #[test]
+    fn a_file_for_aivens_plugin_names_the_bucket() {
+        let bucket = load(OF_AIVEN).unwrap().bucket.unwrap();
+        let expected = BucketConfig {
+            url: "s3://records/kafka".to_owned(),
+            endpoint: Some("http://127.0.0.1:9000".to_owned()),
+            region: Some("eu-west-1".to_owned()),
+            keys: Some(("id".to_owned(), "hunter2".to_owned())),
+            may_ask_platform: false,
+            memory_bytes: 64 << 20,
+            is_of_plugin: true,
+        };
+        assert_eq!(bucket, expected);
+        assert!(!format!("{bucket:?}").contains("hunter2"));
+        check(&format!("{OF_AIVEN}{URL}=s3://other"), Ok("s3://other"));
+        let local = "org.apache.kafka.server.log.remote.storage.LocalTieredStorage";
+        let of_kafka = format!("{ENABLE}=true\n{CLASS}={local}\nrsm.config.dir=/mnt/b");
+        check(&of_kafka, Ok("/mnt/b"));
+    }
+
+    #[test]
+    fn keys_of_a_plugin_that_can_not_be_followed_do_not_stop_a_start() {
+        check(&format!("{ENABLE}=true"), Err("chronik.remote.url is not"));
+        check(&format!("{ENABLE}=true\n{CLASS}=a.B"), Err("is neither"));
+        let without = |name: &str| OF_AIVEN.replace(name, "other");
+        check(&without("bucket.name"), Err("s3.bucket.name is not set"));
+        check(&without("secret.access"), Err("secret.access.key is not"));
+        let encrypted = format!("{OF_AIVEN}rsm.config.encryption.enabled=true\n");
+        check(&encrypted, Err("does not encrypt"));
+        let refused = load(&format!("{encrypted}{URL}=s3://other")).unwrap_err();
+        assert!(refused.to_string().contains("does not encrypt"));
+    }
+}
