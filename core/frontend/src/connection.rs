@@ -50,6 +50,8 @@ pub(crate) struct Connection {
     pub(super) refusals: Option<Box<Refusals>>,
     /// Set once a follower has opened a fetch session here.
     pub(super) follower: Option<Box<FollowerSession>>,
+    /// A shard that has read from the bucket for it. It tells the remote machine when the connection ends.
+    pub(super) bucket_shard: Option<chronik_messages::ShardId>,
     /// Set once there were quotas while it asked.
     pub(super) meter: Option<Box<Meter>>,
     slots: VecDeque<Slot>,
@@ -80,6 +82,7 @@ impl Connection {
             departed: None,
             refusals: None,
             follower: None,
+            bucket_shard: None,
             meter: None,
             slots: VecDeque::new(),
             ready_bytes: 0,

@@ -9,6 +9,7 @@
 //! KIP-320 (leader epochs, v9), KIP-392 (v11; consumers may read from followers), KIP-516
 //! (topic ids, v13), KIP-595 (diverging epochs, v12), KIP-951 (v16).
 
+mod bucket;
 mod follower;
 mod session;
 
@@ -17,8 +18,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_messages::{
-    ConnectionId, FetchPart, FetchParts, FetchedPart, Noted, NotedTraffic, Piece, Pieces, ShardId,
-    ShardRequest, Ticket,
+    ConnectionId, FetchPart, FetchParts, FetchedPart, InBucket, Noted, NotedTraffic, Piece, Pieces,
+    ShardId, ShardRequest, Ticket,
 };
 use chronik_model::rights::Operation::Read;
 use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition};
@@ -73,6 +74,10 @@ pub(crate) struct FetchSlot {
     changes: Option<follower::Changes>,
     /// See [`FetchRequest::is_report`].
     is_report: bool,
+    /// A shard has turned to the bucket for it.
+    reads_bucket: bool,
+    /// No load from the bucket makes it wait any longer.
+    is_wait_final: bool,
     /// Set once it has begun.
     deadline: Option<Mono>,
     shard_count: u16,
@@ -201,6 +206,8 @@ impl Frontend {
             replica,
             changes,
             is_report: fetch.is_report,
+            reads_bucket: false,
+            is_wait_final: false,
             deadline: None,
             shard_count: self.config().shard_count,
             wanted,
@@ -260,7 +267,7 @@ impl Frontend {
             ..next
         };
         if let Some(Slot::Fetch(last)) = self.slot(ticket) {
-            last.max_wait_ms = 0;
+            (last.max_wait_ms, last.is_wait_final) = (0, true);
             if let Some(deadline) = &mut last.deadline {
                 let armed = std::mem::replace(deadline, now.mono);
                 self.disarm(armed, ticket);
@@ -347,11 +354,15 @@ impl Frontend {
         assert!(slot.outstanding > 0, "a shard answers each round once");
         slot.outstanding -= 1;
         for part in parts {
+            slot.reads_bucket |= part.bucket != InBucket::No;
             let place = slot.found.get_mut(part.part as usize);
             let known = place
                 .expect("a shard answers what it was asked")
                 .replace(part);
             assert!(known.is_none(), "one shard answers for each partition");
+        }
+        if slot.reads_bucket && slot.outstanding == 0 {
+            self.wait_for_bucket(now, ticket);
         }
         self.judge(now, ticket, out);
     }

@@ -340,7 +340,8 @@ impl Frontend {
         if let Some((at, request)) = connection.produce_timer {
             self.timers.disarm(at, self.ticket(id, request));
         }
-        for shard in connection.follower.iter().flat_map(|it| it.shards()) {
+        let fed = connection.follower.iter().flat_map(|it| it.shards());
+        for shard in fed.chain(connection.bucket_shard) {
             out.push(FrontendOutput::Shard(
                 shard,
                 ShardRequest::EndSession(self.config.id, id),

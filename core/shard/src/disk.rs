@@ -108,7 +108,7 @@ impl Shard {
                 self.reads.range_found(replicas, ticket, range, found, out);
             }
             Some(Completion::Timestamp { ticket, result }) => {
-                self.lookups.done(ticket, result, out);
+                self.lookups.done(&self.replicas, ticket, result, out);
             }
             Some(Completion::Replaced { ticket, result }) => {
                 let (metadata, store) = (&mut self.metadata, &mut self.replicas.store);

@@ -21,7 +21,11 @@ impl Shard {
             let bound = self.prepare(now, part, fetch, &mut fetched, out);
             let replicas = &mut self.replicas;
             replicas.count_read(part.partition, &fetched);
-            self.reads.read(replicas, &mut round, part, fetched, bound);
+            if self.tiering.has(part.partition) {
+                self.read_tiered(&mut round, part, fetched, bound, out);
+            } else {
+                self.reads.read(replicas, &mut round, part, fetched, bound);
+            }
         }
         self.reads.end(&self.replicas, round, out);
     }

@@ -45,7 +45,10 @@ impl Replicas {
         }
         (fetched.high_watermark, fetched.log_start) = (log.high_watermark(), log.log_start);
         fetched.last_stable = log.last_stable_offset(fetched.high_watermark);
-        if (log.local_start..=log.log_end).contains(&part.offset) {
+        let is_evicted = (log.log_start..log.local_start).contains(&part.offset);
+        if (log.local_start..=log.log_end).contains(&part.offset)
+            || (is_evicted && self.head(part.partition).is_some())
+        {
             return Ok(fetched.high_watermark);
         }
         // A consumer that takes this node for the leader would reset its position, which the leader may well have.

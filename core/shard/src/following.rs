@@ -232,7 +232,11 @@ impl Shard {
 /// It need not repeat a high watermark or a refusal. Returns whether anything is left.
 fn keep_unrepeated(found: &mut ReplicaRecords) -> bool {
     found.records.clear();
-    found.diverging.is_none() && found.error_code != ErrorCode::OffsetOutOfRange.code()
+    let resets = [
+        ErrorCode::OffsetOutOfRange,
+        ErrorCode::OffsetMovedToTieredStorage,
+    ];
+    found.diverging.is_none() && !resets.map(ErrorCode::code).contains(&found.error_code)
 }
 
 /// What a Fetch says of a log. `None` while a new log start is on its way to the disk.

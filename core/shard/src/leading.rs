@@ -134,6 +134,7 @@ impl Shard {
             self.leading.replicated -= usize::from(led.replica.has_followers());
             led.refuse_waiting(error, out);
             self.refuse_waits(partition, error, out);
+            self.end_rounds(partition, error, out);
             self.wake_followers(partition, out);
             self.leading.restless.remove(&partition);
         }

@@ -30,6 +30,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod tiering;
 mod transactions;
 mod wall_clock;
 
@@ -66,6 +67,7 @@ use replicas::Replicas;
 pub use replicas::Traffic;
 use resignation::Resignations;
 use stopwatch::Stopwatch;
+use tiering::Tiering;
 use transactions::TxnTraffic;
 
 /// How a shard is set up.
@@ -118,6 +120,7 @@ impl ShardOutputs {
             | Asker::Shard(_)
             | Asker::Quorum
             | Asker::Node(_)
+            | Asker::Remote(_)
             | Asker::Nobody => {
                 panic!("{asker:?} asks the controller only")
             }
@@ -156,6 +159,7 @@ pub struct Shard {
     flushing: bool,
     trimming: bool,
     maintenance: Maintenance,
+    tiering: Tiering,
 }
 
 impl Shard {
@@ -199,6 +203,7 @@ impl Shard {
             flushing: false,
             trimming: false,
             maintenance: Maintenance::new(config.count),
+            tiering: Tiering::default(),
         }
     }
 
@@ -254,6 +259,7 @@ impl Shard {
             ShardInput::RetryWrites => self.replicas.store.retry_writes(),
             ShardInput::ProducerIds(ids) => self.coordinators.take_producer_ids(now, ids),
             ShardInput::Awaits(node_id) => self.look_for_waits(now.mono, node_id, out),
+            ShardInput::Tier(input) => self.step_tiering(now, *input, out),
             ShardInput::Tick => self.tick(now, out),
         }
         self.settle(now, out);
@@ -290,6 +296,7 @@ impl Shard {
             .maintenance
             .next()
             .into_iter()
+            .chain(self.tiering.due)
             .chain(self.txn.deadline())
             .chain(self.coordinators.deadline());
         if self.pulse.due.is_none() {
@@ -346,6 +353,7 @@ impl Shard {
             ShardRequest::CancelFetch(ticket) => self.reads.cancel(ticket),
             ShardRequest::EndSession(frontend, connection) => {
                 self.reads.end_session(frontend, connection);
+                self.forget_reader(frontend, connection, out);
             }
             ShardRequest::Count(noted) => self.replicas.count(&noted),
             ShardRequest::Setbacks(all) => {
@@ -394,6 +402,9 @@ impl Shard {
                 self.advance(now, slot, out);
             }
         }
+        if self.has_uploads() {
+            self.hand_over_uploads(out);
+        }
         self.report_damage(now, out);
         if !self.reports.is_empty() {
             let reports = QuorumInput::Reports(std::mem::take(&mut self.reports));
@@ -414,6 +425,7 @@ impl Shard {
         }
         self.coordinate(out).tick(now);
         self.tick_transactions(now, out);
+        self.tick_tiering(now, out);
         self.check_lag(now, out);
         for partition in self.reads.throttles.release(now.mono) {
             self.wake_followers(partition, out);

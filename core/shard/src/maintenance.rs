@@ -48,6 +48,10 @@ impl Maintenance {
         (self.retention, self.compaction) = (None, None);
     }
 
+    pub(super) const fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
     /// Syncs a log at `due`, if nothing asks for it sooner.
     fn flush_by(&mut self, slot: LogSlot, due: Mono) {
         let known = self.flush.get(&slot);
@@ -125,6 +129,10 @@ impl Maintenance {
         let (wall_ms, leapt) = self.clock.read(now);
         out.warnings.extend(leapt);
         let log = replicas.held_log(slot);
+        if let Some(head) = replicas.head(log.partition) {
+            let preview = super::tiering::preview_retention(log, &head, retention, wall_ms);
+            return PartitionAnswer::Retention(Box::new(preview));
+        }
         let present = log.config.retention().preview(log, wall_ms);
         PartitionAnswer::Retention(Box::new(RetentionPreview {
             expired: retention.preview(log, wall_ms),
@@ -273,7 +281,7 @@ fn committed_to_compact(replicas: &Replicas, slot: LogSlot) -> Option<Committed>
     })
 }
 
-fn check_interval_ms(replicas: &Replicas) -> i64 {
+pub(super) fn check_interval_ms(replicas: &Replicas) -> i64 {
     const DEFAULT_MS: i64 = 300_000;
     let view = replicas.try_view();
     view.map_or(DEFAULT_MS, |view| {

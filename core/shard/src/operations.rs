@@ -15,24 +15,52 @@ use super::following::epoch_end;
 use super::mirror::LedMirror;
 use super::partition::{ParkedDeletion, ParkedLookup, check_epoch};
 use super::replicas::Replicas;
+use super::tiering::Across;
 use super::{Shard, ShardOutputs};
 
 /// ListOffsets' names for special places (KIP-734, KIP-405, KIP-1005).
 const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
-const MAX_TIMESTAMP: i64 = -3;
-const EARLIEST_LOCAL: i64 = -4;
-const LATEST_TIERED: i64 = -5;
-const EARLIEST_PENDING_UPLOAD: i64 = -6;
+pub(super) const EARLIEST: i64 = -2;
+pub(super) const MAX_TIMESTAMP: i64 = -3;
+pub(super) const EARLIEST_LOCAL: i64 = -4;
+pub(super) const LATEST_TIERED: i64 = -5;
+pub(super) const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// Lookups by time that are on their way to the disk.
 #[derive(Debug, Default)]
 pub(super) struct Lookups {
-    waiting: FxHashMap<u64, Asker>,
+    waiting: FxHashMap<u64, Seeker>,
     next: u64,
 }
 
-const NOTHING: PartitionAnswer = PartitionAnswer::Offset {
+/// Who looks for an offset.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Seeker {
+    pub(super) asker: Asker,
+    /// Set for a partition with a head.
+    pub(super) across: Option<Across>,
+}
+
+impl Seeker {
+    /// The end of what it may see.
+    fn end(&self, log: &PartitionLog, high_watermark: Offset, is_committed: bool) -> Offset {
+        if !is_committed {
+            return high_watermark;
+        }
+        let stable = log.last_stable_offset(high_watermark);
+        let uploaded = self.across.map(|it| it.bucket_end.min(high_watermark));
+        uploaded.map_or(stable, |end| end.max(stable))
+    }
+
+    fn answer(&self, replicas: &Replicas, hit: Option<TimestampHit>) -> PartitionAnswer {
+        match self.across {
+            Some(across) => across.answer(replicas, hit),
+            None => answer_of(hit),
+        }
+    }
+}
+
+pub(super) const NOTHING: PartitionAnswer = PartitionAnswer::Offset {
     offset: Offset(-1),
     timestamp_ms: -1,
     leader_epoch: LeaderEpoch::NONE,
@@ -67,14 +95,23 @@ impl Shard {
                 timestamp,
                 is_committed,
                 current_leader_epoch,
+                timeout_ms,
             } => {
                 let replicas = &mut self.replicas;
                 let current = replicas.led(slot).replica.leader_epoch();
                 check_epoch(current_leader_epoch, current)?;
+                if let Some(head) = replicas.head(partition) {
+                    let sought = (timestamp, is_committed, timeout_ms);
+                    return self.list_tiered_offset(now.mono, (asker, slot, &head), sought, out);
+                }
+                let across = None;
+                let seeker = Seeker { asker, across };
                 self.lookups
-                    .list_offset(replicas, asker, slot, timestamp, is_committed)
+                    .list_offset(replicas, seeker, slot, timestamp, is_committed)
             }
-            PartitionOp::DeleteRecords { before } => self.delete_records(asker, slot, before),
+            PartitionOp::DeleteRecords { before } => {
+                self.delete_records(now, asker, slot, before, out)
+            }
             PartitionOp::EpochEnd {
                 epoch,
                 current_leader_epoch,
@@ -107,9 +144,11 @@ impl Shard {
 
     fn delete_records(
         &mut self,
+        now: Now,
         asker: Asker,
         slot: LogSlot,
         before: Offset,
+        out: &mut ShardOutputs,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
         let partition = self.replicas.led(slot);
         if partition.has_mirror(LedMirror::may_lag) {
@@ -130,13 +169,17 @@ impl Shard {
         if before > high_watermark || before.0 < 0 {
             return Err(ErrorCode::OffsetOutOfRange);
         }
+        let partition = partition.partition;
+        if self.tiering.has(partition) {
+            self.delete_tiered(now.mono, (asker, before), partition, out);
+            return Ok(None);
+        }
         if mutant!(DeleteRecordsAnsweredEarly) {
             self.replicas.store.delete_records(slot, before, None);
             return Ok(Some(PartitionAnswer::LogStart(before)));
         }
         // Where the log begins so far is known here, and may not be on disk yet: it is written again.
         let start = before.max(log_start);
-        let partition = partition.partition;
         let token = self.controls.add(Control::DeleteRecords {
             asker,
             partition,
@@ -177,10 +220,10 @@ impl Shard {
 }
 
 impl Lookups {
-    fn list_offset(
+    pub(super) fn list_offset(
         &mut self,
         replicas: &mut Replicas,
-        asker: Asker,
+        seeker: Seeker,
         slot: LogSlot,
         timestamp: i64,
         is_committed: bool,
@@ -197,7 +240,7 @@ impl Lookups {
         }
         // While the log is reread, its last stable offset is lower than consumers have seen it.
         let is_caught_up = is_caught_up && (!is_committed || log.knows_transactions());
-        let end = readable_end(log, high_watermark, is_committed);
+        let end = seeker.end(log, high_watermark, is_committed);
         let place = |offset: Offset, leader_epoch| {
             Ok(Some(PartitionAnswer::Offset {
                 offset,
@@ -213,21 +256,21 @@ impl Lookups {
                 log.log_start,
                 log.epochs.of_offset(log.log_start).unwrap_or(current),
             ),
-            // There is no tiered storage.
+            // The bucket has nothing of this partition.
             LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(Some(NOTHING)),
             MAX_TIMESTAMP => {
                 let (newest, bound) = (log.newest(), log.log_end);
                 let is_stuck =
                     replicas.store.offline().is_some() || replicas.store.is_out_of_space();
                 if bound <= high_watermark || end < high_watermark || is_stuck {
-                    return Ok(self.find(replicas, asker, |store, lookup| {
+                    return Ok(self.find(replicas, seeker, |store, lookup| {
                         store.find_newest(slot, newest, end, lookup)
                     }));
                 }
                 // It may be that of a record which nobody may see yet.
                 if let Some(partition) = replicas.partition_mut(slot) {
                     partition.lookups.push(ParkedLookup {
-                        asker,
+                        seeker,
                         newest,
                         bound,
                         is_committed,
@@ -235,7 +278,7 @@ impl Lookups {
                 }
                 Ok(None)
             }
-            time if time >= 0 => Ok(self.find(replicas, asker, |store, lookup| {
+            time if time >= 0 => Ok(self.find(replicas, seeker, |store, lookup| {
                 store.find_timestamp(slot, time, end, lookup)
             })),
             _ => Err(ErrorCode::InvalidRequest),
@@ -278,34 +321,34 @@ impl Lookups {
         out: &mut ShardOutputs,
     ) {
         let ParkedLookup {
-            asker,
+            seeker,
             newest,
             bound,
             is_committed,
         } = parked;
         let high_watermark = replicas.led(slot).replica.high_watermark();
         let log = replicas.held_log(slot);
-        let bound = bound.min(readable_end(log, high_watermark, is_committed));
-        let found = self.find(replicas, asker, |store, lookup| {
+        let bound = bound.min(seeker.end(log, high_watermark, is_committed));
+        let found = self.find(replicas, seeker, |store, lookup| {
             store.find_newest(slot, newest, bound, lookup)
         });
         if let Some(answer) = found {
-            out.answer(asker, answer);
+            out.answer(seeker.asker, answer);
         }
     }
 
     fn find(
         &mut self,
         replicas: &mut Replicas,
-        asker: Asker,
+        seeker: Seeker,
         find: impl FnOnce(&mut LogStore, u64) -> Result<Option<TimestampHit>, OnDisk>,
     ) -> Option<PartitionAnswer> {
         let lookup = self.next;
         self.next += 1;
         match find(&mut replicas.store, lookup) {
-            Ok(hit) => Some(answer_of(hit)),
+            Ok(hit) => Some(seeker.answer(replicas, hit)),
             Err(OnDisk) => {
-                self.waiting.insert(lookup, asker);
+                self.waiting.insert(lookup, seeker);
                 None
             }
         }
@@ -314,19 +357,20 @@ impl Lookups {
     /// A lookup by time came back from disk.
     pub(super) fn done(
         &mut self,
+        replicas: &Replicas,
         lookup: u64,
         result: Result<Option<TimestampHit>, DiskError>,
         out: &mut ShardOutputs,
     ) {
-        let asker = self.waiting.remove(&lookup).expect("a lookup ends once");
+        let seeker = self.waiting.remove(&lookup).expect("a lookup ends once");
         let answer = match result {
-            Ok(hit) => answer_of(hit),
+            Ok(hit) => seeker.answer(replicas, hit),
             Err(error) => {
                 out.warnings.push(format!("list offsets: {error}"));
                 PartitionAnswer::Failed(error_code::of_disk(&error))
             }
         };
-        out.answer(asker, answer);
+        out.answer(seeker.asker, answer);
     }
 }
 
@@ -378,15 +422,7 @@ impl Replicas {
     }
 }
 
-/// The end of what a consumer may see.
-fn readable_end(log: &PartitionLog, high_watermark: Offset, is_committed: bool) -> Offset {
-    match is_committed {
-        true => log.last_stable_offset(high_watermark),
-        false => high_watermark,
-    }
-}
-
-fn answer_of(hit: Option<TimestampHit>) -> PartitionAnswer {
+pub(super) fn answer_of(hit: Option<TimestampHit>) -> PartitionAnswer {
     hit.map_or(NOTHING, |hit| PartitionAnswer::Offset {
         offset: hit.offset,
         timestamp_ms: hit.timestamp_ms,

@@ -12,6 +12,7 @@ use chronik_storage::log::{Newest, PartitionLog};
 
 use super::mirror::LedMirror;
 use super::open_transactions::Beginnings;
+use super::operations::Seeker;
 use super::parked::ParkedReplies;
 use super::replicas::Replicas;
 use super::transactions::Dispatches;
@@ -49,7 +50,7 @@ pub(super) struct Partition {
 /// A lookup of the newest record, which may not be durable yet.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ParkedLookup {
-    pub(super) asker: Asker,
+    pub(super) seeker: Seeker,
     pub(super) newest: Newest,
     /// It starts when the high watermark is here, and looks no further.
     pub(super) bound: Offset,
@@ -108,7 +109,7 @@ impl Partition {
 
     pub(super) fn refuse_lookups(&mut self, error: ErrorCode, out: &mut ShardOutputs) {
         for lookup in self.lookups.drain(..) {
-            out.answer(lookup.asker, PartitionAnswer::Failed(error));
+            out.answer(lookup.seeker.asker, PartitionAnswer::Failed(error));
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The records of fetches: read what is there, wait for the disk, and watch what is not there yet.
 
+mod bucket;
+
 use std::collections::BTreeMap;
 
 use chronik_messages::{
@@ -15,6 +17,8 @@ use chronik_storage::select::Selected;
 use chronik_storage::store::{ReadOutcome, ReadRequest};
 use rustc_hash::FxHashMap;
 
+pub(crate) use self::bucket::client_of;
+use self::bucket::{BucketRead, Wishes};
 use super::ShardOutputs;
 use super::feeds::Feeds;
 use super::replicas::Replicas;
@@ -35,6 +39,8 @@ pub(crate) struct Reads {
     cold_fetches: FxHashMap<u64, ColdFetch>,
     /// Those partitions, by the tickets of their reads.
     cold_reads: FxHashMap<u64, ColdRead>,
+    /// The partitions that the remote machine is asked for, by the numbers of their fetches.
+    bucket_reads: FxHashMap<u64, Vec<BucketRead>>,
     /// How many rounds there were so far.
     rounds: u64,
 }
@@ -45,12 +51,13 @@ pub(crate) type ReadResult = Result<Selected, DiskError>;
 /// One pass over the partitions of a fetch.
 pub(crate) struct Round<'a> {
     pub(crate) fetch: &'a FetchParts,
-    now: Mono,
+    pub(crate) now: Mono,
     found: ColdFetch,
     /// Bytes that the answer has room for.
     budget: usize,
     found_any: bool,
     watched: Vec<TopicPartition>,
+    wishes: Option<Box<Wishes>>,
 }
 
 /// One partition of a fetch that is being read from disk.
@@ -97,6 +104,7 @@ impl Reads {
             budget: if is_muted { 0 } else { fetch.max_bytes },
             found_any: is_muted,
             watched: Vec::new(),
+            wishes: None,
         }
     }
 
@@ -176,7 +184,15 @@ impl Reads {
 
     /// Ends a round: the fetch watches its partitions, and is answered unless it waits for the disk.
     #[inline]
-    pub(crate) fn end(&mut self, replicas: &Replicas, round: Round<'_>, out: &mut ShardOutputs) {
+    pub(crate) fn end(
+        &mut self,
+        replicas: &Replicas,
+        mut round: Round<'_>,
+        out: &mut ShardOutputs,
+    ) {
+        if round.wishes.is_some() {
+            self.ask_bucket(&mut round, out);
+        }
         let Round { fetch, found, .. } = round;
         if found.fed.is_some() {
             self.feeds.end_round(replicas, fetch, &found.parts);
@@ -338,10 +354,16 @@ impl ColdRead {
         let slot = replicas
             .readable(self.partition)
             .filter(|(_, epoch)| *epoch == self.leader_epoch);
-        match slot.map(|(slot, _)| replicas.held_log(slot).log_start) {
+        let log = slot.map(|(slot, _)| replicas.held_log(slot));
+        match log.map(|log| (log.log_start, log.local_start)) {
             None => self.part.error = ErrorCode::NotLeaderOrFollower,
-            Some(log_start) if self.from < log_start && !mutant!(DeletedRecordsServed) => {
+            Some((log_start, _)) if self.from < log_start && !mutant!(DeletedRecordsServed) => {
                 (self.part.error, self.part.log_start) = (ErrorCode::OffsetOutOfRange, log_start);
+            }
+            // The next Fetch finds evicted records in the bucket.
+            Some((log_start, local_start)) if (log_start..local_start).contains(&self.from) => {
+                self.part.more = true;
+                return false;
             }
             Some(_) => {}
         }

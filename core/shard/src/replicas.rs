@@ -14,6 +14,7 @@ use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, Top
 use chronik_storage::log::{Mode, PartitionLog};
 use chronik_storage::store::DELETION_UNDERWAY;
 use chronik_storage::{LogSlot, LogStore};
+use chronik_tier::replica::Space;
 use rustc_hash::FxHashMap;
 
 use super::ShardOutputs;
@@ -43,6 +44,8 @@ pub(crate) struct Replicas {
     /// Traffic of leader epochs that have ended, and of consumers that read from this node as a follower.
     unled_traffic: BTreeMap<TopicId, Traffic>,
     read_tickets: u64,
+    /// How full the disk is, for tiered topics.
+    pub(crate) space: Space,
 }
 
 /// The log of a replica.
@@ -69,6 +72,7 @@ impl Replicas {
             asked: 0,
             unled_traffic: BTreeMap::new(),
             read_tickets: 0,
+            space: Space::Enough,
         }
     }
 

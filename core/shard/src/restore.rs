@@ -44,6 +44,9 @@ impl Replicas {
         if !led.replica.has_min_isr() {
             return Err(ErrorCode::NotEnoughReplicas);
         }
+        if self.spares_disk(led.partition) {
+            return Err(ErrorCode::KafkaStorageError);
+        }
         let writable = self.store.check_writable(slot);
         writable.map_err(|error| error_code::of_store(&error))?;
         let log = self.held_log(slot);

@@ -2,7 +2,7 @@
 //!
 //! - v2 adds the isolation level, v4 leader epochs (KIP-320), v7 the largest timestamp (KIP-734),
 //!   v8 the earliest local offset (KIP-405), v9 the latest tiered one (KIP-1005), v10 a timeout for
-//!   tiered reads (KIP-1075), which do not happen here, v11 the earliest offset that is to be tiered (KIP-1023).
+//!   tiered reads (KIP-1075), v11 the earliest offset that is to be tiered (KIP-1023).
 //! - With `read_committed` the log ends at its last stable offset. A search by time finds nothing at or behind it.
 //! - A special timestamp that the version does not have is UNSUPPORTED_VERSION; a partition that is
 //!   named twice is INVALID_REQUEST in all places.
@@ -32,6 +32,7 @@ pub(super) fn handle(
     let reply = ReplyTo::new(request);
     let isolation_is_known = ISOLATION_LEVELS.contains(&body.isolation_level);
     let is_committed = body.isolation_level == READ_COMMITTED;
+    let timeout_ms = body.timeout_ms;
     let wanted = body.topics.into_iter().map(|topic| ByTopic {
         name: topic.name,
         partitions: topic
@@ -42,7 +43,7 @@ pub(super) fn handle(
     });
     let op = |_: &_, partition: ListOffsetsPartition| {
         if isolation_is_known {
-            operation(reply.version, is_committed, &partition)
+            operation(reply.version, is_committed, timeout_ms, &partition)
         } else {
             Err(ErrorCode::InvalidRequest)
         }
@@ -59,6 +60,7 @@ pub(super) fn handle(
 fn operation(
     version: i16,
     is_committed: bool,
+    timeout_ms: i32,
     partition: &ListOffsetsPartition,
 ) -> Result<PartitionOp, ErrorCode> {
     if version < first_version_of(partition.timestamp) {
@@ -68,6 +70,7 @@ fn operation(
         timestamp: partition.timestamp,
         is_committed,
         current_leader_epoch: LeaderEpoch(partition.current_leader_epoch),
+        timeout_ms,
     })
 }
 

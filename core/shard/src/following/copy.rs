@@ -33,7 +33,10 @@ impl Shard {
             "a leader copies nothing"
         );
         let is_out_of_range = found.error_code == ErrorCode::OffsetOutOfRange.code();
-        let has_failed = found.error_code != ErrorCode::None.code() && !is_out_of_range;
+        let has_base = found.error_code == ErrorCode::OffsetMovedToTieredStorage.code()
+            && !found.records.is_empty();
+        let has_failed =
+            found.error_code != ErrorCode::None.code() && !is_out_of_range && !has_base;
         // The views of the two nodes differ, or one of them has trouble with its disk.
         if has_failed || self.replicas.store.offline().is_some() {
             return Err(None);
@@ -42,6 +45,13 @@ impl Shard {
             || found.diverging.is_some_and(|(_, end)| end.0 < 0)
         {
             return Err(Some("an offset is impossible".to_owned()));
+        }
+        if has_base {
+            let sender = (followed.leader_epoch, found.log_start);
+            self.replicas
+                .follow_base(slot, sender, &found.records, out)?;
+            self.take_log_start(followed, found);
+            return Ok(());
         }
         if is_out_of_range {
             self.replicas.start_anew(slot, found.log_start, out);

@@ -94,6 +94,9 @@ impl Replicas {
         if led.has_mirror(LedMirror::refuses_producers) {
             return Err(ErrorCode::NotEnoughReplicas);
         }
+        if self.spares_disk(part.partition) {
+            return Err(ErrorCode::KafkaStorageError);
+        }
         let replica = &led.replica;
         if part.acks == Acks::All && !replica.has_min_isr() {
             return Err(ErrorCode::NotEnoughReplicas);

@@ -221,6 +221,7 @@ impl Bench {
             timestamp,
             is_committed,
             current_leader_epoch: chronik_model::LeaderEpoch::NONE,
+            timeout_ms: 0,
         });
         let Some(ShardReply::Partition {
             answer: PartitionAnswer::Offset { offset, .. },

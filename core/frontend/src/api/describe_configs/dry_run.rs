@@ -180,8 +180,8 @@ impl<'a> Proposal<'a> {
             return;
         };
         let old = self.view.topic_config(topic.id);
-        let retention = log_config(&new).retention();
-        let changes_retention = retention != log_config(old).retention();
+        let retention = retention_of(&new);
+        let changes_retention = retention != retention_of(old);
         let begins_compaction = new.cleanup_compact && !old.cleanup_compact;
         let changes_min_isr = new.min_insync_replicas != old.min_insync_replicas;
         if !(changes_retention || begins_compaction || changes_min_isr) {
@@ -212,6 +212,13 @@ impl<'a> Proposal<'a> {
             }
         }
     }
+}
+
+/// The retention of a topic, in whichever tier it works.
+fn retention_of(config: &TopicConfig) -> chronik_storage::log::Retention {
+    let mut of_log = log_config(config);
+    of_log.is_tiered = false;
+    of_log.retention()
 }
 
 /// Whether a dry run has figures for a key of a broker or a topic.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use chronik_messages::{
-    Client, ConnectionId, FetchedPart, FrontendId, FrontendInput, ShardReply, ShardRequest,
+    Client, ConnectionId, FetchedPart, FrontendId, FrontendInput, InBucket, Piece, ShardReply,
+    ShardRequest, Ticket,
 };
 use chronik_model::batch::{BatchBuilder, BatchSpec};
 use chronik_model::{ErrorCode, Mono, Now};
@@ -213,4 +214,70 @@ fn a_former_leader_sends_consumers_to_another_broker_and_never_to_itself() {
         .collect();
     assert_eq!(leaders, [-1, 2]);
     assert_eq!(response.node_endpoints[0].port, 9002);
+}
+
+/// A consumer's Fetch with this wait, to which the shard says that its records are being loaded. Returns what follows.
+fn fetch_of_load(frontend: &mut Frontend, max_wait_ms: i32) -> (Ticket, Vec<FrontendOutput>) {
+    let topic = FetchTopic::default()
+        .with_topic(name("alone"))
+        .with_partitions(vec![FetchPartition::default()]);
+    let request = FetchRequest::default()
+        .with_max_wait_ms(max_wait_ms)
+        .with_min_bytes(1)
+        .with_topics(vec![topic]);
+    let ticket = frontend.next_ticket(CONNECTION);
+    step(frontend, 0, frame(ApiKey::Fetch, VERSION, &request));
+    (ticket, step(frontend, 0, from_bucket(ticket, b"")))
+}
+
+fn from_bucket(ticket: Ticket, records: &'static [u8]) -> FrontendInput {
+    let parts = vec![FetchedPart {
+        bucket: match records {
+            [] => InBucket::Loading,
+            _ => InBucket::Yes,
+        },
+        records: vec![Piece::Memory(records.into())],
+        bytes: records.len(),
+        ..FetchedPart::empty(0, ErrorCode::None)
+    }];
+    FrontendInput::Shard(vec![ShardReply::Fetched { ticket, parts }])
+}
+
+fn is_answered(outputs: &[FrontendOutput]) -> bool {
+    matches!(outputs.last(), Some(FrontendOutput::Send(..)))
+}
+
+#[test]
+fn a_fetch_with_nothing_but_a_load_waits_for_the_longer_of_two_times() {
+    for (max_wait_ms, end_ms) in [(0, 500), (100, 500), (800, 800)] {
+        let mut frontend = frontend(CLIENTS);
+        let (ticket, outputs) = fetch_of_load(&mut frontend, max_wait_ms);
+        if max_wait_ms == 0 {
+            let [FrontendOutput::Shard(_, ShardRequest::Fetch(again))] = &outputs[..] else {
+                panic!("{outputs:?}")
+            };
+            assert!(again.watch);
+            assert!(step(&mut frontend, 1, from_bucket(ticket, b"")).is_empty());
+        }
+        assert!(!is_answered(&outputs));
+        assert!(step(&mut frontend, end_ms - 1, FrontendInput::Tick).is_empty());
+        assert!(is_answered(&step(
+            &mut frontend,
+            end_ms,
+            FrontendInput::Tick
+        )));
+    }
+}
+
+#[test]
+fn loaded_records_leave_at_once_and_a_closed_reader_is_forgotten() {
+    let mut frontend = frontend(CLIENTS);
+    let (ticket, _) = fetch_of_load(&mut frontend, 100);
+    let ready = FrontendInput::Shard(vec![ShardReply::FetchReady(ticket)]);
+    step(&mut frontend, 200, ready);
+    let outputs = step(&mut frontend, 200, from_bucket(ticket, b"batch"));
+    assert!(is_answered(&outputs));
+    let outputs = step(&mut frontend, 300, FrontendInput::Closed(CONNECTION));
+    let is_end = |it| matches!(it, FrontendOutput::Shard(_, ShardRequest::EndSession(..)));
+    assert!(outputs.into_iter().any(is_end));
 }

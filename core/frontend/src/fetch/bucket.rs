@@ -1,0 +1,57 @@
+//! A Fetch whose records are on their way from the bucket (KIP-405).
+//!
+//! It is answered as soon as it has anything to give. With nothing it waits up to `remote.fetch.max.wait.ms`, even if its
+//! own wait is shorter. The loads go on when it ends.
+
+use chronik_messages::{FetchedPart, InBucket, ShardId, Ticket};
+use chronik_model::{Mono, Now};
+
+use super::FetchSlot;
+use crate::{Frontend, Slot};
+
+impl FetchSlot {
+    /// A shard that has turned to the bucket in the last round.
+    fn bucket_shard(&self) -> Option<ShardId> {
+        let is_of_bucket = |found: &FetchedPart| found.bucket != InBucket::No;
+        let mut parts = self.wanted.iter().zip(&self.found);
+        let (wanted, _) = parts.find(|(_, found)| found.as_ref().is_some_and(is_of_bucket))?;
+        Some(ShardId::of(wanted.partition?, self.shard_count))
+    }
+
+    /// Waits up to `until` if there is nothing but loads. Returns the deadline that this replaces. It happens once.
+    fn prolong(&mut self, until: Mono) -> Option<Mono> {
+        let mut parts = self.found.iter().flatten();
+        let is_loading = parts.any(|part| part.bucket == InBucket::Loading);
+        if !is_loading || self.bytes() > 0 || std::mem::replace(&mut self.is_wait_final, true) {
+            return None;
+        }
+        let is_watching = self.watches && !self.expired;
+        self.min_bytes = self.min_bytes.max(1);
+        if is_watching && self.deadline >= Some(until) {
+            return None;
+        }
+        // The shards watch from the next round on.
+        self.moved |= !is_watching;
+        (self.watches, self.expired, self.min_bytes) = (true, false, 1);
+        self.deadline.replace(until)
+    }
+}
+
+impl Frontend {
+    /// A round has ended in which a shard has turned to the bucket.
+    #[cold]
+    pub(super) fn wait_for_bucket(&mut self, now: Now, ticket: Ticket) {
+        let wait = self.view.broker.remote.fetch_max_wait;
+        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+            return;
+        };
+        let (shard, until) = (slot.bucket_shard(), now.mono + wait);
+        if let Some(own) = slot.prolong(until) {
+            self.disarm(own, ticket);
+            self.arm(until, ticket);
+        }
+        if let Some(connection) = self.connection(ticket.connection) {
+            connection.bucket_shard = shard.or(connection.bucket_shard);
+        }
+    }
+}

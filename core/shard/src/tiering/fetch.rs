@@ -1,0 +1,71 @@
+//! Fetch over both tiers: which of them has an offset for this reader.
+
+use chronik_messages::{ConnectionId, FetchPart, FetchedPart, FrontendId, Message, TierNews};
+use chronik_model::{ErrorCode, Offset};
+use chronik_tier::replica::{Source, source};
+
+use crate::reads::{Round, client_of};
+use crate::{Shard, ShardOutputs};
+
+impl Shard {
+    /// Reads a partition of a tiered topic. `fetched` and `bound` are what the local log says.
+    #[inline(never)]
+    pub(crate) fn read_tiered(
+        &mut self,
+        round: &mut Round<'_>,
+        part: &FetchPart,
+        mut fetched: FetchedPart,
+        bound: Offset,
+        out: &mut ShardOutputs,
+    ) {
+        let (replicas, fetch) = (&self.replicas, round.fetch);
+        let found = replicas.readable(part.partition);
+        if let Some(((slot, epoch), heads)) = found.zip(replicas.heads(part.partition)) {
+            let (log, head) = (replicas.held_log(slot), heads.committed);
+            let led = replicas.partition_of(slot).zip(fetch.replica);
+            if led.is_some_and(|(led, (node_id, _))| led.replica.is_followed_by(node_id)) {
+                self.offer_base(log, heads, part, &mut fetched);
+            } else if fetched.error.is_none() && fetched.diverging.is_none() {
+                // This log may not know yet what is committed, or lack a marker that an unclean election has lost.
+                let is_undecided = (bound..head.all.end).contains(&part.offset);
+                fetched.high_watermark = fetched.high_watermark.max(head.end());
+                fetched.last_stable = fetched.last_stable.max(head.end());
+                match source(&head, log.local_start, part.offset) {
+                    _ if fetched.preferred_replica.is_some() => {}
+                    Source::Deleted => {
+                        fetched.error = ErrorCode::OffsetOutOfRange;
+                        fetched.log_start = head.start;
+                    }
+                    Source::Local if !is_undecided => {}
+                    // The offset is in neither tier.
+                    Source::Bucket if part.offset >= head.all.end => {
+                        fetched.error = ErrorCode::KafkaStorageError;
+                    }
+                    Source::Bucket if !replicas.has_bucket() => {
+                        fetched.error = ErrorCode::KafkaStorageError;
+                        self.tiering.warn(round.now, &super::no_bucket(), out);
+                    }
+                    Source::Local if !replicas.has_bucket() => {}
+                    Source::Bucket | Source::Local => {
+                        return round.read_bucket(self.config.id, (head, epoch), part, fetched);
+                    }
+                }
+            }
+        }
+        self.reads
+            .read(&mut self.replicas, round, part, fetched, bound);
+    }
+
+    /// A connection is closed, for which the remote machine may keep blocks.
+    pub(crate) fn forget_reader(
+        &self,
+        frontend: FrontendId,
+        connection: ConnectionId,
+        out: &mut ShardOutputs,
+    ) {
+        if !self.tiering.replicas.is_empty() {
+            let news = TierNews::Forget(client_of(frontend, connection));
+            out.messages.push(Message::Tier(news));
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The log start of a tiered partition is in its head. DeleteRecords asks the controller, and is answered by the view.
+
+use chronik_controller::{ControllerRequest, TierRequest};
+use chronik_messages::{Asker, Message, PartitionAnswer, QuorumInput};
+use chronik_model::tier::{Commit, Head, HeadChange};
+use chronik_model::{ErrorCode, Mono, Offset, TopicPartition};
+use chronik_storage::LogSlot;
+use chronik_storage::log::PartitionLog;
+
+use crate::{Shard, ShardOutputs};
+
+/// A request to the controller is repeated after this time. It or its answer may be lost.
+const REPEAT_MS: i64 = 1_000;
+/// A DeleteRecords waits so long for the controller.
+const TIMEOUT_MS: i64 = 30_000;
+
+/// A log start that a leader wants in the head.
+#[derive(Debug, Default)]
+pub(super) struct StartWish {
+    deletions: Vec<Deletion>,
+    /// What the controller was last asked for, and when that is repeated.
+    asked: Option<(Offset, Mono)>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Deletion {
+    asker: Asker,
+    start: Offset,
+    deadline: Mono,
+}
+
+impl StartWish {
+    pub(super) const fn is_open(&self) -> bool {
+        self.asked.is_some() || !self.deletions.is_empty()
+    }
+
+    pub(super) fn refuse(self, error: ErrorCode, out: &mut ShardOutputs) {
+        for deletion in self.deletions {
+            out.answer(deletion.asker, PartitionAnswer::Failed(error));
+        }
+    }
+}
+
+/// Where a log starts under `head`. Nothing is evicted before the first upload, so what the disk lacks until then was deleted:
+/// by a former leader, before the topic was tiered, or at the start of a restore.
+pub(super) fn start_of(head: &Head, log: &PartitionLog) -> Offset {
+    match head.root {
+        Some(_) => head.start,
+        None => head.start.max(log.local_start),
+    }
+}
+
+impl Shard {
+    /// Gives a log the start of its head, as far as it has records. After a recovery that lowers it.
+    pub(crate) fn apply_log_start(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
+        let Ok(log) = self.replicas.online(slot) else {
+            return;
+        };
+        let partition = log.partition;
+        let Some(head) = self.replicas.head(partition) else {
+            return;
+        };
+        let start = start_of(&head, log).min(self.replicas.settled_end(slot).max(log.local_start));
+        if start != log.log_start && !self.maintenance.is_stopping() {
+            self.replicas.store.set_log_start(slot, start);
+            self.maintenance.remove_emptied(&mut self.replicas, slot);
+            self.wake_followers_if_led(slot, out);
+        }
+    }
+
+    /// Tiering is switched off: the log starts where this disk does.
+    pub(super) fn give_up_bucket(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
+        let log = self.replicas.online(slot).ok();
+        let log = log.filter(|_| self.replicas.view().is_current);
+        if let Some(log) = log.filter(|log| log.log_start < log.local_start) {
+            let start = log.local_start;
+            self.replicas.store.set_log_start(slot, start);
+            self.wake_followers_if_led(slot, out);
+        }
+    }
+
+    fn wake_followers_if_led(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
+        if let Some(led) = self.replicas.partition_of(slot) {
+            self.wake_followers(led.partition, out);
+        }
+    }
+
+    /// Takes a DeleteRecords for a tiered partition that this node leads. `start` is not beyond the high watermark.
+    pub(crate) fn delete_tiered(
+        &mut self,
+        now: Mono,
+        (asker, start): (Asker, Offset),
+        partition: TopicPartition,
+        out: &mut ShardOutputs,
+    ) {
+        let tiered = self.tiering.replicas.get_mut(&partition);
+        let wish = &mut tiered.expect("the partition is tiered").start;
+        wish.deletions.push(Deletion {
+            asker,
+            start,
+            deadline: now.plus_ms(TIMEOUT_MS),
+        });
+        self.pursue_log_start(now, partition, out);
+    }
+
+    /// Answers the DeleteRecords that the head has reached, and asks the controller for the others. Before the first head
+    /// they wait for it.
+    pub(super) fn pursue_log_start(
+        &mut self,
+        now: Mono,
+        partition: TopicPartition,
+        out: &mut ShardOutputs,
+    ) {
+        let tiered = self.tiering.replicas.get_mut(&partition);
+        let Some(((tiered, epoch), slot)) = tiered
+            .and_then(|it| it.led_in.map(|epoch| (it, epoch)))
+            .zip(self.replicas.led_slot(partition))
+        else {
+            return;
+        };
+        let (wish, head) = (&mut tiered.start, self.replicas.head(partition));
+        let own = head.map(|head| start_of(&head, self.replicas.held_log(slot)));
+        let reached = head.map(|head| head.start);
+        wish.deletions.retain(|it| {
+            let answer = match reached.filter(|start| Some(*start) == own && *start >= it.start) {
+                Some(start) => PartitionAnswer::LogStart(start),
+                None if it.deadline <= now => PartitionAnswer::Failed(ErrorCode::RequestTimedOut),
+                None => return true,
+            };
+            out.answer(it.asker, answer);
+            false
+        });
+        let wanted = wish.deletions.iter().map(|it| it.start).chain(own).max();
+        let wanted = wanted.filter(|wanted| reached.is_some_and(|start| start < *wanted));
+        wish.asked
+            .take_if(|(asked, again_at)| Some(*asked) != wanted || *again_at <= now);
+        if let Some(start) = wanted.filter(|_| wish.asked.is_none()) {
+            wish.asked = Some((start, now.plus_ms(REPEAT_MS)));
+            let commit = Box::new(Commit {
+                leader: self.replicas.view().node_id,
+                epoch,
+                change: HeadChange::Start(start),
+            });
+            out.messages.push(Message::Quorum(QuorumInput::Request {
+                asker: Asker::Nobody,
+                request: ControllerRequest::Tier(TierRequest::Commit { partition, commit }),
+            }));
+        }
+        let deadlines = wish.deletions.iter().map(|it| it.deadline);
+        if let Some(at) = deadlines.chain(wish.asked.map(|(_, at)| at)).min() {
+            self.tiering.arm(at);
+        }
+    }
+}

@@ -1,0 +1,284 @@
+//! ListOffsets over both tiers. A search by time asks the bucket first, and goes on in the local log.
+
+use std::collections::BTreeMap;
+
+use chronik_messages::{Asker, BucketReads, Leadership, Message, PartitionAnswer, TierNews};
+use chronik_model::tier::Head;
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
+use chronik_storage::LogSlot;
+use chronik_storage::log::PartitionLog;
+use chronik_storage::select::TimestampHit;
+use chronik_tier::reads::{Outcome, Seat, Wanted};
+use chronik_tier::replica::{Source, source};
+
+use crate::operations::{
+    EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST_TIERED, MAX_TIMESTAMP, NOTHING,
+    Seeker, answer_of,
+};
+use crate::replicas::Replicas;
+use crate::{Shard, ShardOutputs};
+
+/// Set in the number of a lookup, which is also its client at the remote machine. No fetch has it.
+const LOOKUP_BIT: u64 = 1 << 63;
+
+/// The lookups that wait for the bucket, by their numbers.
+#[derive(Debug, Default)]
+pub(super) struct BucketLookups {
+    waiting: BTreeMap<u64, Lookup>,
+    count: u32,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Lookup {
+    asker: Asker,
+    leadership: Leadership,
+    timestamp: i64,
+    is_committed: bool,
+    /// The end of the head that it began with.
+    bucket_end: Offset,
+    deadline: Mono,
+}
+
+/// What a search in the local log knows of the bucket.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Across {
+    partition: TopicPartition,
+    /// The bucket was searched up to here, and all transactions below are decided.
+    pub(crate) bucket_end: Offset,
+    /// Its record with the largest timestamp, if that is sought.
+    rival: Option<TimestampHit>,
+}
+
+pub(super) const fn is_lookup(number: u64) -> bool {
+    number & LOOKUP_BIT != 0
+}
+
+impl Across {
+    /// The answer, once the local log has given `hit`.
+    pub(crate) fn answer(self, replicas: &Replicas, hit: Option<TimestampHit>) -> PartitionAnswer {
+        let Some(slot) = replicas.led_slot(self.partition) else {
+            return PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower);
+        };
+        let log = replicas.held_log(slot);
+        // Records were evicted meanwhile that neither search may have seen. Clients ask again.
+        if log.local_start > self.bucket_end.max(log.log_start) {
+            return PartitionAnswer::Failed(ErrorCode::OffsetNotAvailable);
+        }
+        let wins =
+            |rival: &TimestampHit| hit.is_none_or(|it| it.timestamp_ms <= rival.timestamp_ms);
+        answer_of(self.rival.filter(wins).or(hit))
+    }
+}
+
+impl Shard {
+    /// ListOffsets for a partition that this node leads, and that has `head`. With `None` the answer comes later.
+    #[inline(never)]
+    pub(crate) fn list_tiered_offset(
+        &mut self,
+        now: Mono,
+        (asker, slot, head): (Asker, LogSlot, &Head),
+        (timestamp, is_committed, timeout_ms): (i64, bool, i32),
+        out: &mut ShardOutputs,
+    ) -> Result<Option<PartitionAnswer>, ErrorCode> {
+        let log = self.replicas.held_log(slot);
+        if log.failed.is_some() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        let replica = &self.replicas.led(slot).replica;
+        let (partition, epoch) = (log.partition, replica.leader_epoch());
+        if let Some(answer) = place(log, head, epoch, timestamp) {
+            return Ok(Some(answer));
+        }
+        let deadline = match timeout_ms {
+            1.. => now.plus_ms(timeout_ms.into()),
+            _ => now + self.replicas.view().broker.remote.list_offsets_timeout,
+        };
+        let lookup = Lookup {
+            asker,
+            leadership: Leadership { partition, epoch },
+            timestamp,
+            is_committed,
+            bucket_end: head.end(),
+            deadline,
+        };
+        let visible_end = log.last_stable_offset(replica.high_watermark());
+        if !needs_bucket(log, head, timestamp, visible_end) {
+            return self.look_locally(&lookup, None);
+        }
+        if !self.replicas.has_bucket() {
+            self.tiering.warn(now, &super::no_bucket(), out);
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        let lookups = &mut self.tiering.lookups;
+        lookups.count = lookups.count.wrapping_add(1);
+        let number = LOOKUP_BIT | u64::from(self.config.id.0) << 32 | u64::from(lookups.count);
+        lookups.waiting.insert(number, lookup);
+        self.tiering.arm(lookup.deadline);
+        self.look_in_bucket(number, out);
+        Ok(None)
+    }
+
+    /// Asks the remote machine, for the first time or again.
+    pub(super) fn look_in_bucket(&mut self, number: u64, out: &mut ShardOutputs) {
+        let Some(lookup) = self.tiering.lookups.waiting.get(&number) else {
+            return;
+        };
+        let (client, partition) = (number, lookup.leadership.partition);
+        let slot = self.replicas.slot_in(lookup.leadership);
+        let Some(head) = slot.and_then(|_| self.replicas.head(partition)) else {
+            return self.end_lookup(number, Err(ErrorCode::NotLeaderOrFollower), out);
+        };
+        let wanted = match lookup.timestamp {
+            MAX_TIMESTAMP => Wanted::Newest,
+            time => Wanted::Time(time),
+        };
+        out.messages.push(Message::Tier(TierNews::Read(BucketReads {
+            shard: self.config.id,
+            number,
+            reads: vec![(Seat { client, partition }, head, wanted)],
+            max_bytes: usize::MAX,
+        })));
+    }
+
+    /// The remote machine answers a lookup, which may have timed out.
+    pub(super) fn bucket_looked(
+        &mut self,
+        now: Mono,
+        number: u64,
+        mut outcomes: Vec<Option<Outcome>>,
+        out: &mut ShardOutputs,
+    ) {
+        let Some(lookup) = self.tiering.lookups.waiting.get(&number).copied() else {
+            return;
+        };
+        let Some(slot) = self.replicas.slot_in(lookup.leadership) else {
+            return self.end_lookup(number, Err(ErrorCode::NotLeaderOrFollower), out);
+        };
+        let result = match outcomes.pop().flatten() {
+            Some(Outcome::Loading) => return,
+            Some(Outcome::Record { offset, .. })
+                if offset < self.replicas.held_log(slot).log_start =>
+            {
+                return self.look_in_bucket(number, out);
+            }
+            Some(Outcome::Record {
+                offset,
+                timestamp_ms,
+                leader_epoch,
+            }) => {
+                let hit = Some(TimestampHit {
+                    offset,
+                    timestamp_ms,
+                    leader_epoch,
+                });
+                match lookup.timestamp {
+                    MAX_TIMESTAMP => self.look_locally(&lookup, hit),
+                    _ => Ok(Some(answer_of(hit))),
+                }
+            }
+            Some(Outcome::Nothing) => self.look_locally(&lookup, None),
+            Some(Outcome::Failed(failure)) => {
+                self.tiering.warn(now, &failure, out);
+                Err(ErrorCode::KafkaStorageError)
+            }
+            Some(Outcome::Batches { .. }) | None => panic!("a lookup asks for one record"),
+        };
+        self.end_lookup(number, result, out);
+    }
+
+    pub(super) fn expire_bucket_lookups(&mut self, now: Mono, out: &mut ShardOutputs) {
+        let waiting = self.tiering.lookups.waiting.iter();
+        for (number, deadline) in Vec::from_iter(waiting.map(|(number, it)| (*number, it.deadline)))
+        {
+            if deadline <= now {
+                self.end_lookup(number, Err(ErrorCode::RequestTimedOut), out);
+            } else {
+                self.tiering.arm(deadline);
+            }
+        }
+    }
+
+    /// A lookup needs the bucket no more. With `Ok(None)` the local log answers it.
+    fn end_lookup(
+        &mut self,
+        number: u64,
+        result: Result<Option<PartitionAnswer>, ErrorCode>,
+        out: &mut ShardOutputs,
+    ) {
+        let lookup = self.tiering.lookups.waiting.remove(&number);
+        let asker = lookup.expect("a lookup ends once").asker;
+        out.messages.push(Message::Tier(TierNews::Forget(number)));
+        if let Some(answer) = result.unwrap_or_else(|error| Some(PartitionAnswer::Failed(error))) {
+            out.answer(asker, answer);
+        }
+    }
+
+    fn look_locally(
+        &mut self,
+        lookup: &Lookup,
+        rival: Option<TimestampHit>,
+    ) -> Result<Option<PartitionAnswer>, ErrorCode> {
+        let slot = self.replicas.slot_in(lookup.leadership);
+        let slot = slot.expect("the caller has seen that this node leads");
+        let seeker = Seeker {
+            asker: lookup.asker,
+            across: Some(Across {
+                partition: lookup.leadership.partition,
+                bucket_end: lookup.bucket_end,
+                rival,
+            }),
+        };
+        let (timestamp, is_committed) = (lookup.timestamp, lookup.is_committed);
+        self.lookups
+            .list_offset(&mut self.replicas, seeker, slot, timestamp, is_committed)
+    }
+}
+
+/// The answer for a special timestamp that names the edge of a tier.
+fn place(
+    log: &PartitionLog,
+    head: &Head,
+    current: LeaderEpoch,
+    timestamp: i64,
+) -> Option<PartitionAnswer> {
+    let has_uploaded = head.root.is_some();
+    let offset = match timestamp {
+        EARLIEST => log.log_start,
+        EARLIEST_LOCAL => log.local_start,
+        LATEST_TIERED if has_uploaded => head.all.end - 1,
+        EARLIEST_PENDING_UPLOAD if has_uploaded || log.log_start < log.log_end => {
+            head.end().max(log.log_start)
+        }
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Some(NOTHING),
+        _ => return None,
+    };
+    // The epochs of evicted records are lost with the checkpoints.
+    let unknown = match offset < log.local_start {
+        true => LeaderEpoch::NONE,
+        false => current,
+    };
+    let leader_epoch = match timestamp {
+        LATEST_TIERED => head.last_epoch,
+        _ => log.epochs.of_offset(offset).unwrap_or(unknown),
+    };
+    Some(PartitionAnswer::Offset {
+        offset,
+        timestamp_ms: -1,
+        leader_epoch,
+    })
+}
+
+/// Whether the record that is sought may be one that only the bucket has.
+fn needs_bucket(log: &PartitionLog, head: &Head, timestamp: i64, visible_end: Offset) -> bool {
+    if !head.has_records() || source(head, log.local_start, head.start) != Source::Bucket {
+        return false;
+    }
+    if timestamp != MAX_TIMESTAMP {
+        return (0..=head.max_timestamp_ms).contains(&timestamp);
+    }
+    let visible = log.local_start..visible_end;
+    !log.segments.iter().any(|segment| {
+        segment.max_timestamp_ms > head.max_timestamp_ms
+            && visible.contains(&segment.max_timestamp_offset)
+    })
+}

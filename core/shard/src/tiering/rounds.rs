@@ -1,0 +1,165 @@
+//! What the rounds of a partition learn from its leader: the facts at their start, batches, and bases.
+
+use std::collections::BTreeMap;
+
+use chronik_messages::{Leadership, Message, TierNews};
+use chronik_model::config::{TopicConfig, TopicTiering};
+use chronik_model::tier::Piece;
+use chronik_model::{Now, Offset};
+use chronik_storage::log::PartitionLog;
+use chronik_storage::store::{Transfer, TransferError};
+use chronik_tier::Token;
+use chronik_tier::ask::{Ask, Reply};
+use chronik_tier::manifest::Aborted;
+use chronik_tier::round::{Compaction, Facts, Local, Retention, Settings};
+
+use super::bases::base_below;
+use super::eviction::{closed_pieces, is_urgent};
+use super::log_start::start_of;
+use crate::mirror::LedMirror;
+use crate::{Shard, ShardOutputs};
+
+/// The reads of rounds that wait for the disk, by their tokens.
+pub(super) type Uploads = BTreeMap<u64, Leadership>;
+
+const NOT_LEADER: &str = "this node leads the partition no more";
+
+impl Shard {
+    /// What a round begins with; `None` if none may begin now.
+    pub(super) fn facts(
+        &mut self,
+        now: Now,
+        leadership: Leadership,
+        out: &mut ShardOutputs,
+    ) -> Option<Facts> {
+        let partition = leadership.partition;
+        let slot = self.replicas.slot_in(leadership);
+        let slot =
+            slot.filter(|_| self.tiering.has(partition) && !self.maintenance.is_stopping())?;
+        let (eviction, tiering) = self.eviction(now, partition, out);
+        let (led, log) = (self.replicas.led(slot), self.replicas.online(slot).ok()?);
+        let heads = self.replicas.heads(partition).copied();
+        let head = heads.map(|it| it.committed);
+        let awaits_start = head.is_some_and(|head| head.start < start_of(&head, log));
+        if awaits_start || led.has_mirror(LedMirror::is_opening) {
+            return None;
+        }
+        let uploaded_end = head.map_or(log.local_start, |head| head.end());
+        let local = Local {
+            start: log.local_start,
+            stable_end: log.last_stable_offset(led.replica.high_watermark()),
+            waiting_bytes: log.least_bytes_from(uploaded_end),
+            waiting: waiting(log, uploaded_end, eviction.wall_ms),
+            is_urgent: is_urgent(&eviction, log, uploaded_end),
+            is_compacted: log.was_compacted(),
+        };
+        let view = self.replicas.view();
+        let mut settings = settings(view.topic_config(partition.topic_id), &tiering);
+        settings.compaction = settings
+            .compaction
+            .filter(|_| view.broker.log_cleaner_enable);
+        Some(Facts {
+            heads,
+            is_admitted: eviction.is_admitted,
+            wall_ms: eviction.wall_ms,
+            local,
+            settings,
+        })
+    }
+
+    /// Answers a question of a round, or asks the disk.
+    pub(super) fn answer_round(
+        &mut self,
+        leadership: Leadership,
+        token: Token,
+        ask: &Ask,
+        out: &mut ShardOutputs,
+    ) {
+        let slot = self.replicas.slot_in(leadership);
+        let log = slot.and_then(|slot| Some((slot, self.replicas.online(slot).ok()?)));
+        let reply = match (log, ask) {
+            (None, _) => Reply::Failed(NOT_LEADER.to_owned()),
+            (Some((slot, _)), Ask::Read { offsets, max_bytes }) => {
+                self.tiering.uploads.insert(token.0, leadership);
+                let store = &mut self.replicas.store;
+                store.read_upload(slot, offsets.clone(), *max_bytes, token.0);
+                return self.hand_over_uploads(out);
+            }
+            (Some((_, log)), Ask::Base(end)) => base_below(log, *end).map_or_else(
+                || Reply::Failed(format!("the log ends before offset {end}")),
+                Reply::Base,
+            ),
+            (Some(_), _) => panic!("a shard is asked about its logs only"),
+        };
+        let news = TierNews::Reply(token, Box::new(reply));
+        out.messages.push(Message::Tier(news));
+    }
+
+    /// Whether reads of rounds are under way.
+    #[inline]
+    pub(crate) fn has_uploads(&self) -> bool {
+        !self.tiering.uploads.is_empty()
+    }
+
+    /// Sends the remote machine the reads that have ended. Damage counts as it does in a fetch.
+    #[cold]
+    pub(crate) fn hand_over_uploads(&mut self, out: &mut ShardOutputs) {
+        for (ticket, result) in self.replicas.store.take_transfers() {
+            let leadership = self.tiering.uploads.remove(&ticket);
+            let (token, leadership) = (Token(ticket), leadership.expect("a read ends once"));
+            let failed = |line: String| TierNews::Reply(token, Box::new(Reply::Failed(line)));
+            let news = match (self.replicas.slot_in(leadership), result) {
+                (None, _) => failed(NOT_LEADER.to_owned()),
+                (Some(_), Ok(Transfer::Read { pieces, aborted })) => {
+                    let aborted = aborted.iter().map(|it| Aborted {
+                        producer_id: it.producer_id,
+                        marker_offset: it.marker_offset,
+                        first_offset: it.first_offset,
+                    });
+                    TierNews::Batches(token, pieces, aborted.collect())
+                }
+                (Some(_), Ok(Transfer::Written | Transfer::Returned)) => {
+                    panic!("a round only reads")
+                }
+                (Some(slot), Err(error)) => {
+                    if let TransferError::Disk(error) = &error {
+                        let partition = leadership.partition;
+                        let uploaded_end = self.replicas.head(partition).map(|it| it.end());
+                        let from = self.replicas.held_log(slot).local_start;
+                        let from = uploaded_end.map_or(from, |end| end.max(from));
+                        self.replicas.read_failed(partition, from, error);
+                    }
+                    failed(error.to_string())
+                }
+            };
+            out.messages.push(Message::Tier(news));
+        }
+    }
+}
+
+/// The closed segments that end behind `uploaded_end`. Retention must not count more bytes than there are.
+fn waiting(log: &PartitionLog, uploaded_end: Offset, wall_ms: i64) -> Vec<Piece> {
+    let behind = closed_pieces(log, wall_ms).filter(|it| it.end > uploaded_end);
+    let mut waiting = Vec::from_iter(behind);
+    if let Some(first) = waiting.first_mut() {
+        first.bytes = log.least_bytes_from(uploaded_end) - log.least_bytes_from(first.end);
+    }
+    waiting
+}
+
+fn settings(config: &TopicConfig, tiering: &TopicTiering) -> Settings {
+    Settings {
+        retention: Retention {
+            ms: config.retention_ms.filter(|_| config.cleanup_delete),
+            bytes: config.retention_bytes.filter(|_| config.cleanup_delete),
+        },
+        compaction: config.cleanup_compact.then_some(Compaction {
+            min_dirty_ratio: config.min_cleanable_dirty_ratio,
+            min_lag_ms: config.min_compaction_lag_ms,
+            max_lag_ms: config.max_compaction_lag_ms,
+        }),
+        copies: tiering.copies,
+        delete_delay: tiering.delete_delay,
+        ..Settings::default()
+    }
+}

@@ -1,0 +1,193 @@
+//! The bucket is part of the log. A node that is elected with a log that does not continue the head begins anew behind it.
+//!
+//! Only such a leader waits for the store. Until then it answers as a node that does not lead.
+
+use std::sync::Arc;
+
+use chronik_messages::{Leadership, Message, TierNews};
+use chronik_model::tier::Head;
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, TopicPartition};
+use chronik_storage::LogSlot;
+use chronik_tier::Failure;
+use chronik_tier::manifest::Base;
+use chronik_tier::replica::{Takeover, takeover};
+
+use super::log_start::start_of;
+use super::outline;
+use crate::{Shard, ShardOutputs};
+
+/// The pause after the store has failed to give a base.
+const RETRY_MS: i64 = 1_000;
+
+/// A leader epoch that begins with the base of the head.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Taking {
+    epoch: LeaderEpoch,
+    stage: Stage,
+    has_warned: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    AskAt(Mono),
+    Asked,
+    Done,
+}
+
+impl Shard {
+    /// Whether this node may lead a partition in `epoch` with the log in `slot`. If not, it gets its role again when it may.
+    pub(crate) fn takes_over(
+        &mut self,
+        now: Mono,
+        slot: LogSlot,
+        epoch: LeaderEpoch,
+        out: &mut ShardOutputs,
+    ) -> bool {
+        let partition = self.replicas.held_log(slot).partition;
+        let is_new = self.tiering.has(partition) && self.leader_epoch(slot) != Some(epoch);
+        let head = self.replicas.head(partition).filter(|_| is_new);
+        // A log that has failed serves nobody anyway.
+        let Some((head, log)) = head.zip(self.replicas.online(slot).ok()) else {
+            return true;
+        };
+        let tiered = self.tiering.replicas.get_mut(&partition);
+        let tiered = tiered.expect("the partition is tiered");
+        if let Some(taking) = tiered.taking.take().filter(|it| it.epoch == epoch) {
+            tiered.taking = Some(taking).filter(|it| it.stage != Stage::Done);
+            return tiered.taking.is_none();
+        }
+        let found = takeover(&head, &outline(log, log.log_end));
+        match found {
+            Takeover::BeginAnew(_) => {
+                // The producers in a root are of no use if the log start has passed it.
+                tiered.taking = head.has_records().then_some(Taking {
+                    epoch,
+                    stage: Stage::AskAt(now),
+                    has_warned: false,
+                });
+                self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
+                self.following.unfollow(partition);
+                if head.has_records() {
+                    self.ask_for_base(now, partition, out);
+                    return false;
+                }
+                self.begin_behind(slot, &head, &Base::default(), out);
+            }
+            Takeover::Gap(from) if start_of(&head, log) < log.local_start => {
+                out.warnings.push(format!(
+                    "{}: the offsets from {from} to {to} are neither in the bucket nor on this disk, so reads of them and uploads fail. Move the leadership to a replica that has them, or delete the records before {to}",
+                    log.directory,
+                    to = log.local_start,
+                ));
+            }
+            Takeover::Gap(_) | Takeover::Keep => {}
+        }
+        // All that was uploaded had been committed.
+        let log = self.replicas.held_log(slot);
+        let committed = head.end().min(log.stable_end());
+        if self.leader_epoch(slot).is_none() && committed > log.high_watermark() {
+            self.replicas.store.set_high_watermark(slot, committed);
+        }
+        true
+    }
+
+    /// Asks the remote machine for the base that a new leader waits for, if it is time.
+    pub(super) fn ask_for_base(
+        &mut self,
+        now: Mono,
+        partition: TopicPartition,
+        out: &mut ShardOutputs,
+    ) {
+        let has_bucket = self.replicas.has_bucket();
+        let Some((taking, head)) = self.taking(partition) else {
+            return;
+        };
+        match taking.stage {
+            Stage::AskAt(_) if !has_bucket => {
+                taking.stage = Stage::Asked;
+                self.tiering.warn(now, &super::no_bucket(), out);
+            }
+            Stage::AskAt(at) if at <= now => {
+                taking.stage = Stage::Asked;
+                let epoch = taking.epoch;
+                let news = TierNews::FindBase(Leadership { partition, epoch }, Box::new(head));
+                out.messages.push(Message::Tier(news));
+            }
+            Stage::AskAt(at) => self.tiering.arm(at),
+            Stage::Asked | Stage::Done => {}
+        }
+    }
+
+    /// The remote machine has read the root of the head. Nobody else commits in this epoch, so the head is still the same.
+    pub(super) fn base_found(
+        &mut self,
+        now: Now,
+        Leadership { partition, epoch }: Leadership,
+        base: Result<Base, Failure>,
+        out: &mut ShardOutputs,
+    ) {
+        let is_stopping = self.maintenance.is_stopping();
+        let slot = self.replicas.slot_of(partition).filter(|_| !is_stopping);
+        let log = slot.and_then(|slot| Some((slot, self.replicas.online(slot).ok()?)));
+        let log = log.map(|(slot, log)| (slot, Arc::clone(&log.directory)));
+        let taking = self.taking(partition).filter(|(it, _)| it.epoch == epoch);
+        let Some(((taking, head), (slot, directory))) = taking.zip(log) else {
+            return;
+        };
+        match base {
+            Ok(base) => {
+                taking.stage = Stage::Done;
+                self.begin_behind(slot, &head, &base, out);
+                let view = Arc::clone(self.replicas.view());
+                self.take_role(now, &view, partition, out);
+                // The lease may be over.
+                self.review_lease(now, true, out);
+            }
+            Err(failure) => {
+                let at = now.mono.plus_ms(RETRY_MS);
+                taking.stage = Stage::AskAt(at);
+                if !std::mem::replace(&mut taking.has_warned, true) {
+                    out.warnings.push(format!(
+                        "{directory} lacks records that the bucket has, and is not served until the bucket answers: {failure}"
+                    ));
+                }
+                self.tiering.arm(at);
+            }
+        }
+    }
+
+    /// The takeover that is under way, with its head. One whose epoch is over ends here.
+    fn taking(&mut self, partition: TopicPartition) -> Option<(&mut Taking, Head)> {
+        let taking = &mut self.tiering.replicas.get_mut(&partition)?.taking;
+        let view = self.replicas.view();
+        let state = view.image.partition(partition)?;
+        taking.take_if(|it| (state.leader, state.leader_epoch) != (Some(view.node_id), it.epoch));
+        taking.as_mut().zip(self.replicas.head(partition))
+    }
+
+    fn begin_behind(&mut self, slot: LogSlot, head: &Head, base: &Base, out: &mut ShardOutputs) {
+        let log = self.replicas.held_log(slot);
+        out.warnings.push(format!(
+            "{}: its log ends at offset {} and does not continue the bucket, so it begins anew at {}",
+            log.directory,
+            log.log_end,
+            head.end()
+        ));
+        let in_bucket = head.start..head.end();
+        if let Err(error) = self
+            .replicas
+            .take_base(slot, in_bucket.clone(), base.clone())
+        {
+            let directory = &self.replicas.held_log(slot).directory;
+            out.warnings
+                .push(format!("{directory} forgets its producers: {error}"));
+            let epochs = base.epochs.clone();
+            let base = Base {
+                epochs,
+                ..Base::default()
+            };
+            let taken = self.replicas.take_base(slot, in_bucket, base);
+            taken.expect("the offsets of a head are those of a log");
+        }
+    }
+}
