@@ -17,6 +17,7 @@ NEW_SEEDS = 2_000
 NEW_DRILLS = 300
 NEW_MIRRORS = 600
 NEW_REGISTRIES = 600
+NEW_TIERS = 600
 NEW_FLAPPING_DISKS = 8
 HOSTILE_FRAMES = "1000000"
 # Most tests wait for a broker or a client most of the time: three at once take half as long.
@@ -66,7 +67,9 @@ def seeds(shell: Shell) -> None:
     flapping = (simulator, "drill", "--seeds", f"{first}..{first + NEW_FLAPPING_DISKS}", "--case", "flapping-disk")
     mirrors = (simulator, "mirror", "--seeds", f"{first}..{first + NEW_MIRRORS}")
     registries = (simulator, "registry", "--seeds", f"{first}..{first + NEW_REGISTRIES}")
-    _run_all(shell, [simulate, (*simulate, "--brokers", "3..5"), drills, flapping, mirrors, registries, hostile])
+    tiered = (simulator, "run", "--seeds", f"{first}..{first + NEW_TIERS}", "--tiering", "always")
+    ranges = [simulate, (*simulate, "--brokers", "3..5"), tiered, (*tiered, "--brokers", "3..5")]
+    _run_all(shell, [*ranges, drills, flapping, mirrors, registries, hostile])
 
 
 def month(shell: Shell) -> None:
@@ -94,6 +97,7 @@ NEEDS: dict[str, Callable[[Shell], None]] = {
     "floor": tools.dist_servers,
     "hostile": lambda shell: tools.dev_programs(shell, "chronik-hostile"),
     "kubernetes": tools.kubernetes,
+    "remote": tools.s3_server,
     "schemas": tools.schema_peers,
     "upgrade": tools.released_server,
 }

@@ -92,6 +92,9 @@ struct DrawArgs {
     /// Which seeds begin at level 0 of chronik.version, and are raised
     #[arg(long, value_enum, default_value = "sometimes")]
     upgrade: Share,
+    /// Which seeds have a bucket and tiered topics
+    #[arg(long, value_enum, default_value = "never")]
+    tiering: Share,
     /// A deliberate bug to switch on
     #[cfg(mutants)]
     #[arg(long)]
@@ -184,6 +187,7 @@ impl DrawArgs {
             access: self.access,
             sickness: self.sickness,
             upgrade: self.upgrade,
+            tiering: self.tiering,
             ..defaults
         }
     }
@@ -233,6 +237,11 @@ impl DrawArgs {
             Share::Sometimes => "",
             Share::Always => " --upgrade always",
         });
+        words.push_str(match self.tiering {
+            Share::Never => "",
+            Share::Sometimes => " --tiering sometimes",
+            Share::Always => " --tiering always",
+        });
         #[cfg(mutants)]
         if let Some(mutant) = self.mutant {
             words.push_str(&format!(" --mutant {mutant}"));
@@ -253,8 +262,9 @@ impl Seeded for DrawArgs {
 
     fn impossible(&self) -> &[&str] {
         // The only disk of transactions loses nothing.
-        match (self.brokers.end(), self.transactions) {
-            (1, Share::Always) => &["fault-rot", "fault-wipe"],
+        match (self.brokers.end(), self.transactions, self.tiering) {
+            (1, _, Share::Always) => &["fault-rot", "fault-wipe", "bucket-bases"],
+            (1, Share::Always, _) => &["fault-rot", "fault-wipe"],
             _ => &[],
         }
     }
@@ -345,6 +355,7 @@ mod tests {
             "chronik-sim run --seed 7 --brokers 3..5",
             "chronik-sim run --seed 7 --transactions always",
             "chronik-sim run --seed 7 --access never",
+            "chronik-sim run --seed 7 --tiering always",
             "chronik-sim run --seed 7 --brokers 3 --sickness always",
         ] {
             let parsed = Cli::try_parse_from(line.split_whitespace()).unwrap();

@@ -38,28 +38,14 @@ impl Launch {
     /// What a scenario says.
     #[must_use]
     pub fn of_scenario(scenario: &Scenario) -> Self {
+        let share = |has| if has { Share::Always } else { Share::Never };
         let mut options = Options {
             operations: scenario.operations,
-            transactions: if scenario.has_transactions {
-                Share::Always
-            } else {
-                Share::Never
-            },
-            access: if scenario.has_access {
-                Share::Always
-            } else {
-                Share::Never
-            },
-            sickness: if scenario.has_sickness {
-                Share::Always
-            } else {
-                Share::Never
-            },
-            upgrade: if scenario.has_upgrade {
-                Share::Always
-            } else {
-                Share::Never
-            },
+            transactions: share(scenario.has_transactions),
+            access: share(scenario.has_access),
+            sickness: share(scenario.has_sickness),
+            upgrade: share(scenario.has_upgrade),
+            tiering: share(scenario.has_tiering),
             ..Options::of_brokers(scenario.brokers..=scenario.brokers)
         };
         if let Faults::Drawn(kinds) = &scenario.faults {
@@ -116,6 +102,7 @@ impl Launch {
             has_access: setup.has_access,
             has_sickness: setup.has_sickness,
             has_upgrade: setup.raise_at.is_some(),
+            has_tiering: setup.tiering.is_some(),
             duration_ns: Some(setup.duration_ns),
             idle: self.idle.clone(),
             faults: Faults::Listed(self.script.plan.clone()),

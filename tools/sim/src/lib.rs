@@ -7,6 +7,7 @@
 //! [`history`] of facts; nothing else is believed.
 
 pub mod actor;
+mod bucket;
 pub mod checker;
 pub mod client;
 pub mod clock;

@@ -27,6 +27,8 @@ pub enum Purpose {
     Upgrade = 32,
     /// Runs of two clusters with a mirror.
     Mirror,
+    /// Tiered topics, and the faults of their bucket.
+    Tiering,
 }
 
 /// The root of all chance in one run.

@@ -10,6 +10,7 @@ mod script;
 mod setup;
 mod soak;
 mod steady;
+mod tiering;
 mod upgrade;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ pub use registry::registry;
 pub use script::{Options, Script, Share};
 pub use setup::{Joining, Pace, Setup, TransactionSetup};
 pub use soak::{GAUGES, Sample, Soaked, soak};
+pub use tiering::TierSetup;
 
 /// Brokers without faults serve within this time.
 const START_NS: u64 = 30_000_000_000;
@@ -145,6 +147,7 @@ fn perform(
         within(world, "the raise", |world| {
             upgrade::finish(world, &script.setup)
         })?;
+        within(world, "the bucket", tiering::settle)?;
         world.audit_transactions();
         within(world, "the last look", |world| {
             look(world, &script.setup, scanners)

@@ -16,7 +16,8 @@
 //!
 //! Only `seed` and `operations` have to be there. `idle` are the clients that do nothing. There is one
 //! broker where `brokers` does not say otherwise, and no transactional client without `transactions`. `access` adds logins, ACLs,
-//! quotas, forwarding and a restore, and `sickness` lasting faults. With `upgrade` the run begins at level 0, and is raised. A file without
+//! quotas, forwarding and a restore, and `sickness` lasting faults. With `upgrade` the run begins at level 0, and is raised.
+//! `tiering` adds a bucket. A file without
 //! `fault` lines and without `faults none` has the faults that its seed draws;
 //! `faults crash,torn` has those of some kinds drawn. Each `test` names a test that fails without the fix;
 //! `cargo xtask tidy` wants one in every scenario that is kept.
@@ -51,6 +52,8 @@ pub struct Scenario {
     pub has_sickness: bool,
     /// Whether it begins at level 0 of `chronik.version`.
     pub has_upgrade: bool,
+    /// Whether it has a bucket and tiered topics.
+    pub has_tiering: bool,
     /// How long clients work, in ns; as long as the seed says for `None`.
     pub duration_ns: Option<u64>,
     /// Clients that do nothing, by number.
@@ -119,6 +122,9 @@ impl fmt::Display for Scenario {
         if self.has_upgrade {
             writeln!(f, "upgrade")?;
         }
+        if self.has_tiering {
+            writeln!(f, "tiering")?;
+        }
         if let Some(duration) = self.duration_ns {
             writeln!(f, "duration    {duration}ns")?;
         }
@@ -177,6 +183,7 @@ struct Draft {
     access: Option<()>,
     sickness: Option<()>,
     upgrade: Option<()>,
+    tiering: Option<()>,
     duration_ns: Option<u64>,
     idle: BTreeSet<u16>,
     kinds: Option<Vec<FaultKind>>,
@@ -212,6 +219,7 @@ impl Draft {
             "access" if value.is_empty() => once(&mut self.access, key, ()),
             "sickness" if value.is_empty() => once(&mut self.sickness, key, ()),
             "upgrade" if value.is_empty() => once(&mut self.upgrade, key, ()),
+            "tiering" if value.is_empty() => once(&mut self.tiering, key, ()),
             "duration" => once(&mut self.duration_ns, key, parse_time(value)?),
             "idle" => {
                 let numbers = value.split_whitespace().map(str::parse::<u16>);
@@ -226,7 +234,7 @@ impl Draft {
                 Ok(())
             }
             other => Err(format!(
-                "{other:?} is none of test, seed, operations, brokers, transactions, access, sickness, upgrade, duration, idle, faults and fault"
+                "{other:?} is none of test, seed, operations, brokers, transactions, access, sickness, upgrade, tiering, duration, idle, faults and fault"
             )),
         }
     }
@@ -259,6 +267,7 @@ impl Draft {
             has_access: self.access.is_some(),
             has_sickness: self.sickness.is_some(),
             has_upgrade: self.upgrade.is_some(),
+            has_tiering: self.tiering.is_some(),
             duration_ns: self.duration_ns,
             idle: self.idle,
             faults,

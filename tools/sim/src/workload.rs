@@ -47,6 +47,7 @@ impl Workload {
         } else {
             topics
         };
+        let topics = topics.tiered(setup.tier_configs());
         let mut parts = Parts::draw(&mut dice);
         let mut operations = setup.operations * SURPLUS_PERCENT / 100;
         if has_transactions {
@@ -79,7 +80,7 @@ impl Workload {
         let mut scanners = casting.scanners();
         if has_transactions {
             let (terms, dice) = casting.terms(u64::MAX);
-            scanners.push(TxnRole::Auditor.play(&terms, setup.segment_bytes, dice));
+            scanners.push(TxnRole::Auditor.play(&terms, setup, dice));
         }
         if setup.has_access {
             let (terms, dice) = casting.terms(u64::MAX);
@@ -274,7 +275,7 @@ impl Casting<'_> {
                 }
                 TxnRole::Operator | TxnRole::Reader | TxnRole::Auditor => terms,
             };
-            role.play(&terms, self.setup.segment_bytes, dice)
+            role.play(&terms, self.setup, dice)
         });
         actors.collect()
     }

@@ -1,6 +1,7 @@
 //! Brokers, the network between them and the actors, the plan of what goes wrong, and one schedule for
 //! all of it.
 
+mod bucket;
 mod counters;
 mod event;
 mod faults;
@@ -17,6 +18,7 @@ use chronik_model::{LeaderEpoch, Mono};
 use chronik_node::{Ballot, ClusterView, Shard};
 
 use crate::actor::{Actor, ActorId, ActorInput, ActorOutputs, BrokerId, Link, LinkOp};
+use crate::bucket::Bucket;
 use crate::checker::{Excuses, Rule, Violation};
 use crate::history::{Entry, Happening};
 use crate::host::Host;
@@ -215,8 +217,11 @@ impl World {
         let rng = seed.stream(Purpose::Network, 0);
         let network = Network::new(setup.pace.clone(), rng, setup.brokers);
         let host = |id| Host::new(BrokerId(id), Rc::clone(setup), seed);
+        let mut stage = Stage::new(seed, network, trace, watch);
+        let bucket = |tiering| Bucket::new(seed, tiering, &mut stage.counters);
+        stage.bucket = setup.tiering.as_ref().map(bucket);
         Self {
-            stage: Stage::new(seed, network, trace, watch),
+            stage,
             hosts: (0..setup.brokers).map(host).collect(),
             actors: Vec::new(),
             plan: Plan::default(),
@@ -341,6 +346,7 @@ impl World {
         for host in &mut self.hosts {
             host.heal(&mut self.stage);
         }
+        self.stage.bucket.iter_mut().for_each(Bucket::heal);
         self.stage.happened(Happening::Healed);
     }
 
@@ -439,6 +445,7 @@ impl World {
                 }
             }
             Event::Raise => self.raise(),
+            Event::Bucket => self.step_bucket(),
             Event::Start(broker, life) => {
                 let host = self.hosts.get_mut(usize::from(broker.0));
                 if let Some(host) = host.filter(|host| host.life() == life) {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use chronik_sim::launch::Launch;
 use chronik_sim::random::Seed;
-use chronik_sim::run::{MirrorCase, Options, mirror, registry};
+use chronik_sim::run::{MirrorCase, Options, Share, mirror, registry};
 use chronik_sim::scenario::Scenario;
 
 const SEEDS: u64 = 20;
@@ -71,6 +71,25 @@ fn the_registries_of_a_cluster_keep_what_they_have_answered() {
         let report = registry(Seed(seed), true, None);
         assert_eq!(report.violation, None, "chronik-sim registry --seed {seed}");
         assert!(report.counters["ids-answered"] > 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn records_leave_for_the_bucket_and_are_read_back() {
+    for (brokers, seeds) in [(1, 0..4), (3, 0..4)] {
+        let options = Options {
+            tiering: Share::Always,
+            operations: 250,
+            ..Options::of_brokers(brokers..=brokers)
+        };
+        for seed in seeds {
+            let report = Launch::draw(seed, &options).run();
+            let line = format!(
+                "chronik-sim run --seed {seed} --brokers {brokers} --operations 250 --tiering always"
+            );
+            assert_eq!(report.violation, None, "{line}");
+            assert!(report.counters["bucket-evictions"] > 0, "{line}");
+        }
     }
 }
 

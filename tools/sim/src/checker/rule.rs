@@ -69,6 +69,12 @@ pub enum Rule {
     Restore,
     /// A mirrored partition is its source.
     Copy,
+    /// The newest catalog gives back what it names, and an offset there keeps its batch.
+    Bucket,
+    /// No record leaves a disk before the bucket alone can give it back.
+    Evicted,
+    /// In the end the bucket has every record, and no orphan.
+    Unsettled,
     /// An id of the registry names one schema for ever.
     TwoSchemas,
     /// The registry knows on every node what it has answered on one.
@@ -117,7 +123,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 53] = [
+    pub const ALL: [Self; 56] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -149,6 +155,9 @@ impl Rule {
         Self::Quota,
         Self::Restore,
         Self::Copy,
+        Self::Bucket,
+        Self::Evicted,
+        Self::Unsettled,
         Self::TwoSchemas,
         Self::StaleSchema,
         Self::Protocol,
@@ -407,6 +416,18 @@ impl Rule {
             Self::NotBack => (
                 "not taken back",
                 "A node that is well again gets its places in ISRs and its partitions back by itself.",
+            ),
+            Self::Bucket => (
+                "bucket differs",
+                "The newest catalog and each committed head give back all that they name, and an offset keeps its batch.",
+            ),
+            Self::Evicted => (
+                "evicted too early",
+                "A record leaves a disk only when the newest catalog has the same one.",
+            ),
+            Self::Unsettled => (
+                "bucket unsettled",
+                "Some time after the last fault the bucket has every record of a tiered topic, and no orphan.",
             ),
             Self::Growth => (
                 "growth",

@@ -77,6 +77,18 @@ impl Topics {
         Self(plans.collect())
     }
 
+    /// The same topics with these settings of tiering, all but the second.
+    #[must_use]
+    pub fn tiered(&self, configs: &[(&'static str, String)]) -> Self {
+        let mut plans = self.0.to_vec();
+        let tiered = plans
+            .iter_mut()
+            .enumerate()
+            .filter(|(index, _)| *index != 1);
+        tiered.for_each(|(_, plan)| plan.configs.extend_from_slice(configs));
+        Self(plans.into())
+    }
+
     /// All of them.
     #[must_use]
     pub fn all(&self) -> &[TopicPlan] {

@@ -33,6 +33,7 @@ impl Host {
         has_transactions.iter().any(|it| log.directory.contains(it))
             && log.failed.is_none()
             && log.knows_transactions()
+            && log.local_start <= log.log_start
             && log.cuts.is_empty()
             // Batches on their way to the journal can not be read.
             && log.tail_end() == log.log_end

@@ -16,6 +16,8 @@ pub enum Machine {
     Directory,
     /// Connections to other brokers.
     Peers,
+    /// Tiered storage.
+    Remote,
 }
 
 /// One thing that is due in a broker's process. Where something waits in a queue, the event says which queue moves.
@@ -49,6 +51,8 @@ pub enum HostEvent {
     MarkEnd,
     /// The machine of connections to other brokers takes what is first in this line.
     Peers(u16),
+    /// The machine of tiered storage takes what is first in this line.
+    Remote(u16),
     /// The process, or with it the machine, dies.
     Die {
         /// The machine.
@@ -91,6 +95,8 @@ impl HostEvent {
             Self::Directory(line) => 13 << 32 | line as u64,
             Self::CheckpointEnd => 14 << 32,
             Self::MarkEnd => 32 << 32,
+            Self::Tick(Machine::Remote) => 33 << 32,
+            Self::Remote(line) => 34 << 32 | line as u64,
             Self::Die { power } => 15 << 32 | power as u64,
         }
     }

@@ -108,6 +108,7 @@ impl Host {
         let delays = self.delays();
         let (mut node, wanted) = Node::new(started, &self.setup, delays);
         node.marks.durable = level;
+        node.remote = self.new_remote();
         self.state = State::Up(Box::new(node));
         self.audit_transactions(stage);
         let moment = self.moment(stage);

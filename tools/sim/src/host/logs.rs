@@ -18,6 +18,8 @@ use crate::history::Place;
 pub struct Span {
     /// First offset that there is.
     pub log_start: i64,
+    /// First offset on this disk.
+    pub local_start: i64,
     /// Behind the last.
     pub log_end: i64,
     /// Whether it is compacted, which each replica does on its own.
@@ -112,6 +114,7 @@ impl Host {
 fn state(log: &PartitionLog, high_watermark: Option<Offset>) -> (Span, bool) {
     let span = Span {
         log_start: log.log_start.0,
+        local_start: log.local_start.max(log.log_start).0,
         log_end: log.log_end.0,
         is_compacted: log.config.compact.is_some(),
     };

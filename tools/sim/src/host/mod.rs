@@ -17,6 +17,7 @@ mod mail;
 mod node;
 mod pool;
 mod process;
+mod remote;
 mod rot;
 mod sickness;
 mod start;
@@ -291,6 +292,11 @@ impl Host {
             HostEvent::Peers(line) => {
                 if let Some(input) = node.take_for_peers(line) {
                     node.step_peers(stage, &moment, input);
+                }
+            }
+            HostEvent::Remote(line) => {
+                if let Some((_, input)) = node.to_remote.take(line) {
+                    node.step_remote(stage, &moment, input);
                 }
             }
             HostEvent::EndTurn(frontend) => node.end_turn(stage, &moment, frontend),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use chronik_model::{Mono, Now};
 use chronik_node::{
     ClusterView, Directory, DirectoryInput, DirectoryWrite, FrameLimits, Frontend, FrontendConfig,
-    FrontendId, FrontendInput, Identity, Message, Peers, PeersInput, Quorum, QuorumInput, Shard,
-    ShardInput, ShardRequest, Started,
+    FrontendId, FrontendInput, Identity, Message, Peers, PeersInput, Quorum, QuorumInput, Remote,
+    RemoteInput, Shard, ShardInput, ShardRequest, Started,
 };
 
 use super::doors::Doors;
@@ -35,6 +35,8 @@ pub(super) enum From {
     Process,
     /// There is none in a broker that is alone.
     Peers,
+    /// There is none without a bucket.
+    Remote,
 }
 
 impl From {
@@ -64,6 +66,7 @@ pub(super) struct Node {
     pub(super) quorum: Quorum,
     pub(super) directory: Directory,
     pub(super) peers: Peers,
+    pub(super) remote: Option<Remote>,
     pub(super) links: Links,
     pub(super) tunnels: Tunnels,
     pub(super) shards: Vec<Shard>,
@@ -81,10 +84,11 @@ pub(super) struct Node {
     to_quorum: Mail<QuorumInput>,
     to_directory: Mail<DirectoryInput>,
     to_peers: Mail<PeersInput>,
+    pub(super) to_remote: Mail<RemoteInput>,
     /// By frontend: shards that it asked since its last end of turn, as bits.
     pub(super) turns: Vec<u64>,
     pub(super) view: Option<Arc<ClusterView>>,
-    /// Shards first, then frontends, the controller, the directory and the peers.
+    /// Shards first, then frontends, the controller, the directory, the peers and the remote machine.
     armed: Vec<Option<Armed>>,
     pub(super) registered: bool,
     /// The process is to end.
@@ -106,11 +110,16 @@ impl Node {
         let limits = FrameLimits {
             max_frame_bytes: setup.max_frame_bytes,
         };
-        let senders = frontends + shards + From::OTHERS + u16::from(setup.brokers > 1);
+        let optional = match setup.tiering {
+            Some(_) => 2,
+            None => u16::from(setup.brokers > 1),
+        };
+        let senders = frontends + shards + From::OTHERS + optional;
         let node = Self {
             quorum: started.quorum,
             directory: started.directory,
             peers: started.peers,
+            remote: None,
             links: Links::default(),
             tunnels: Tunnels::default(),
             shards: started.shards,
@@ -130,9 +139,10 @@ impl Node {
             to_quorum: Mail::new(1, senders),
             to_directory: Mail::new(1, senders),
             to_peers: Mail::new(1, senders),
+            to_remote: Mail::new(1, senders),
             turns: vec![0; usize::from(frontends)],
             view: None,
-            armed: vec![None; usize::from(shards + frontends) + 3],
+            armed: vec![None; usize::from(shards + frontends) + 4],
             registered: false,
             halted: false,
             may_be_removed: setup.joining.is_some(),
@@ -167,7 +177,7 @@ impl Node {
         u16::try_from(self.shards.len()).unwrap_or(u16::MAX)
     }
 
-    fn place(&self, from: From) -> u16 {
+    pub(super) fn place(&self, from: From) -> u16 {
         let (frontends, shards) = (self.frontend_count, self.shard_count());
         match from {
             From::Frontend(index) => index,
@@ -178,6 +188,7 @@ impl Node {
             From::Directory => frontends + shards + 3,
             From::Process => frontends + shards + 4,
             From::Peers => frontends + shards + 5,
+            From::Remote => frontends + shards + 6,
         }
     }
 
@@ -194,7 +205,7 @@ impl Node {
             From::Disk => Class::DiskDone,
             From::Journal => Class::Committed,
             From::Quorum => Class::View,
-            From::Directory | From::Process | From::Peers => Class::Main,
+            From::Directory | From::Process | From::Peers | From::Remote => Class::Main,
         };
         let at = self.delays.message(stage.now, class);
         let (line, at) = self.to_shard.put(shard, self.place(from), input, at);
@@ -367,6 +378,7 @@ impl Node {
             Machine::Quorum => self.step_quorum(stage, moment, QuorumInput::Tick),
             Machine::Directory => self.step_directory(stage, moment, DirectoryInput::Tick),
             Machine::Peers => self.step_peers(stage, moment, PeersInput::Tick),
+            Machine::Remote => self.step_remote(stage, moment, RemoteInput::Tick),
         }
     }
 
@@ -380,6 +392,7 @@ impl Node {
             Machine::Quorum => self.quorum.deadline(),
             Machine::Directory => self.directory.deadline(),
             Machine::Peers => self.peers.deadline(),
+            Machine::Remote => self.remote.as_ref().and_then(Remote::deadline),
         }
     }
 
@@ -408,6 +421,7 @@ impl Node {
             Machine::Quorum => self.shards.len() + usize::from(self.frontend_count),
             Machine::Directory => self.shards.len() + usize::from(self.frontend_count) + 1,
             Machine::Peers => self.shards.len() + usize::from(self.frontend_count) + 2,
+            Machine::Remote => self.shards.len() + usize::from(self.frontend_count) + 3,
         }
     }
 }

@@ -78,6 +78,7 @@ impl Node {
                 self.end_links(stage, moment);
                 self.end_tunnels(stage, moment);
                 self.frontends.clear();
+                self.remote = None;
                 self.ending = Ending::FrontendsGone;
             }
             Order::EndJournal => self.ending = Ending::JournalEnds,

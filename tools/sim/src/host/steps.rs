@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_model::ErrorCode;
 use chronik_node::{
     Ballot, DirectoryInput, FrontendInput, FrontendOutput, Message, PartitionAnswer, PeersInput,
-    QuorumInput, ShardInput, ShardOutputs, ShardReply,
+    QuorumInput, RemoteInput, ShardInput, ShardOutputs, ShardReply,
 };
 
 use super::mail::Class;
@@ -77,6 +77,7 @@ impl Node {
                     if let (0, ShardInput::View(view, _)) = (shard.0, &input) {
                         let verdict = stage.watch.published(stage.now, moment.broker, view);
                         stage.judge(verdict);
+                        stage.bucket.iter_mut().for_each(|it| it.see_view(view));
                     }
                     self.tell_shard(stage, moment, from, shard.0, input);
                 }
@@ -91,10 +92,12 @@ impl Node {
                     }
                 }
                 Message::Published(view) => {
+                    stage.bucket.iter_mut().for_each(|it| it.see_view(&view));
                     for frontend in 0..self.frontend_count {
                         let input = FrontendInput::View(Arc::clone(&view));
                         self.tell_frontend(stage, moment, (from, frontend), input);
                     }
+                    self.tell_remote(stage, moment, from, RemoteInput::View(Arc::clone(&view)));
                     self.view = Some(view);
                 }
                 Message::Quorum(input) => {
@@ -111,6 +114,10 @@ impl Node {
                     self.tell_directory(stage, moment, from, input);
                 }
                 Message::Peers(input) => self.tell_peers(stage, moment, from, input),
+                Message::Tier(news) => {
+                    self.tell_remote(stage, moment, from, RemoteInput::News(news))
+                }
+                Message::Remote(input) => self.tell_remote(stage, moment, from, *input),
                 Message::Process(order) => self.obey(stage, moment, order),
             }
         }

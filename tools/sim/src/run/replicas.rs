@@ -38,7 +38,7 @@ pub(super) fn spans(world: &World) -> Spans {
     for host in world.hosts() {
         for (place, (span, _)) in host.logs() {
             let (common, brokers) = spans.entry(place).or_insert((span, BTreeMap::new()));
-            common.log_start = common.log_start.max(span.log_start);
+            common.local_start = common.local_start.max(span.local_start);
             brokers.extend(host.directory(place).map(|it| (host.id(), it)));
         }
     }
@@ -50,7 +50,7 @@ pub(super) fn compare(world: &World, spans: &Spans) -> Result<(), Violation> {
     for (place, (span, brokers)) in spans {
         let hosts = world.hosts().iter();
         let stored: Vec<_> = hosts
-            .filter_map(|host| Some(host.stored(brokers.get(&host.id())?, span.log_start)))
+            .filter_map(|host| Some(host.stored(brokers.get(&host.id())?, span.local_start)))
             .collect();
         let are_equal = |pair: &[Vec<u8>]| {
             pair[0] == pair[1] || (span.is_compacted && newest(&pair[0]) == newest(&pair[1]))

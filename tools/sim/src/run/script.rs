@@ -29,6 +29,8 @@ pub struct Options {
     pub sickness: Share,
     /// Which seeds begin at level 0 of `chronik.version`, and are raised.
     pub upgrade: Share,
+    /// Which seeds have a bucket and tiered topics. They begin at the newest level.
+    pub tiering: Share,
 }
 
 /// Which seeds have something.
@@ -79,6 +81,7 @@ impl Default for Options {
             access: Share::Sometimes,
             sickness: Share::Sometimes,
             upgrade: Share::Sometimes,
+            tiering: Share::Never,
         }
     }
 }
@@ -114,6 +117,9 @@ impl Script {
         let may_sicken = brokers > 1 && !lasting.is_empty();
         if may_sicken && options.sickness.has(seed.stream(Purpose::Sickness, 0)) {
             setup.sicken(seed);
+        }
+        if options.tiering.has(seed.stream(Purpose::Tiering, 0)) {
+            super::tiering::draw(seed, &mut setup, !options.kinds.is_empty());
         }
         let mut rng = seed.stream(Purpose::Faults, 0);
         let kinds = kinds.into_iter();
@@ -152,7 +158,7 @@ impl Script {
             plan.faults.extend(sickness::draw(&mut rng, &odds));
             plan.faults.sort_by_key(|fault| (fault.at, fault.seed));
         }
-        if options.upgrade.has(seed.stream(Purpose::Upgrade, 0)) {
+        if setup.tiering.is_none() && options.upgrade.has(seed.stream(Purpose::Upgrade, 0)) {
             super::upgrade::draw(seed, &odds, &mut setup, &mut plan);
         }
         if chronik_model::mutant!(InputRepeated) {

@@ -7,6 +7,7 @@ use chronik_model::rng::Rng;
 use chronik_node::SnapshotPolicy;
 use chronik_security::authorizer::AUTHORIZER_CLASSES;
 
+use super::TierSetup;
 use crate::actor::Listener;
 use crate::plan::FaultKind;
 use crate::random::{Purpose, Seed};
@@ -62,6 +63,8 @@ pub struct Setup {
     pub has_sickness: bool,
     /// Set if it begins at level 0 of `chronik.version`: when the operator first asks for the raise.
     pub raise_at: Option<Mono>,
+    /// `None` in a run without a bucket.
+    pub tiering: Option<TierSetup>,
     /// When the metadata is written down as a whole; `None` for what the settings say.
     pub snapshots: Option<SnapshotPolicy>,
     /// `None` if all brokers found the cluster together, and none is ever removed.
@@ -132,6 +135,7 @@ impl Setup {
             has_access: false,
             has_sickness: false,
             raise_at: None,
+            tiering: None,
             snapshots: None,
             joining: None,
             duration_ns: pick(&mut rng, &[30, 40, 50]) * 1_000_000_000,
@@ -240,6 +244,11 @@ impl Setup {
         }
     }
 
+    /// What tiered topics are made with; nothing without a bucket.
+    pub(crate) fn tier_configs(&self) -> &[(&'static str, String)] {
+        self.tiering.as_ref().map_or(&[], |it| &it.configs)
+    }
+
     /// Adds a setting of all brokers.
     pub(super) fn set(&mut self, name: &str, value: impl std::fmt::Display) {
         self.settings.push((name.to_owned(), value.to_string()));
@@ -248,9 +257,11 @@ impl Setup {
     /// Whether the promises hold under this fault. A replica that leads without a second one trusts its own disk.
     pub(super) const fn survives(&self, kind: FaultKind) -> bool {
         if self.brokers == 1 {
-            // A transaction is not atomic if the only disk loses a part of it.
+            // A transaction is not atomic if the only disk loses a part of it. A damaged batch stops uploads, and so does the
+            // catalog of a cluster that is gone.
             let loses_records = matches!(kind, FaultKind::Wipe | FaultKind::Rot);
-            return !(kind.needs_cluster() || (loses_records && self.transactions.is_some()));
+            let needs_all = self.transactions.is_some() || self.tiering.is_some();
+            return !(kind.needs_cluster() || (loses_records && needs_all));
         }
         !(self.recovers_alone && matches!(kind, FaultKind::Rollback | FaultKind::Rot))
     }

@@ -21,6 +21,8 @@ pub enum Event {
     FaultEnds(BrokerId, u32),
     /// The operator asks for the newest level of `chronik.version`.
     Raise,
+    /// A request to the bucket may take effect, or its answer arrive.
+    Bucket,
     /// A broker is started, if it still waits for this start.
     Start(BrokerId, u32),
     /// The operator gives a broker that is of no use any more a new life.
@@ -37,6 +39,7 @@ impl Event {
             Self::Fault(index) => 3 << 56 | index as u64,
             Self::FaultEnds(_, index) => 4 << 56 | index as u64,
             Self::Raise => 32 << 56,
+            Self::Bucket => 33 << 56,
             Self::Start(_, life) => 5 << 56 | life as u64,
             Self::Replace(_, life) => 6 << 56 | life as u64,
         }
@@ -56,6 +59,7 @@ impl fmt::Display for Event {
                 write!(f, "broker {}: fault {index} ends", broker.0)
             }
             Self::Raise => f.write_str("the operator asks for the raise"),
+            Self::Bucket => f.write_str("the bucket"),
             Self::Start(broker, _) => write!(f, "broker {}: start", broker.0),
             Self::Replace(broker, _) => write!(f, "broker {}: replaced", broker.0),
         }

@@ -3,6 +3,7 @@
 use chronik_model::Mono;
 
 use crate::actor::{ActorId, BrokerId};
+use crate::bucket::Bucket;
 use crate::history::{Entry, Event as HistoryEvent, Fact, Happening};
 use crate::network::{Network, Times};
 use crate::random::{Purpose, Seed};
@@ -17,6 +18,7 @@ pub struct Stage {
     pub(crate) now: Mono,
     pub(crate) schedule: Schedule<Event>,
     pub(crate) network: Network,
+    pub(crate) bucket: Option<Bucket>,
     pub(crate) trace: Trace,
     pub(crate) counters: Counters,
     /// Those that hosts and faults have used. The watch counts its own.
@@ -35,6 +37,7 @@ impl Stage {
             counters: Counters::new(network.brokers()),
             excuses: Excuses::default(),
             network,
+            bucket: None,
             trace,
             watch,
             violation: None,
@@ -96,6 +99,10 @@ impl Stage {
     pub(crate) fn stepped(&mut self, step: &ShardStep<'_>) {
         let verdict = self.watch.after_shard_step(step);
         self.judge(verdict);
+        if let Some(bucket) = &mut self.bucket {
+            let verdict = bucket.check_evictions(step, &mut self.counters);
+            self.judge(verdict);
+        }
     }
 
     /// The first violation is the one that is told, unless the watch has given up before.

@@ -22,6 +22,7 @@ use super::dice::Dice;
 use super::script::{Client, Scripted};
 use crate::actor::Actor;
 use crate::history::{Bookmark, Deed, Fact, TxnFact};
+use crate::run::Setup;
 
 /// What a transactional client does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,12 +85,13 @@ impl Role {
         }
     }
 
-    /// The actor that plays it. Topics have segments of about `segment_bytes`.
+    /// The actor that plays it.
     #[must_use]
-    pub fn play(self, terms: &Terms, segment_bytes: u64, dice: Dice) -> Box<dyn Actor> {
-        let actor = terms.id.0;
+    pub fn play(self, terms: &Terms, setup: &Setup, dice: Dice) -> Box<dyn Actor> {
+        let (actor, segment_bytes) = (terms.id.0, setup.segment_bytes);
+        let tiering = setup.tier_configs().to_vec();
         let script = async move |mut client: Client| match self {
-            Self::Operator => operator::run(&mut client, segment_bytes).await,
+            Self::Operator => operator::run(&mut client, segment_bytes, &tiering).await,
             Self::Writer {
                 number,
                 name,

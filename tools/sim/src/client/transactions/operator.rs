@@ -27,8 +27,12 @@ use crate::client::dice::Dice;
 use crate::client::script::{Call, Client, Target, first_error, topic_name};
 use crate::history::{Deed, Part, TxnTopic};
 
-pub(super) async fn run(client: &mut Client, segment_bytes: u64) {
-    create_topics(client, segment_bytes).await;
+pub(super) async fn run(
+    client: &mut Client,
+    segment_bytes: u64,
+    tiering: &[(&'static str, String)],
+) {
+    create_topics(client, segment_bytes, tiering).await;
     let mut fencer = Producer::new(writer_name(FENCED_NAME), Protocol::One, false, client);
     while client.may_begin() {
         client.pause(300, 3_000).await;
@@ -47,15 +51,22 @@ pub(super) async fn run(client: &mut Client, segment_bytes: u64) {
     settle(client).await;
 }
 
-async fn create_topics(client: &mut Client, segment_bytes: u64) {
+async fn create_topics(
+    client: &mut Client,
+    segment_bytes: u64,
+    tiering: &[(&'static str, String)],
+) {
     let is_cluster = client.brokers > 1;
     let topics = TxnTopic::ALL.map(|topic| {
         let configs = configs(topic, segment_bytes, is_cluster, &mut client.dice);
-        let configs = configs.into_iter().map(|(key, value)| {
-            CreatableTopicConfig::default()
-                .with_name(StrBytes::from_static_str(key))
-                .with_value(Some(StrBytes::from_string(value)))
-        });
+        let configs = configs
+            .into_iter()
+            .chain(tiering.to_vec())
+            .map(|(key, value)| {
+                CreatableTopicConfig::default()
+                    .with_name(StrBytes::from_static_str(key))
+                    .with_value(Some(StrBytes::from_string(value)))
+            });
         CreatableTopic::default()
             .with_name(topic_name(topic))
             .with_num_partitions(topic.partitions())

@@ -1,0 +1,86 @@
+//! The machine of tiered storage, which only brokers with a bucket have.
+
+use std::time::Duration;
+
+use chronik_node::{Remote, RemoteConfig, RemoteInput, RemoteOutput, TierNews};
+use chronik_tier::{ObjectDone, ObjectError};
+
+use super::mail::Class;
+use super::node::{From, Moment, Node};
+use super::steps::follow;
+use super::{Host, HostEvent, Machine, State, cluster_id};
+use crate::world::Stage;
+
+/// A write may arrive after the sweep that its failure has called for.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Host {
+    /// The machine of a new process.
+    pub(super) fn new_remote(&mut self) -> Option<Remote> {
+        let tiering = self.setup.tiering.as_ref()?;
+        Some(Remote::new(RemoteConfig {
+            shard_count: self.setup.shards,
+            seed: self.product_rng.next_u64(),
+            cluster_id: cluster_id(self.setup.site),
+            upload_bytes: tiering.reads.memory_bytes,
+            rounds: tiering.rounds,
+            reads: tiering.reads,
+            patience: tiering.reads.patience,
+            sweep_interval: SWEEP_INTERVAL,
+        }))
+    }
+
+    /// The bucket answers one of its lives.
+    pub(crate) fn hear_bucket(&mut self, stage: &mut Stage, life: u32, done: ObjectDone) {
+        let moment = self.moment(stage);
+        let has_failed = matches!(
+            done.result,
+            Err(ObjectError::Failed(_) | ObjectError::Denied(_))
+        );
+        stage.counters.add("bucket-failures", has_failed.into());
+        if let State::Up(node) = &mut self.state
+            && life == self.life
+        {
+            node.tell_remote(stage, &moment, From::Disk, RemoteInput::Object(done));
+        }
+    }
+}
+
+impl Node {
+    pub(super) fn tell_remote(
+        &mut self,
+        stage: &mut Stage,
+        moment: &Moment,
+        from: From,
+        input: RemoteInput,
+    ) {
+        if self.remote.is_some() {
+            let at = self.delays.message(stage.now, Class::Main);
+            let (line, at) = self.to_remote.put(0, self.place(from), input, at);
+            moment.at(stage, at, HostEvent::Remote(line));
+        }
+    }
+
+    pub(super) fn step_remote(&mut self, stage: &mut Stage, moment: &Moment, input: RemoteInput) {
+        let Some(remote) = &mut self.remote else {
+            return;
+        };
+        follow(stage, moment, "remote", &input);
+        if matches!(input, RemoteInput::News(TierNews::Read(_))) {
+            stage.count("bucket-fetches");
+        }
+        let mut out = RemoteOutput::default();
+        remote.step(moment.now, input, &mut out);
+        let deadline = remote.deadline();
+        let bucket = stage.bucket.as_mut().expect("the machine has a bucket");
+        stage
+            .counters
+            .add("bucket-requests", out.objects.len() as u64);
+        for request in out.objects {
+            bucket.submit(stage.now, (moment.broker, moment.life), request);
+        }
+        bucket.arm(&mut stage.schedule);
+        self.deliver(stage, moment, From::Remote, out.messages);
+        self.arm(stage, moment, Machine::Remote, deadline);
+    }
+}
