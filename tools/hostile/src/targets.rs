@@ -2,6 +2,7 @@
 
 mod aborted;
 mod batches;
+mod bucket;
 mod certificates;
 mod chains;
 mod compression;
@@ -54,6 +55,7 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
         (12, Box::new(reads::Reads::new(&directory))),
         (10, Box::new(reads::Index::new(&directory))),
         (3, Box::new(aborted::Aborted)),
+        (6, Box::new(bucket::Objects::new())),
         (12, Box::new(groups::Groups::new(&directory))),
         (12, Box::new(metadata::Records::new())),
         (12, Box::new(metadata::Snapshot::new(&directory))),

@@ -39,9 +39,14 @@ impl Forwarded<ControllerRequest> {
         Self {
             name: "controller-requests",
             samples: requests()
-                .iter()
-                .chain([&mirror_change()])
-                .map(ControllerRequest::encode)
+                .into_iter()
+                .chain([mirror_change()])
+                .chain(
+                    super::bucket::requests()
+                        .into_iter()
+                        .map(ControllerRequest::Tier),
+                )
+                .map(|request| request.encode())
                 .collect(),
             encode: ControllerRequest::encode,
             decode: ControllerRequest::decode,

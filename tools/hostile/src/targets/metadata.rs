@@ -116,6 +116,7 @@ fn one_of_each() -> Vec<MetadataRecord> {
         MetadataRecord::TopicDeleted { topic_id },
     ];
     records.extend(of_mirrors(topic_id).map(MetadataRecord::Mirror));
+    records.extend(super::bucket::records().map(MetadataRecord::Tier));
     if let Ok(name) = TopicName::new("orders") {
         records.insert(2, MetadataRecord::TopicCreated { topic_id, name });
     }

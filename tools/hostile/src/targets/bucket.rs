@@ -1,0 +1,261 @@
+//! The objects of tiered storage, which anybody with the bucket's keys can write, and the metadata that points to them.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use chronik_controller::{TierRecord, TierRequest};
+use chronik_model::rng::Rng;
+use chronik_model::tier::{
+    CatalogChange, CatalogToken, CatalogTopic, Catalogs, Commit, Head, HeadChange, Heads, Link,
+    ObjectId, Piece, Stamp,
+};
+use chronik_model::{
+    LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition,
+};
+use chronik_tier::catalog::{Catalog, CommittedOffset, Contents, GroupOffsets};
+use chronik_tier::format::{Many, Sealed};
+use chronik_tier::manifest::{
+    Aborted, AbortedList, Base, Block, Branch, Entry, Node, Page, Root, Span,
+};
+
+use crate::chance::{one_in, pick};
+use crate::mutate::mutate;
+use crate::target::{CONSTANT_BYTES, Failure, Handled, Target, handled};
+
+/// The smallest elements of a list become structs, in a vector that has just grown, and the value is read twice.
+const BYTES_PER_INPUT_BYTE: u64 = 128;
+const EPOCH: LeaderEpoch = LeaderEpoch(3);
+const TOKEN: CatalogToken = CatalogToken([1; 16]);
+const PARTITION: TopicPartition = TopicPartition {
+    topic_id: TopicId([3; 16]),
+    partition: PartitionIndex(0),
+};
+
+/// An input is an object with an envelope, of any kind.
+#[derive(Debug)]
+pub(super) struct Objects {
+    samples: Vec<Bytes>,
+}
+
+impl Objects {
+    pub(super) fn new() -> Self {
+        let aborted = Aborted {
+            producer_id: ProducerId(1),
+            marker_offset: Offset(3),
+            first_offset: Offset(2),
+        };
+        let samples = vec![
+            root().seal(),
+            Page(vec![object(0), object(10)]).seal(),
+            AbortedList(Many(vec![aborted])).seal(),
+            catalog().seal(),
+            groups().seal(),
+        ];
+        Self { samples }
+    }
+}
+
+impl Target for Objects {
+    fn name(&self) -> &'static str {
+        "bucket"
+    }
+
+    fn generate(&mut self, rng: &mut Rng) -> Vec<u8> {
+        let mut bytes = pick(rng, &self.samples).to_vec();
+        if !one_in(rng, 8) {
+            let other = pick(rng, &self.samples);
+            mutate(rng, &mut bytes, other);
+        }
+        if !one_in(rng, 8)
+            && let Some((content, place)) = bytes.split_last_chunk_mut::<4>()
+        {
+            *place = crc32c::crc32c(content).to_be_bytes();
+        }
+        bytes
+    }
+
+    fn run(&mut self, input: &[u8]) -> Result<Handled, Failure> {
+        let input = Bytes::copy_from_slice(input);
+        handled(|| {
+            Ok(open::<Root>(&input)?
+                || open::<Page>(&input)?
+                || open::<AbortedList>(&input)?
+                || open::<Catalog>(&input)?
+                || open::<GroupOffsets>(&input)?)
+        })
+    }
+
+    fn allowance(&self, length: usize) -> u64 {
+        let length = u64::try_from(length).unwrap_or(u64::MAX);
+        length.saturating_mul(BYTES_PER_INPUT_BYTE) + CONSTANT_BYTES
+    }
+}
+
+/// Whether the bytes are an object of this kind.
+fn open<T: Sealed + PartialEq + Debug>(bytes: &Bytes) -> Result<bool, Failure> {
+    match T::open(bytes) {
+        Ok(value) if T::open(&value.seal()).as_ref() != Ok(&value) => {
+            Err(format!("{value:?} is read otherwise than it was written"))
+        }
+        opened => Ok(opened.is_ok()),
+    }
+}
+
+/// One of each record of the metadata log.
+pub(super) fn records() -> [TierRecord; 4] {
+    let heads = Heads {
+        committed: head(),
+        committed_at: Offset(7),
+        published: Some(head()),
+    };
+    [
+        TierRecord::Heads {
+            partition: PARTITION,
+            heads: Box::new(heads),
+        },
+        TierRecord::Catalogs(Catalogs {
+            number: 2,
+            published: Some((2, TOKEN)),
+            attempts: vec![(TOKEN, Offset(8))],
+            is_stopped: false,
+        }),
+        TierRecord::Published(Offset(8)),
+        TierRecord::Deleted {
+            topic_id: PARTITION.topic_id,
+            at: Some(Offset(9)),
+        },
+    ]
+}
+
+/// One of each question to the controller.
+pub(super) fn requests() -> Vec<TierRequest> {
+    let commit = |change| TierRequest::Commit {
+        partition: PARTITION,
+        commit: Box::new(Commit {
+            leader: NodeId(1),
+            epoch: EPOCH,
+            change,
+        }),
+    };
+    let change = CatalogChange::Found {
+        number: 2,
+        token: TOKEN,
+        is_whole: true,
+    };
+    vec![
+        commit(HeadChange::Next(head())),
+        commit(HeadChange::Start(Offset(5))),
+        TierRequest::Catalog {
+            node_id: NodeId(1),
+            change,
+        },
+        TierRequest::Purged(PARTITION.topic_id),
+    ]
+}
+
+const fn link(first: i64) -> Link {
+    Link {
+        id: ObjectId {
+            first: Offset(first),
+            stamp: Stamp {
+                epoch: EPOCH,
+                number: 42,
+            },
+            incarnation: 9,
+        },
+        bytes: 100,
+        checksum: 77,
+    }
+}
+
+const fn span(first: i64) -> Span {
+    Span {
+        first: Offset(first),
+        end: Offset(first + 10),
+        bytes: 200,
+        max_timestamp_ms: 9,
+        oldest_ms: 7,
+        newest_ms: 8,
+    }
+}
+
+const fn head() -> Head {
+    Head {
+        root: Some(link(5)),
+        ..Head::first(Offset(5), EPOCH, 1000)
+    }
+}
+
+fn object(first: i64) -> Node {
+    let block = |end| Block {
+        end: Offset(end),
+        bytes: 100,
+        max_timestamp_ms: 9,
+        checksum: 5,
+    };
+    Node::Object(Entry {
+        id: link(first).id,
+        span: span(first),
+        blocks: vec![block(first + 4), block(first + 10)],
+        aborted: Some(link(first)),
+    })
+}
+
+fn root() -> Root {
+    let page = Branch {
+        link: link(0),
+        height: 1,
+        span: span(0),
+        oldest: Piece {
+            end: Offset(10),
+            bytes: 200,
+            newest_ms: 8,
+        },
+    };
+    Root {
+        nodes: vec![Node::Page(page), object(10)],
+        base: Base {
+            epochs: Many(vec![(EPOCH, Offset(0))]),
+            producers: Bytes::from_static(b"producers"),
+        },
+    }
+}
+
+fn topic() -> CatalogTopic {
+    CatalogTopic {
+        name: "orders".to_owned(),
+        id: PARTITION.topic_id,
+        replication_factor: 3,
+        configs: vec![("retention.ms".to_owned(), "-1".to_owned())],
+        partitions: vec![(EPOCH, Some(head())), (EPOCH, None)],
+    }
+}
+
+fn catalog() -> Catalog {
+    Catalog {
+        token: TOKEN,
+        number: 2,
+        written_ms: 3,
+        contents: Contents {
+            cluster_id: "hostile".to_owned(),
+            topics: Many(vec![topic()]),
+            deleted: Many(vec![TopicId([4; 16])]),
+            records: Many(vec![Bytes::from_static(b"record")]),
+        },
+    }
+}
+
+fn groups() -> GroupOffsets {
+    let offset = CommittedOffset {
+        topic: "orders".to_owned(),
+        partition: PARTITION.partition,
+        offset: Offset(5),
+        leader_epoch: EPOCH,
+        metadata: "note".to_owned(),
+        committed_ms: 2,
+    };
+    GroupOffsets {
+        written_ms: 3,
+        groups: Many(vec![("billing".to_owned(), Many(vec![offset]))]),
+    }
+}
