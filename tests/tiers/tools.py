@@ -61,7 +61,7 @@ def console_packages(shell: Shell) -> None:
 
 
 def s3_server(shell: Shell) -> None:
-    """SeaweedFS, for backups to S3."""
+    """SeaweedFS, for backups and tiered storage on S3."""
     from_conda_forge(shell, "s3", "seaweedfs=4.18", "weed")
 
 

@@ -1,0 +1,105 @@
+"""Tiered storage on a real S3 server, and where its keys come from. Every address here is on loopback."""
+
+import http.server
+import json
+import threading
+from collections.abc import Iterator
+
+import pytest
+import seaweed
+from backups import assert_equal, logs_of, orders, produce
+from nodes import PATIENCE_S
+from remotes import TIERED, refusal, remote, wait_uploaded, with_bucket
+from seaweed import Seaweed
+
+from clients.reading import create_topic, read_partitions
+from clients.serving import scratch
+from clients.tools import require_tool
+
+pytestmark = pytest.mark.chronik_only
+
+BUCKET = "tiers"
+KEYS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
+
+
+class Platform(http.server.BaseHTTPRequestHandler):
+    """Plays the metadata service of a cloud, which has the keys of the test's own S3 server."""
+
+    asked: list[str] = []
+
+    def serve(self) -> None:
+        self.asked.append(self.path)
+        keys = {"AccessKeyId": seaweed.KEY_ID, "SecretAccessKey": seaweed.SECRET, "Token": ""}
+        answer = json.dumps(keys | {"Expiration": "2999-01-01T00:00:00Z"}) if self.path.endswith("/role") else "role"
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(answer.encode())
+
+    do_GET = do_PUT = serve
+
+    def log_message(self, *_arguments: object) -> None:
+        pass
+
+
+@pytest.fixture(scope="module")
+def server(request, tmp_path_factory) -> Iterator[Seaweed]:
+    for tool in (str(seaweed.PROGRAM), "curl", "openssl"):
+        require_tool(tool)
+    with scratch(request.session, tmp_path_factory, "s3") as root:
+        made = Seaweed(root)
+        try:
+            made.start(BUCKET)
+            yield made
+        finally:
+            made.kill9()
+
+
+@pytest.fixture(autouse=True)
+def asked(_no_settings_of_this_machine, server, monkeypatch) -> Iterator[list[str]]:
+    """The paths that the platform was asked for. The environment names it and the S3 server."""
+    Platform.asked = []
+    with http.server.ThreadingHTTPServer((seaweed.HOST, 0), Platform) as platform:
+        monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", f"http://{seaweed.HOST}:{platform.server_port}")
+        for name, value in server.environment().items():
+            monkeypatch.setenv(name, value)
+        threading.Thread(target=platform.serve_forever, args=(0.05,), daemon=True).start()
+        yield Platform.asked
+        platform.shutdown()
+
+
+def test_a_topic_is_uploaded_evicted_read_and_recovered(started, asked, monkeypatch):
+    url, records = f"s3://{BUCKET}/a b/cluster", orders(0, 2_000, 10_000)
+    old = started(url)
+    create_topic(old.bootstrap, "orders", 2, TIERED)
+    produce(old.bootstrap, "orders", records)
+    status = wait_uploaded(old.bootstrap, "orders")
+    read = [it.value.decode() for entries in read_partitions(old.bootstrap, "orders", 2) for it in entries]
+    assert sorted(read) == sorted(value for _, value in records)
+    verified = remote("verify", url)
+    assert (verified["bytes"], verified["unclaimed"]) == (status["bucket_bytes"], [])
+    logs = logs_of([old], "orders")
+    old.kill9()
+
+    new = started(url)
+    remote("recover", url, brokers=new.bootstrap)
+    assert_equal(logs_of([new], "orders"), logs)
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "wrong")
+    assert "Check AWS_ACCESS_KEY_ID" in refusal(1, "verify", url)
+    assert asked == []
+
+
+def test_the_platform_is_asked_for_keys_only_where_the_settings_allow_it(new_broker, started, asked, monkeypatch):
+    url = f"s3://{BUCKET}/platform"
+    for name in KEYS:
+        monkeypatch.delenv(name)
+    assert "S3 needs AWS_ACCESS_KEY_ID" in refusal(2, "verify", url)
+    refused = new_broker(properties=with_bucket(url))
+    refused.spawn()
+    status, refused.process = refused.process.wait(PATIENCE_S), None
+    assert (status != 0, "chronik.remote.credentials=platform" in refused.stderr(), asked) == (True, True, [])
+
+    broker = started(url, {"chronik.remote.credentials": "platform"})
+    create_topic(broker.bootstrap, "orders", 1, TIERED)
+    produce(broker.bootstrap, "orders", orders(0, 100))
+    wait_uploaded(broker.bootstrap, "orders")
+    assert [path.rsplit("/", 1)[1] for path in asked] == ["token", "", "role"]
