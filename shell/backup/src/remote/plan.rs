@@ -24,6 +24,8 @@ type Mark = (Offset, LeaderEpoch, u32);
 pub(super) struct Plan {
     /// Each with whether the cluster has it.
     pub(super) topics: Vec<(CatalogTopic, bool)>,
+    /// Topics of groups and transactions. They have no records, but their leader epochs name the objects of groups.
+    pub(super) internal: Vec<(CatalogTopic, bool)>,
     /// Topics without records in the bucket, whose names the cluster has given to others.
     pub(super) passed_over: Vec<String>,
     /// Partitions whose logs may have records that the bucket lacks, and will be replaced.
@@ -66,7 +68,9 @@ impl Plan {
             let (name, id) = (&topic.name, topic.id);
             let tiered: Vec<_> = Tiered::all_of(topic).collect();
             match present.iter().find(|it| it.name.as_str() == name) {
-                _ if TopicName::new(name).is_ok_and(|it| it.is_internal()) => {}
+                own if TopicName::new(name).is_ok_and(|it| it.is_internal()) => {
+                    plan.internal.push((topic.clone(), own.is_some()));
+                }
                 None => plan.topics.push((topic.clone(), false)),
                 Some(own) if own.id == id => {
                     plan.compare(bucket, (cluster, tiers), own, &tiered)?;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use chronik_cli::GlobalArgs;
 use chronik_client::{LATEST, LogMark, Retry, plain};
-use chronik_model::calendar;
 use chronik_model::tier::{Catalogs, Recovery};
+use chronik_model::{TopicName, calendar};
 use chronik_tier::catalog::Catalog;
 use chronik_tier::{inspect, name};
 use clap::Args;
@@ -105,7 +105,8 @@ fn owns(catalogs: &Catalogs, catalog: &Catalog) -> bool {
 }
 
 fn fit_replicas(plan: &mut Plan, replicas: Option<i16>, brokers: usize) -> Result<(), BackupError> {
-    for (topic, _) in plan.topics.iter_mut().filter(|(_, exists)| !exists) {
+    let topics = plan.topics.iter_mut().chain(&mut plan.internal);
+    for (topic, _) in topics.filter(|(_, exists)| !exists) {
         topic.replication_factor = replicas.unwrap_or(topic.replication_factor);
         if usize::try_from(topic.replication_factor).is_ok_and(|it| it > brokers) {
             return Err(Usage(format!(
@@ -148,7 +149,7 @@ fn send(cluster: &mut Cluster, catalog: &Catalog, plan: &Plan) -> Result<(), Bac
         let step = Recovery::Records(records.to_vec());
         cluster.recover(step, "recover settings, ACLs and quotas")?;
     }
-    for (topic, _) in &plan.topics {
+    for (topic, _) in plan.internal.iter().chain(&plan.topics) {
         let what = format!("recover topic {}", topic.name);
         cluster.recover(Recovery::Topic(topic.clone()), &what)?;
     }
@@ -159,7 +160,7 @@ fn send(cluster: &mut Cluster, catalog: &Catalog, plan: &Plan) -> Result<(), Bac
 fn ends(cluster: &mut Cluster, plan: &Plan) -> Result<ByPartition<i64>, BackupError> {
     let mut ends = ByPartition::new();
     for (topic, exists) in &plan.topics {
-        let name = chronik_model::TopicName::new(&topic.name).expect("a catalog has valid names");
+        let name = TopicName::new(&topic.name).expect("a catalog has valid names");
         for (index, (_, head)) in (0..).zip(&topic.partitions) {
             let end = match head {
                 Some(head) => head.end().0,
