@@ -15,4 +15,5 @@ mod replica;
 mod rules;
 mod shell;
 mod sync_failure;
+mod tiered;
 mod transactions;
