@@ -71,7 +71,7 @@ With `transaction.two.phase.commit.enable=true`, InitProducerId also has version
 const OWN: &str = "
 ## Chronik's own
 
-`chronik search`, `chronik backup restore`, `chronik cluster wait-turn`, mirrors and the schema registry send these. ApiVersions does not name them to other clients.
+`chronik search`, `chronik backup restore`, `chronik cluster wait-turn`, `chronik remote`, mirrors and the schema registry send these. ApiVersions does not name them to other clients.
 ";
 
 const UNSERVED: &str = "
