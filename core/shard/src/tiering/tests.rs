@@ -356,3 +356,42 @@ fn a_dry_run_of_retention_counts_the_bucket() {
     (head.oldest.end, head.oldest.newest_ms) = (Offset(2), 20);
     check(&head, Some(960), None, Some(3));
 }
+
+#[test]
+fn a_follower_whose_epoch_the_leader_has_lost_begins_anew() {
+    let mut bench = Bench::new(&[1, 2], &[ALL_GOES]);
+    bench.produce_at(&[10, 20]);
+    bench.tier();
+    assert_eq!(bench.fetch_as_follower(2, 0).error, ErrorCode::None);
+    bench.lose_evicted_epochs();
+    assert_eq!(bench.starts(LEADER), (0, 2));
+    let found = bench.fetch_as_follower(2, 0);
+    assert_eq!(found.error, ErrorCode::OffsetMovedToTieredStorage);
+    assert_eq!(bench.log(FOLLOWER).epochs.latest(), None);
+    assert_eq!(bench.read_all(LEADER, 0), Ok(vec![0, 1]));
+}
+
+#[test]
+fn no_follower_gets_a_base_that_is_not_published() {
+    let mut bench = Bench::new(&[1, 2], &[ALL_GOES]);
+    bench.produce_at(&[10, 20]);
+    bench.pass(1_000);
+    bench.round();
+    bench.wipe(LEADER);
+    let found = bench.fetch_as_follower(1, 0);
+    let moved = ErrorCode::OffsetMovedToTieredStorage;
+    assert_eq!((found.error, found.bytes), (moved, 0));
+    bench.publish();
+    let found = bench.fetch_as_follower(1, 0);
+    assert_eq!((found.error, found.bytes > 0), (moved, true));
+}
+
+#[test]
+fn the_first_upload_of_a_compacted_topic_is_read_from_the_bucket_only() {
+    let mut bench = Bench::new(&[1], &[("cleanup.policy", "compact")]);
+    bench.produce_at(&[10, 20]);
+    bench.tier();
+    assert_eq!(bench.starts(LEADER), (0, 0));
+    assert_eq!(bench.fetch(LEADER, 0, false).bucket, InBucket::Loading);
+    assert_eq!(bench.read_all(LEADER, 0), Ok(vec![0, 1]));
+}

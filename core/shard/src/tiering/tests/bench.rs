@@ -260,6 +260,30 @@ impl Bench {
         self.show_view();
     }
 
+    /// The answer to the follower, if its log ended at `offset` with this epoch.
+    pub(super) fn fetch_as_follower(&mut self, offset: i64, last_epoch: i32) -> FetchedPart {
+        let id = self.nodes[FOLLOWER].id;
+        let part = FetchPart {
+            last_fetched_epoch: LeaderEpoch(last_epoch),
+            ..part(self.partition, offset, self.epoch())
+        };
+        let fetch = FetchParts {
+            replica: self.cluster.view.image.live_epoch(id).map(|it| (id, it)),
+            ..fetch(self.ticket(), vec![part])
+        };
+        self.request(LEADER, ShardRequest::Fetch(fetch));
+        self.fetched()
+    }
+
+    /// The leader knows no epochs of evicted records, as after the loss of its checkpoints.
+    pub(super) fn lose_evicted_epochs(&mut self) {
+        let start = self.log(LEADER).local_start;
+        let replicas = &mut self.nodes[LEADER].shard.replicas;
+        let slot = replicas.slot_of(self.partition).unwrap();
+        replicas.store.reset(slot, start, None);
+        self.show_view();
+    }
+
     pub(super) fn produce_at(&mut self, times: &[i64]) {
         for time in times {
             self.append(Written::At(*time));
