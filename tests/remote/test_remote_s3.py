@@ -4,6 +4,7 @@ import http.server
 import json
 import threading
 from collections.abc import Iterator
+from typing import ClassVar
 
 import pytest
 import seaweed
@@ -25,7 +26,7 @@ KEYS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 class Platform(http.server.BaseHTTPRequestHandler):
     """Plays the metadata service of a cloud, which has the keys of the test's own S3 server."""
 
-    asked: list[str] = []
+    asked: ClassVar[list[str]] = []
 
     def serve(self) -> None:
         self.asked.append(self.path)
