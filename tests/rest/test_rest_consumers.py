@@ -238,6 +238,7 @@ def test_a_bad_request_to_an_instance_gets_its_code(proxy: Proxy, topic: str):
         ("POST /assignments", {"partitions": [place(topic, partition=1)]}, 40402),
         ("POST /assignments", {"partitions": [place("missing")]}, 40401),
         ("POST /offsets", {"offsets": [place(topic)]}, 422),
+        ("POST /offsets", {"partitions": [place(topic, offset=0)]}, 422),
         ("POST /positions", {"offsets": [place(topic, offset=0)]}, 40903),
         ("PUT /positions", None, 405),
     ]:

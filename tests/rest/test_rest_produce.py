@@ -102,6 +102,7 @@ def test_a_bad_request_gets_its_code_and_writes_nothing(proxy: Proxy, bootstrap:
         (post, {"records": [good, None]}, 422, "records[1]"),
         (post, {"records": [good, {"value": "no base64"}]}, 400, "records[1]: value"),
         (post, {"records": [good, {"partition": -1}]}, 422, "partition"),
+        (post, {"records": [good, {"key": "", "Value": ""}]}, 422, "unknown field Value"),
         (post, {"records": [good, {"partition": 1}]}, 40402, "no partition 1"),
         (post, {"records": [{}] * 10_001}, 422, "at most 10000"),
         (post, {"records": [{"value": "A" * (5 << 20)}]}, 413, "send less"),
@@ -177,6 +178,9 @@ def test_v3_reports_on_each_record_in_its_turn(proxy: Proxy, bootstrap: str, top
         {"value": {"type": "JSON", "schema_id": 1}},
         {"timestamp": "noon"},
         {"headers": [{}]},
+        {"records": [{"value": 1}]},
+        {"value": {"name": "ann"}},
+        {"headers": [{"name": "a", "data": ""}]},
         {"partition_id": 1},
     ]
     first, *refused, last, broken = proxy.stream(topic, whole, *wrong, {}, b'{"a" 1}', text("never"))
@@ -190,7 +194,7 @@ def test_v3_reports_on_each_record_in_its_turn(proxy: Proxy, bootstrap: str, top
         "key": {"type": "BINARY", "size": 3},
         "value": {"type": "STRING", "size": 3},
     }
-    assert [it["error_code"] for it in refused] == [400] * 5 + [40402]
+    assert [it["error_code"] for it in refused] == [400] * 8 + [40402]
     assert (last["offset"], broken["error_code"]) == (1, 400)
     one, two = stored(bootstrap, topic)
     assert (one.key(), one.value().decode(), one.headers()) == (b"key", "\u00e4}", [("a", b"1"), ("a", None)])

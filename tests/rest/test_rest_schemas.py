@@ -174,3 +174,10 @@ def test_schemas_may_come_from_an_outside_registry(site, new_broker, topic: str)
         assert proxy.produce(topic, [record], "avro", **fields)["value_schema_id"] == known
     assert proxy.stream(topic, {"value": {"data": record["value"]}})[0]["value"]["schema_id"] == known
     assert values(proxy.read(topic, "avro")) == [record["value"]] * 3
+    checked = {"confluent.value.schema.validation": "true", "chronik.schema.validation": "payload"}
+    create_topic(broker.bootstrap, f"{topic}-checked", config=checked)
+    site.registry.register(f"{topic}-checked-value", {"schema": json.dumps(USER)})
+    payloads = [b"\0" + known.to_bytes(4) + it for it in (b"\x02a", b"\x04a")] * 1000
+    told = proxy.produce(f"{topic}-checked", [{"value": b64(it)} for it in payloads], "binary")["offsets"]
+    assert [it["offset"] for it in told[::2]] == list(range(1000))
+    assert {it["error_code"] for it in told[1::2]} == {50002}

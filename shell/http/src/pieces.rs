@@ -1,6 +1,7 @@
 //! A request whose body is worked on while it arrives, and whose answer may leave in parts.
 //!
-//! Each piece is a [`Work`] of its own. So a caller who waits, or reads slowly, holds no thread and no place in a lane.
+//! Each piece is a [`Work`] of its own. So a caller who waits, or reads slowly, holds no thread and no place in a lane,
+//! and its connection makes way as an idle one does.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -11,12 +12,13 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use bytes::BytesMut;
-use http_body::{Body as _, Frame};
+use http_body::{Body as _, Frame, SizeHint};
 use tokio::time::timeout;
 
+use crate::places::Seat;
 use crate::{HttpCaller, Problem, Response, Service, Work};
 
-/// The largest piece. No more is read while so much waits.
+/// The largest piece. No more is read while so much waits. An answer leaves in such parts, as the connection copies each.
 const PIECE_BYTES: usize = 64 << 10;
 /// Then the first piece is what there is. So a caller who holds its body back has its login checked.
 const FIRST_WAIT: Duration = Duration::from_secs(1);
@@ -24,7 +26,7 @@ const FIRST_WAIT: Duration = Duration::from_secs(1);
 /// Makes the work for each piece, which it gets as its body. It is told whether the piece is the last.
 ///
 /// The first answer that is not [`Pieces::NOT_YET`] gives status and headers. If that is 200, the bodies of the later answers
-/// follow it. A [`Problem`] or another status ends the request.
+/// follow it. A [`Problem`] or another status ends the request. This is dropped when the answer has nearly left.
 #[expect(missing_debug_implementations, reason = "it holds code")]
 pub struct Pieces(pub Box<dyn FnMut(bool) -> Work + Send>);
 
@@ -34,6 +36,7 @@ struct Exchange {
     pieces: Pieces,
     service: Arc<dyn Service>,
     caller: HttpCaller,
+    seat: Arc<Seat>,
     /// `None` once it has ended.
     body: Option<Body>,
     is_cut_off: bool,
@@ -41,8 +44,8 @@ struct Exchange {
     running: Option<Pin<Box<dyn Future<Output = Answered> + Send>>>,
     /// No further piece is begun.
     is_over: bool,
-    /// The body of the answer that gave the status, until it has left.
-    first: Option<Bytes>,
+    /// Of the answer to the last piece.
+    unsent: Bytes,
 }
 
 impl Pieces {
@@ -53,19 +56,22 @@ impl Pieces {
         self,
         service: Arc<dyn Service>,
         caller: HttpCaller,
+        seat: Arc<Seat>,
         body: Body,
     ) -> Result<axum::response::Response, Problem> {
         let mut exchange = Exchange {
             pieces: self,
             service,
             caller,
+            seat,
             body: Some(body),
             is_cut_off: false,
             arrived: BytesMut::new(),
             running: None,
             is_over: false,
-            first: None,
+            unsent: Bytes::new(),
         };
+        exchange.seat.set_handled(false);
         let _in_time = timeout(FIRST_WAIT, poll_fn(|it| exchange.gather(it))).await;
         exchange.begin();
         let mut answer = Self::NOT_YET;
@@ -73,10 +79,10 @@ impl Pieces {
             let next = poll_fn(|it| exchange.next(it)).await;
             answer = next.expect("the last piece has an answer")?;
         }
-        if exchange.is_over || answer.status != 200 {
+        if answer.status != 200 || (exchange.is_over && answer.body.len() <= PIECE_BYTES) {
             return Ok(answer.into());
         }
-        exchange.first = Some(std::mem::take(&mut answer.body).into_owned().into());
+        exchange.unsent = std::mem::take(&mut answer.body).into_owned().into();
         Ok(axum::response::Response::from(answer).map(|_| Body::new(exchange)))
     }
 }
@@ -109,6 +115,7 @@ impl Exchange {
             self.running = Some(Box::pin(std::future::ready(Err(cut_off))));
             return;
         }
+        self.seat.set_handled(true);
         let work = (self.pieces.0)(self.is_over);
         let piece = Body::from(piece.freeze());
         self.running = Some(Box::pin(work.run(self.caller.clone(), piece)));
@@ -121,6 +128,7 @@ impl Exchange {
             if let Some(running) = &mut self.running {
                 let answered = ready!(running.as_mut().poll(context));
                 self.running = None;
+                self.seat.set_handled(false);
                 self.is_over |= !matches!(&answered, Ok(it) if it.status <= 200);
                 return Poll::Ready(Some(answered));
             }
@@ -141,13 +149,23 @@ impl http_body::Body for Exchange {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let part = match self.first.take() {
-            Some(first) => Some(first),
-            None => ready!(self.next(context)).map(|answered| {
-                let answer = answered.unwrap_or_else(|problem| self.service.refuse(problem));
-                answer.body.into_owned().into()
-            }),
-        };
-        Poll::Ready(part.map(|it| Ok(Frame::data(it))))
+        while self.unsent.is_empty() {
+            // The empty rest would keep the memory of the whole.
+            self.unsent = Bytes::new();
+            let Some(answered) = ready!(self.next(context)) else {
+                return Poll::Ready(None);
+            };
+            let answer = answered.unwrap_or_else(|problem| self.service.refuse(problem));
+            self.unsent = answer.body.into_owned().into();
+        }
+        let length = self.unsent.len().min(PIECE_BYTES);
+        Poll::Ready(Some(Ok(Frame::data(self.unsent.split_to(length)))))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self.is_over && self.running.is_none() {
+            true => SizeHint::with_exact(self.unsent.len() as u64),
+            false => SizeHint::default(),
+        }
     }
 }

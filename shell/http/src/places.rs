@@ -109,7 +109,8 @@ impl Seat {
         state.must_leave
     }
 
-    fn set_handled(&self, is_handled: bool) {
+    /// A handler that waits for its caller gives the place up meanwhile.
+    pub(super) fn set_handled(&self, is_handled: bool) {
         self.touch();
         lock(&self.state).is_handled = is_handled;
     }

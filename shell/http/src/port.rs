@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{ConnectInfo, State};
 use chronik_ports::tls;
 use chronik_settings::{HostPort, Place, ServerConfig};
 
@@ -119,6 +119,7 @@ impl Port {
 
 async fn answer(
     State(table): State<Arc<Table>>,
+    ConnectInfo(remote): ConnectInfo<server::Remote>,
     request: axum::extract::Request,
 ) -> axum::response::Response {
     let (parts, body) = request.into_parts();
@@ -128,10 +129,13 @@ async fn answer(
         Ok(Begun::Answered(response)) => Ok(response),
         Ok(Begun::Later(response)) => Ok(response.await),
         Ok(Begun::Work(work)) => work.run(caller, body).await,
-        Ok(Begun::Pieces(pieces)) => match pieces.run(Arc::clone(service), caller, body).await {
-            Ok(response) => return response,
-            Err(problem) => Err(problem),
-        },
+        Ok(Begun::Pieces(pieces)) => {
+            let service = Arc::clone(service);
+            match pieces.run(service, caller, remote.seat, body).await {
+                Ok(response) => return response,
+                Err(problem) => Err(problem),
+            }
+        }
         Err(problem) => Err(problem),
     };
     let response = answered.unwrap_or_else(|mut problem| {

@@ -38,7 +38,7 @@ const BACKLOG: i32 = 128;
 pub(crate) struct Remote {
     pub(crate) address: IpAddr,
     principal: Arc<OnceLock<Principal>>,
-    seat: Arc<Seat>,
+    pub(crate) seat: Arc<Seat>,
 }
 
 impl Remote {

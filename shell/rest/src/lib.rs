@@ -13,6 +13,7 @@ mod produce;
 mod raw;
 mod read;
 mod refusal;
+mod room;
 mod route;
 mod schemas;
 mod sessions;
@@ -33,9 +34,10 @@ use chronik_runtime::log;
 use chronik_runtime::sync::lock;
 use chronik_settings::{HostPort, ServerConfig};
 
-use body::{Body, Room};
+use body::Body;
 use consumer::Consumers;
 use refusal::Refusal;
+use room::{Room, Share};
 use route::{Action, Addresses, Asked};
 use sessions::Sessions;
 use stream::Stream;
@@ -43,8 +45,8 @@ use write::Producers;
 
 /// Requests that run at once in the lane of writes, and in that of lists and commits.
 const RUNNING: usize = 32;
-/// Reads that run at once. Most of them wait for records.
-const RUNNING_READS: usize = 128;
+/// Reads that run at once. Most of them wait for records, so further ones do not wait, and leave connections to the writers.
+const READS: usize = Port::REST_CONNECTIONS / 4 * 3;
 
 /// The service of the REST port. It has no thread until somebody asks.
 #[derive(Debug)]
@@ -52,6 +54,8 @@ pub struct Rest {
     node: Arc<dyn Node>,
     addresses: Addresses,
     sessions: Sessions,
+    /// Of the answers to reads, and of all else. So slow readers keep nobody from writing.
+    pages: Arc<Room>,
     room: Arc<Room>,
     /// The turn to decompress a batch that takes much memory.
     large_batch: Mutex<()>,
@@ -77,6 +81,8 @@ struct Call<'a> {
     visit: &'a Visit,
     /// It has logged in as the caller.
     client: &'a mut Client,
+    /// It grows before a large answer is given.
+    unsent: &'a mut Share,
 }
 
 /// One request, from piece to piece of its body.
@@ -84,6 +90,8 @@ struct Exchange {
     asked: Asked,
     body: Body,
     stream: Stream,
+    /// Holds the last answer until it has left.
+    unsent: Share,
 }
 
 impl Rest {
@@ -91,7 +99,7 @@ impl Rest {
     pub fn new(node: &Arc<dyn Node>, config: &ServerConfig, address: &HostPort) -> Self {
         // The request of a caller who has gone keeps its place for a moment.
         let places = 2 * Port::REST_CONNECTIONS;
-        let lane = |running| {
+        let lane = |running, places| {
             let limits = LaneLimits {
                 thread: "rest-call",
                 places,
@@ -107,13 +115,14 @@ impl Rest {
             node: Arc::clone(node),
             addresses: Addresses::new(config, address, guard.rules().is_encrypted),
             sessions: Sessions::new(node, config, address),
+            pages: Arc::default(),
             room: Arc::default(),
             large_batch: Mutex::default(),
             producers: Producers::default(),
             consumers: Arc::default(),
-            writes: lane(RUNNING),
-            reads: lane(RUNNING_READS),
-            others: lane(RUNNING),
+            writes: lane(RUNNING, places),
+            reads: lane(READS, READS),
+            others: lane(RUNNING, places),
             warning: guard.warning("REST", address),
             cluster_id: OnceLock::new(),
             requests: AtomicU64::new(0),
@@ -135,6 +144,7 @@ impl Rest {
             asked,
             body,
             stream,
+            unsent,
         } = exchange;
         let answered = self.sessions.with(visit, |client| {
             let mut call = Call {
@@ -142,6 +152,7 @@ impl Rest {
                 asked,
                 visit,
                 client,
+                unsent,
             };
             body.add(piece);
             match &asked.action {
@@ -150,6 +161,7 @@ impl Rest {
                 Action::Whole(_) => Ok(Pieces::NOT_YET),
             }
         });
+        unsent.hold(answered.as_ref().map_or(0, |it| it.body.len()));
         answered.or_else(|refusal| match refusal.status() {
             // The port adds the ways to log in.
             401 => Err(Problem::new(401, refusal.message)),
@@ -178,15 +190,17 @@ impl Service for Rest {
             Ok(asked) => asked,
             Err(refusal) => return Ok(Begun::Answered(refusal.response())),
         };
-        let lane = Arc::clone(match &asked.action {
-            action if action.writes() => &self.writes,
-            action if action.reads() => &self.reads,
-            Action::Stream(_) | Action::Whole(_) => &self.others,
-        });
+        let (lane, room) = match &asked.action {
+            action if action.writes() => (&self.writes, &self.room),
+            action if action.reads() => (&self.reads, &self.pages),
+            Action::Stream(_) | Action::Whole(_) => (&self.others, &self.room),
+        };
+        let lane = Arc::clone(lane);
         let exchange = Arc::new(Mutex::new(Exchange {
             asked,
-            body: Body::new(&self.room, self.node.lease(0)),
+            body: Body::new(Share::new(&self.room, &*self.node)),
             stream: Stream::default(),
+            unsent: Share::new(room, &*self.node),
         }));
         Ok(Begun::Pieces(Pieces(Box::new(move |is_last| {
             let (rest, exchange) = (Arc::clone(&self), Arc::clone(&exchange));

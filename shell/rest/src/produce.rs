@@ -13,6 +13,7 @@ use crate::format::{Format, V2, answer};
 use crate::lists::check_partition;
 use crate::raw::{Field, Fields, Raw};
 use crate::refusal::{Done, FORBIDDEN, NO_KEY_SCHEMA, NO_VALUE_SCHEMA, Refusal, TOO_LARGE};
+use crate::room::REPORT_BYTES;
 use crate::schemas::{Choice, Chosen, Schemas};
 use crate::write::{Record, Stored, write};
 
@@ -45,12 +46,13 @@ pub(crate) fn records(
     if items.is_empty() {
         return Err(list.must_be("an array with at least one record"));
     }
+    call.unsent.grow(items.len() * REPORT_BYTES)?;
     let keys = Encoder::new(call, (name, Part::Key), key_text, key_id)?;
     let values = Encoder::new(call, (name, Part::Value), value_text, value_id)?;
     let (mut records, mut bytes, timestamp_ms) = (Vec::new(), 0, now_ms());
     for (at, item) in items.into_iter().enumerate() {
         let record = item.fields().and_then(|fields| {
-            let [key, value, own] = fields.take(["key", "value", "partition"]);
+            let [key, value, own] = fields.exactly(["key", "value", "partition"])?;
             Ok(Record {
                 partition: partition.or(own.int()?.map(PartitionIndex)),
                 key: keys.encode(key.value)?,

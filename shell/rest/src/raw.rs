@@ -95,6 +95,24 @@ impl<'a> Fields<'a> {
         fields
     }
 
+    /// Refuses any other member. Data under a wrong name would be dropped, and the caller told that all went well.
+    pub(crate) fn only(self, names: &[&str]) -> Done<Self> {
+        let mut parts = self.0.parts();
+        while let (Some(name), Some(value)) = (parts.next(), parts.next()) {
+            let name = name.word();
+            if value.0 != "null" && !names.contains(&name.as_str()) {
+                let why = format!("unknown field {name:.64}: it takes {}", names.join(", "));
+                return Err(Refusal::new(WRONG_FIELD, why));
+            }
+        }
+        Ok(self)
+    }
+
+    /// As [`Self::take`], where there may be no others.
+    pub(crate) fn exactly<const N: usize>(self, names: [&'static str; N]) -> Done<[Field<'a>; N]> {
+        Ok(self.only(&names)?.take(names))
+    }
+
     fn fill(self, fields: &mut [Field<'a>]) {
         let mut parts = self.0.parts();
         while let (Some(name), Some(value)) = (parts.next(), parts.next()) {

@@ -152,7 +152,7 @@ impl Reading {
         }
         let bytes = found.values().filter_map(|it| it.records.as_ref());
         let bytes: usize = bytes.map(bytes::Bytes::len).sum();
-        let _lease = call.rest.node.lease(bytes + bytes.min(1) * MAX_PAGE_BYTES);
+        let _lease = call.rest.node.lease(bytes);
         let (mut page, mut has_failed) = (Page::default(), false);
         for (place, offset) in from {
             // A client above its quota gets no partitions.
@@ -234,6 +234,7 @@ impl Page {
             None => self.text.push(b'['),
         }
         self.text.push(b']');
+        self.text.shrink_to_fit();
         Response::new(200, format.media_type(), self.text)
     }
 
@@ -281,6 +282,7 @@ impl Page {
                 }
                 let start = self.text.len();
                 (self.add(reading.format, call, place, &record))
+                    .and_then(|()| call.unsent.grow(self.text.len()))
                     .inspect_err(|_| self.text.truncate(start))?;
                 *next = record.offset.next();
                 if self.last.as_ref() != Some(place) {

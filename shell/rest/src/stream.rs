@@ -14,6 +14,7 @@ use crate::format::{Format, JSON};
 use crate::lists::check_partition;
 use crate::raw::{Field, Fields, Raw, Scanner};
 use crate::refusal::{BAD_REQUEST, Done, EMPTY_BODY, MISFIT, Refusal, WRONG_FIELD};
+use crate::room::REPORT_BYTES;
 use crate::schemas::{Choice, Schemas, Strategy};
 use crate::write::{Record, Stored, write};
 
@@ -96,7 +97,7 @@ impl Stream {
     /// Returns how many bytes are done with.
     fn read(&mut self, bytes: &[u8], is_last: bool, piece: &mut Piece<'_, '_>) -> Done<usize> {
         let bad = |why| Refusal::new(BAD_REQUEST, why);
-        let mut rest = bytes.trim_ascii_start();
+        let (mut rest, mut reports_bytes) = (bytes.trim_ascii_start(), 0);
         while !rest.is_empty() && !piece.call.visit.has_gone() {
             if !rest.starts_with(b"{") {
                 return Err(bad("expected a record, which is an object"));
@@ -110,6 +111,8 @@ impl Stream {
                 break;
             };
             let (record, behind) = rest.split_at(scanned_bytes + more);
+            reports_bytes += REPORT_BYTES;
+            piece.call.unsent.grow(reports_bytes)?;
             piece.add(Fields::of_body(record)?);
             rest = behind.trim_ascii_start();
         }
@@ -139,7 +142,7 @@ impl Piece<'_, '_> {
 
     fn record(&mut self, fields: Fields<'_>) -> Done<(Record, About)> {
         let [partition, headers, key, value, time] =
-            fields.take(["partition_id", "headers", "key", "value", "timestamp"]);
+            fields.exactly(["partition_id", "headers", "key", "value", "timestamp"])?;
         let headers = headers.items(MAX_HEADERS)?.into_iter().map(header);
         let mut about = About::new();
         let record = Record {
@@ -160,12 +163,20 @@ impl Piece<'_, '_> {
         let Some(fields) = field.value.map(Raw::fields).transpose()? else {
             return Ok(None);
         };
-        let [kind, data] = fields.take(["type", "data"]);
+        let [kind, data, named @ ..] = fields.exactly([
+            "type",
+            "data",
+            "subject",
+            "subject_name_strategy",
+            "schema_id",
+            "schema_version",
+            "schema",
+        ])?;
         let unknown = || kind.must_be("BINARY, JSON, STRING, AVRO, PROTOBUF or JSONSCHEMA");
         let format = kind
             .text()?
             .map(|it| Format::from_name(&it).ok_or_else(unknown));
-        let (format, mut choice) = (format.transpose()?, choice(fields)?);
+        let (format, mut choice) = (format.transpose()?, choice(named)?);
         let names_schema = choice != Choice::default();
         match format {
             Some(Format::Schema(format)) => choice.format = Some(format),
@@ -254,19 +265,12 @@ fn rfc_3339_ms(text: &str) -> Option<i64> {
 }
 
 fn header(item: Raw<'_>) -> Done<(String, Option<Vec<u8>>)> {
-    let [name, value] = item.fields()?.take(["name", "value"]);
+    let [name, value] = item.fields()?.exactly(["name", "value"])?;
     let value = value.value.map(|it| Format::Binary.bytes(it)).transpose()?;
     Ok((name.text()?.ok_or_else(|| name.must_be("given"))?, value))
 }
 
-fn choice(fields: Fields<'_>) -> Done<Choice> {
-    let [subject, strategy, id, version, text] = fields.take([
-        "subject",
-        "subject_name_strategy",
-        "schema_id",
-        "schema_version",
-        "schema",
-    ]);
+fn choice([subject, strategy, id, version, text]: [Field<'_>; 5]) -> Done<Choice> {
     Ok(Choice {
         format: None,
         subject: subject.text()?,

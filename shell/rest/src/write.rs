@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use chronik_client::{Client, ClientError, Retry, Target, Topic, check, is_transient, wire_name};
 use chronik_model::batch::{BatchBuilder, BatchSpec, Header, ProducerState, partition_for_key};
-use chronik_model::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use chronik_model::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use chronik_protocol::messages::produce_response::PartitionProduceResponse;
 use chronik_protocol::messages::{InitProducerIdRequest, ProduceRequest};
@@ -27,7 +27,8 @@ const RECORD_OVERHEAD_BYTES: usize = 32;
 /// A producer that has written to more partitions is not kept.
 const MAX_SEQUENCES: usize = 10_000;
 /// The batch may have been stored, and a repetition finds that out.
-const UNSURE: [ErrorCode; 3] = [
+const UNSURE: [ErrorCode; 4] = [
+    ErrorCode::UnknownServerError,
     ErrorCode::RequestTimedOut,
     ErrorCode::NotEnoughReplicasAfterAppend,
     ErrorCode::NetworkException,
@@ -66,8 +67,8 @@ pub(crate) struct Producers(Mutex<Vec<Producer>>);
 struct Producer {
     id: ProducerId,
     epoch: ProducerEpoch,
-    /// That of the next record.
-    sequences: BTreeMap<(TopicId, PartitionIndex), i32>,
+    /// That of the next record. It goes on in a new topic of the same name, which may have got a batch that was meant for the old.
+    sequences: BTreeMap<(TopicName, PartitionIndex), i32>,
     is_new: bool,
     /// A sequence may be wrong.
     is_spent: bool,
@@ -189,7 +190,7 @@ impl Writing<'_> {
         partition: PartitionIndex,
         queue: &VecDeque<usize>,
     ) -> Done<Batch> {
-        let sequence = producer.sequences.get(&(self.topic.id, partition));
+        let sequence = (producer.sequences).get(&(self.topic.name.clone(), partition));
         let mut builder = BatchBuilder::new(BatchSpec {
             producer: Some(ProducerState {
                 id: producer.id,
@@ -266,15 +267,13 @@ impl Writing<'_> {
         };
         let code = answer.error_code;
         let refusal = |message| Refusal::of_code(what.clone(), code, message);
-        let mut whole = refusal(answer.error_message.as_deref());
-        if batch.is_open() {
-            whole.code = RETRIABLE;
+        let whole = refusal(answer.error_message.as_deref());
+        if batch.may_be_stored() {
             return self.give_up(producer, batch, &whole);
         }
         let is_forgotten = FORGOTTEN.iter().any(|it| it.code() == code);
-        // An earlier attempt may have been stored.
-        producer.is_spent |= is_forgotten || batch.attempts > 1;
-        if is_forgotten && batch.attempts == 1 && !producer.is_new {
+        producer.is_spent |= is_forgotten;
+        if is_forgotten && !producer.is_new {
             return;
         }
         let too_large = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
@@ -301,7 +300,7 @@ impl Writing<'_> {
         batch: &Batch,
         answer: &PartitionProduceResponse,
     ) {
-        let sequence = producer.sequences.entry((self.topic.id, batch.partition));
+        let sequence = (producer.sequences).entry((self.topic.name.clone(), batch.partition));
         let sequence = sequence.or_insert(0);
         for (offset, at) in (answer.base_offset..).zip(&batch.places) {
             *sequence = sequence.checked_add(1).unwrap_or(0);
@@ -318,15 +317,24 @@ impl Writing<'_> {
         }
     }
 
-    /// Nobody knows whether the batch is stored. No later record of its partition may overtake it.
+    /// The batch is not sent again. No later record of its partition may overtake it.
     fn give_up(&mut self, producer: &mut Producer, batch: &Batch, refusal: &Refusal) {
         producer.is_spent = true;
+        let refusal = match batch.may_be_stored() {
+            true => Refusal::new(RETRIABLE, &refusal.message),
+            false => refusal.clone(),
+        };
         let queue = self.queues.get(&batch.partition).into_iter().flatten();
         (self.outcomes).extend(queue.map(|at| (*at, Err(refusal.clone()))));
     }
 }
 
 impl Batch {
+    /// Of one that has failed. A refusal says nothing about the attempts before it: a setting or an ACL may have changed.
+    fn may_be_stored(&self) -> bool {
+        self.attempts > 1 || self.is_open()
+    }
+
     /// Whether another attempt may end otherwise.
     fn is_open(&self) -> bool {
         match &self.answer {
@@ -351,4 +359,70 @@ fn queues(topic: &Topic, records: &[Record]) -> BTreeMap<PartitionIndex, VecDequ
         queues.entry(partition).or_default().push_back(at);
     }
     queues
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_client::Login;
+    use chronik_model::TopicId;
+
+    use super::*;
+    use crate::refusal::{FORBIDDEN, NOT_LOGGED_IN};
+
+    /// The codes of the two records of a batch that has ended so. There are none for records that are sent again.
+    fn settled(attempts: u32, answer: Done<PartitionProduceResponse>) -> Vec<i32> {
+        let topic = Topic {
+            name: TopicName::new("t").unwrap(),
+            id: TopicId([1; 16]),
+            internal: false,
+            partitions: Vec::new(),
+        };
+        let mut writing = Writing {
+            client: &mut crate::sessions::client(Login::default()),
+            topic: &topic,
+            records: &[],
+            queues: BTreeMap::from([(PartitionIndex(0), VecDeque::from([0, 1]))]),
+            outcomes: BTreeMap::new(),
+            batch_bytes: BATCH_BYTES,
+            deadline: Instant::now(),
+        };
+        let mut producer = Producer {
+            id: ProducerId(1),
+            epoch: ProducerEpoch(0),
+            sequences: BTreeMap::new(),
+            is_new: false,
+            is_spent: false,
+        };
+        let batch = Batch {
+            partition: PartitionIndex(0),
+            places: vec![0, 1],
+            data: PartitionProduceData::default(),
+            answer,
+            attempts,
+        };
+        writing.settle(&mut producer, &batch);
+        Vec::from_iter(
+            writing
+                .outcomes
+                .values()
+                .map(|it| it.as_ref().unwrap_err().code),
+        )
+    }
+
+    #[test]
+    fn a_batch_that_is_refused_after_an_attempt_that_may_have_stored_it_is_unsure() {
+        let code =
+            |it: ErrorCode| Ok(PartitionProduceResponse::default().with_error_code(it.code()));
+        for (answer, at_once) in [
+            (code(ErrorCode::MessageTooLarge), &[][..]),
+            (code(ErrorCode::OutOfOrderSequenceNumber), &[]),
+            (code(ErrorCode::InvalidRecord), &[KAFKA; 2]),
+            (code(ErrorCode::TopicAuthorizationFailed), &[FORBIDDEN; 2]),
+            (code(ErrorCode::UnknownServerError), &[RETRIABLE; 2]),
+            (Err(Refusal::new(NOT_LOGGED_IN, "")), &[NOT_LOGGED_IN; 2]),
+        ] {
+            assert_eq!(settled(1, answer.clone()), at_once, "{answer:?}");
+            assert_eq!(settled(2, answer.clone()), [RETRIABLE; 2], "{answer:?}");
+        }
+    }
 }

@@ -82,6 +82,8 @@ impl Operation {
             }
             Self::Committed => return Ok(answer(V2, &committed(call, instance, partitions)?)),
             Self::Commit => {
+                // Offsets under another name must not commit all that was read.
+                body.only(&["offsets"])?;
                 commit(call, instance, offsets)?;
                 return Ok(answer(V2, &json!([])));
             }
