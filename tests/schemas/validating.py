@@ -57,10 +57,11 @@ def batch(values: Sequence[bytes | None], zipped: bool = False, producer: tuple[
     return raw.BATCH_PREFIX.pack(0, length, -1, 2, crc32c(rest)) + rest
 
 
-def request(topic: str, records: bytes, acks: int = -1, version: int = VERSION) -> bytes:
-    """A framed Produce for partition 0."""
+def request(topic: str, records: bytes, acks: int = -1, version: int = VERSION, partitions: int = 1) -> bytes:
+    """A framed Produce with the same batch for the first partitions."""
     body = struct.pack(">hhii", -1, acks, raw.TIMEOUT_MS, 1) + wire.string(topic)
-    return wire.request(wire.PRODUCE, version, 1, body + struct.pack(">iii", 1, 0, len(records)) + records)
+    parts = b"".join(struct.pack(">ii", index, len(records)) + records for index in range(partitions))
+    return wire.request(wire.PRODUCE, version, 1, body + struct.pack(">i", partitions) + parts)
 
 
 def connect(broker: Broker) -> wire.Connection:
@@ -68,7 +69,8 @@ def connect(broker: Broker) -> wire.Connection:
 
 
 def receive(connection: wire.Connection) -> Told:
-    [[_, [[_, code, offset, _, _, records, message]]]], _ = wire.decode(ANSWER, connection.receive()[1])
+    """Of the first partition."""
+    [[_, [[_, code, offset, _, _, records, message], *_]]], _ = wire.decode(ANSWER, connection.receive()[1])
     return Told(code, offset, dict(records), message)
 
 

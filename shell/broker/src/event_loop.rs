@@ -431,7 +431,8 @@ impl EventLoop {
             FrontendOutput::Registry(ticket, it) => {
                 self.hub.services.ask(ticket, ClientQuestion::Registry(&it));
             }
-            FrontendOutput::Schemas(ticket, it) => {
+            FrontendOutput::Schemas(ticket, mut it) => {
+                self.account_unchecked(&mut it);
                 self.hub.services.ask(ticket, ClientQuestion::Schemas(&it));
             }
             FrontendOutput::Audit(it) => crate::audit::write(&it.events, it.unlisted),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::Now;
-use chronik_node::{ConnectionId, FrontendInput, Pieces, ShardId, ShardRequest};
+use chronik_node::{ConnectionId, FrontendInput, Pieces, SchemaQuestion, ShardId, ShardRequest};
 use chronik_runtime::log;
 
 use super::EventLoop;
@@ -109,6 +109,19 @@ impl EventLoop {
                 }
                 Some(_) | None => frame,
             },
+        }
+    }
+
+    /// Batches that wait for schema validation count as a request, so that further ones stand in line. Most are copies, which
+    /// the lease of their request does not cover. The others count twice.
+    pub(super) fn account_unchecked(&self, question: &mut SchemaQuestion) {
+        let bytes = question.batches.iter().map(|it| it.bytes.len()).sum();
+        let kind = match bytes <= SMALL_REQUEST_BYTES {
+            true => Kind::Requests,
+            false => Kind::LargeRequests,
+        };
+        if let Some(first) = question.batches.first_mut() {
+            first.bytes = self.hub.memory.take(kind, bytes).keep(first.bytes.clone());
         }
     }
 
