@@ -2,6 +2,7 @@
 
 import os
 import signal
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -51,15 +52,22 @@ def test_a_silent_leader_of_the_registry_stops_only_new_ids(cluster: Cluster):
     wait_until("a record", PATIENCE_S, lambda: send(leader, "known", note(number)).code == 0)
     # The leader has no reason to hear of this one.
     unheard = registry.register("new-key", fixed(1))
+    cluster.create(NewTopic("late", 1, replica_assignment=[[2]], config=VALUES))
+    assert registry.register("late-value", NOTE) == number
     os.kill(cluster.node(3).pid, signal.SIGSTOP)
     try:
         for _ in range(3):
             assert send(leader, "new", framing(unheard + 1)).code == REQUEST_TIMED_OUT
             wait_until("a known id", PATIENCE_S, lambda: send(leader, "known", note(number)).code == 0)
+        # The leader's memory has this id under other subjects only.
+        until = time.monotonic() + 5
+        while time.monotonic() < until:
+            assert send(leader, "late", note(number)).code != INVALID_RECORD
+            time.sleep(0.1)
     finally:
         os.kill(cluster.node(3).pid, signal.SIGCONT)
     assert verdict(leader, "new", framing(unheard + 1)).code == INVALID_RECORD
-    assert verdict(leader, "new", note(number)).code == 0
+    assert verdict(leader, "new", note(number)).code == verdict(leader, "late", note(number)).code == 0
 
 
 @pytest.mark.parametrize(

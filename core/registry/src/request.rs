@@ -96,6 +96,13 @@ impl Request {
         self.route.need
     }
 
+    /// Whether memory may answer it while the topic has no leader. Schema validation says `stale=false`, as it refuses
+    /// records for good.
+    #[must_use]
+    pub fn takes_stale(&self) -> bool {
+        self.parameter("stale") != Some("false")
+    }
+
     /// Whether it may take long: it has schemas parsed, or lists them.
     #[must_use]
     pub fn is_heavy(&self) -> bool {

@@ -132,6 +132,7 @@ fn read(keeper: &Keeper, job: &Job, moment: Instant) -> Option<Decision> {
             (!is_awaited).then_some(decision)
         }
         Err(Stale { replica, why }) => {
+            let replica = replica.filter(|_| job.request.takes_stale());
             let decision = replica.map(|it| job.decide(&it.image));
             let told = decision.filter(|it| matches!(it.answer.status, 200 | 403));
             Some(told.unwrap_or_else(|| Refusal::unavailable(why).into()))

@@ -89,7 +89,7 @@ fn find(session: &mut Session<'_>, lookup: &Lookup) -> ClientResult<Option<Found
 
 /// Those with a version that has this id, in the context that `subject` chooses.
 fn subjects(session: &mut Session<'_>, id: i64, subject: &str) -> ClientResult<Vec<String>> {
-    let path = format!("/schemas/ids/{id}/versions?deleted=true");
+    let path = format!("/schemas/ids/{id}/versions?deleted=true&stale=false");
     let mut versions = Vec::new();
     if !subject.is_empty() {
         versions = list(session, &format!("{path}&subject={}", escaped(subject)))?;
