@@ -7,6 +7,7 @@ import socket
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -304,13 +305,44 @@ def test_without_its_registry_a_node_takes_only_the_ids_that_it_knows(start: Sta
     assert verdict(broker, "new", note(number))[:2] == (0, 0)
 
 
-def test_batches_that_wait_stay_within_the_memory_budget(start: Start):
+def test_a_costly_schema_holds_up_no_other_topic_and_its_batches_end(start: Start):
+    registry = start()
+    broker, number = registry.broker, with_note(registry, "cheap", level("payload"))
+    # Each value is checked against 4,096 leaves.
+    refs = [{"$ref": f"#/definitions/d{at}"} for at in range(13)]
+    parts: dict[str, object] = {f"d{at}": {"allOf": [it, {"allOf": [it]}]} for at, it in enumerate(refs[1:])}
+    schema = {"definitions": parts | {"d12": {"type": "integer"}}, "allOf": refs[:1]}
+    create_topic(broker.bootstrap, "costly", 1, level("payload"))
+    value = framing(registry.register("costly-value", {"schemaType": "JSON", "schema": json.dumps(schema)})) + b"1"
+    assert verdict(broker, "costly", value).code == verdict(broker, "cheap", note(number)).code == 0
+    checkers = sum(name.startswith("schema-checker") for name in of_threads(broker.pid, "comm").values())
+    assert checkers > 1
+    frame = request("costly", batch([value] * 60_000))
+    with ExitStack() as stack:
+        for _ in range(checkers + 1):
+            stack.enter_context(connect(broker)).sock.sendall(frame)
+        until = time.monotonic() + 2
+        while (began := time.monotonic()) < until:
+            assert verdict(broker, "cheap", note(number)).code == 0 and time.monotonic() < began + 15
+        # A request that takes several turns has each record checked once.
+        assert list(verdict(broker, "costly", b"", *[value] * 100, value + b"x", zipped=True).records) == [0, 101]
+    os.kill(broker.pid, signal.SIGSTOP)
+    time.sleep(30)
+    os.kill(broker.pid, signal.SIGCONT)
+    given_up = lambda: scrape(broker)['chronik_schema_unchecked_batches_total{topic="costly"}']
+    wait_until("the end of the batches", PATIENCE_S, lambda: given_up() > checkers)
+    wait_until("the reason", PATIENCE_S, lambda: "gives up a batch for costly" in broker.stderr())
+
+
+@pytest.mark.parametrize("partitions", [1, 20])
+def test_batches_that_wait_stay_within_the_memory_budget(start: Start, partitions: int):
     limit = 96 << 20
     registry = start({"chronik.memory.bytes": str(limit)})
-    broker, number = registry.broker, with_note(registry, "t", level("payload"))
+    broker, number = registry.broker, registry.register("t-value", NOTE)
+    create_topic(broker.bootstrap, "t", partitions, level("payload"))
     assert verdict(broker, "t", note(number)).code == 0
     # Each is checked to its end, and then refused. The second unpacks to 30 MB.
-    large = request("t", batch([note(number, "x" * 100)] * 8_000 + [b"bad"]))
+    large = request("t", batch([note(number, "x" * 100)] * (8_000 // partitions) + [b"bad"]), partitions=partitions)
     zipped = request(
         "t", batch([note(number, os.urandom(20).hex() + "x" * 10_000) for _ in range(3_000)] + [b""], True)
     )
@@ -355,7 +387,7 @@ def test_the_keys_need_level_1(start: Start):
     assert send(broker, "t", b"plain").code == 0 and not switches(broker)
     run(broker, "cluster", "upgrade", "--finalize")
     run(broker, "config", "set", "--topic", "t", "confluent.value.schema.validation=true")
-    assert verdict(broker, "t", b"plain").code == verdict(broker, "t", note(1)).code == INVALID_RECORD
+    assert {verdict(broker, "t", it).code for it in (b"plain", note(1), note(0), note(-1))} == {INVALID_RECORD}
     run(broker, "config", "set", "--topic", "t", "confluent.value.schema.validation=false")
     assert send(broker, "t", b"plain").code == 0
 

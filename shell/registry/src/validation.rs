@@ -1,5 +1,6 @@
 //! The threads of schema validation. Checkers examine batches, and never wait for the registry: a request that needs it is parked.
 //! One more thread asks the registry. None runs before the first batch, and none wakes without one.
+//! Requests take turns at the checkers, so one with a costly schema holds up no other.
 
 mod lookups;
 mod tally;
@@ -7,14 +8,15 @@ mod tally;
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
+use std::time::Duration;
 
-use chronik_http::{Lease, Node};
+use chronik_http::Node;
 use chronik_metrics::ValidatedSample;
 use chronik_model::Mono;
 use chronik_model::batch::{BatchError, RefusedRecords};
 use chronik_model::compression::Decompressor;
-use chronik_node::{PartitionAnswer, SchemaQuestion, SchemaVerdict, Ticket, UncheckedBatch};
-use chronik_registry::validation::{Batch, Memory, Outcome, Round, Wanted};
+use chronik_node::{PartitionAnswer, SchemaQuestion, SchemaVerdict, Ticket};
+use chronik_registry::validation::{Batch, Memory, Outcome, Progress, Round, Wanted};
 use chronik_runtime::log;
 use chronik_runtime::sync::lock;
 
@@ -23,6 +25,13 @@ use tally::Tally;
 
 /// As much as the threads have that parse schemas for calls.
 const STACK_BYTES: usize = 8 << 20;
+/// For so long a checker stays with a request while others wait.
+const TURN: Duration = Duration::from_millis(50);
+/// A request of this age gets no further turn. By default its client has sent it again by then.
+const OLDEST_MS: i64 = 30_000;
+/// Ids that one round waits for. They are looked at under the lock that event loops take.
+const MOST_AWAITED: usize = 256;
+const SILENT: &str = "schema validation knows only the ids that it has met before";
 
 /// The way of batches to their threads.
 #[derive(Debug)]
@@ -46,7 +55,7 @@ struct State {
     parked: Vec<(Job, Round, Vec<Wanted>)>,
 }
 
-/// One request. Its connection is not read meanwhile, so there are no more jobs than connections.
+/// One request. Its connection is not read meanwhile, and the event loop has leased the memory of its batches.
 #[derive(Debug)]
 struct Job {
     ticket: Ticket,
@@ -55,7 +64,19 @@ struct Job {
     /// Refused records that further verdicts may name.
     may_name: usize,
     last: Option<Round>,
-    _lease: Box<dyn Lease>,
+    /// Set while the last round is paused.
+    place: Option<Place>,
+    ends: Mono,
+}
+
+/// How far a round has come.
+#[derive(Debug, Default)]
+struct Place {
+    /// The number of the batch in hand.
+    batch: usize,
+    progress: Progress,
+    /// What the batches before it wait for.
+    open: Vec<Wanted>,
 }
 
 impl Validation {
@@ -71,15 +92,14 @@ impl Validation {
 
     /// Has the question answered. It does not block: an event loop calls it.
     pub(crate) fn take(self: &Arc<Self>, ticket: Ticket, question: &SchemaQuestion) {
-        let sizes = question.batches.iter().map(|it| it.bytes.len());
-        let copied = sizes.filter(|it| *it <= UncheckedBatch::COPIED_BYTES);
         let job = Job {
             ticket,
             question: question.clone(),
             verdicts: vec![None; question.batches.len()],
             may_name: RefusedRecords::MOST_NAMED,
             last: None,
-            _lease: self.node.lease(copied.sum()),
+            place: None,
+            ends: self.now().plus_ms(OLDEST_MS),
         };
         let mut state = lock(&self.state);
         if self.has_threads(&mut state) {
@@ -120,13 +140,19 @@ impl Validation {
         let mut scratch = Decompressor::new();
         loop {
             let (mut job, round) = self.next_job();
-            let open = self.examine(&mut job, round, &mut scratch);
+            let mut open = self.examine(&mut job, round, &mut scratch);
+            open.sort_unstable();
+            open.dedup();
+            open.truncate(MOST_AWAITED);
             let mut state = lock(&self.state);
             state.memory.want(round, &open);
             if state.memory.has_questions() {
                 self.for_lookups.notify_one();
             }
-            if open.is_empty() {
+            if job.place.is_some() && self.now() < job.ends {
+                state.ready.push_back(job);
+                self.for_checkers.notify_one();
+            } else if open.is_empty() {
                 drop(state);
                 self.reply(job);
             } else {
@@ -146,7 +172,8 @@ impl Validation {
             let due = waiting.position(|(_, round, open)| memory.is_due(now, *round, open));
             let due = due.map(|at| parked.remove(at).0);
             if let Some(mut job) = due.or_else(|| state.ready.pop_front()) {
-                let round = state.memory.round(now, job.last);
+                let paused = job.last.filter(|_| job.place.is_some());
+                let round = paused.unwrap_or_else(|| state.memory.round(now, job.last));
                 job.last = Some(round);
                 return (job, round);
             }
@@ -161,19 +188,33 @@ impl Validation {
         }
     }
 
-    /// Judges the batches that have no verdict yet. Returns what the others wait for.
+    /// Judges the batches that have no verdict yet, for one turn. Unless that pauses the round, returns what the others wait for.
     fn examine(&self, job: &mut Job, round: Round, scratch: &mut Decompressor) -> Vec<Wanted> {
-        let mut open = Vec::new();
+        let mut at = job.place.take().unwrap_or_default();
+        let (began, mut turn_ends, job_ends) = (self.now(), None, job.ends);
+        let mut goes_on = || {
+            let now = self.now();
+            // A paused batch is unpacked again up to its place. That takes at most a third of a turn.
+            let ends = turn_ends.get_or_insert_with(|| now + TURN.max(2 * now.since(began)));
+            if *ends <= now && now < job_ends && !self.is_awaited(now) {
+                *ends = now + TURN;
+            }
+            now < *ends
+        };
         let mut recall = |it: &Wanted| lock(&self.state).memory.recall(self.now(), round, it);
         let all = job.question.batches.iter().zip(&mut job.verdicts);
-        for (unchecked, place) in all.filter(|it| it.1.is_none()) {
+        for (number, (unchecked, verdict)) in all.enumerate().skip(at.batch) {
+            if verdict.is_some() {
+                continue;
+            }
             let batch = Batch {
                 topic: unchecked.topic.as_str(),
                 rules: unchecked.rules,
                 max_message_bytes: unchecked.max_message_bytes,
                 bytes: &unchecked.bytes,
             };
-            *place = match batch.examine(round, &mut recall, scratch) {
+            let turn = (&mut at.progress, &mut goes_on as _);
+            *verdict = match batch.examine(round, &mut recall, turn, scratch) {
                 Outcome::Passed(framings) => Some(SchemaVerdict::Passed(framings)),
                 Outcome::Refused(mut error) => {
                     if let BatchError::Refused(records) = &mut error {
@@ -184,12 +225,24 @@ impl Validation {
                 }
                 Outcome::Unchecked => Some(SchemaVerdict::Unchecked),
                 Outcome::Waits(wanted) => {
-                    open.extend(wanted);
+                    at.open.extend(wanted);
                     None
+                }
+                Outcome::Paused => {
+                    at.batch = number;
+                    job.place = Some(at);
+                    return Vec::new();
                 }
             };
         }
-        open
+        at.open
+    }
+
+    /// Whether another request needs a checker.
+    fn is_awaited(&self, now: Mono) -> bool {
+        let state = lock(&self.state);
+        let mut parked = state.parked.iter();
+        !state.ready.is_empty() || parked.any(|it| state.memory.is_due(now, it.1, &it.2))
     }
 
     fn look_up_all(&self) -> ! {
@@ -204,7 +257,7 @@ impl Validation {
             let found = lookups.ask(&lookup);
             log!(TRACE, wanted = ?lookup.wanted, is_answered = found.is_ok(), "schema looked up");
             if let Err(why) = &found {
-                lock(&self.tally).trouble(why);
+                lock(&self.tally).trouble(&format!("{SILENT}: {why}"));
             }
             let mut state = lock(&self.state);
             match found {
@@ -222,6 +275,12 @@ impl Validation {
 
     fn reply(&self, job: Job) {
         let mut tally = lock(&self.tally);
+        if let Some(batch) = job.place.and_then(|it| job.question.batches.get(it.batch)) {
+            let (topic, seconds) = (&batch.topic, OLDEST_MS / 1_000);
+            tally.trouble(&format!(
+                "schema validation gives up a batch for {topic} after {seconds} s: send smaller batches, or simplify the schema"
+            ));
+        }
         let all = job.question.batches.iter().zip(job.verdicts);
         let told = all.map(|(batch, verdict)| {
             let verdict = verdict.unwrap_or(SchemaVerdict::Unchecked);

@@ -7,6 +7,7 @@
 //! ```
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use chronik_model::Mono;
@@ -18,6 +19,8 @@ const PASSES_FOR_MS: i64 = 3_000;
 const PATIENCE_MS: i64 = 2_000;
 /// Questions that wait. Further ones are dropped, and their batches time out.
 const MOST_QUESTIONS: usize = 1_024;
+/// But so many of each lane may always wait.
+const LANE_QUESTIONS: usize = 32;
 /// What all answers may weigh together.
 const MOST_BYTES: usize = 16 << 20;
 /// What an answer weighs beside its schema.
@@ -76,11 +79,18 @@ pub struct Lookup {
 }
 
 /// The answers and questions of one node. One question is on its way at a time.
+///
+/// Bytes that only look like framing name any number of ids. So the questions have lanes, which take turns: each subject has
+/// one for ids that were found before, and one for others.
 #[derive(Debug, Default)]
 pub struct Memory {
     answers: BTreeMap<Wanted, Answer>,
     bytes: usize,
-    questions: VecDeque<Wanted>,
+    /// No lane is empty.
+    questions: BTreeMap<Lane, VecDeque<SchemaId>>,
+    /// In all lanes.
+    question_count: usize,
+    last_lane: Lane,
     /// The question on its way, and since when.
     asking: Option<(Wanted, Mono)>,
     /// Counts the questions that have begun.
@@ -88,6 +98,9 @@ pub struct Memory {
     /// Set if the last question has failed.
     failed_at: Option<Mono>,
 }
+
+/// A subject, and whether its ids were found before.
+type Lane = (String, bool);
 
 #[derive(Debug)]
 struct Answer {
@@ -161,7 +174,15 @@ impl Memory {
     /// The next question. [`Self::answered`] or [`Self::failed`] has to follow.
     pub fn next(&mut self, now: Mono) -> Option<Lookup> {
         assert!(self.asking.is_none(), "one question at a time");
-        let wanted = self.questions.pop_front()?;
+        let later = self.questions.range((Excluded(&self.last_lane), Unbounded));
+        self.last_lane = later.chain(&self.questions).next()?.0.clone();
+        let lane = self.questions.get_mut(&self.last_lane)?;
+        let (id, subject) = (lane.pop_front()?, self.last_lane.0.clone());
+        if lane.is_empty() {
+            self.questions.remove(&self.last_lane);
+        }
+        let wanted = Wanted { id, subject };
+        self.question_count -= 1;
         self.asked += 1;
         self.asking = Some((wanted.clone(), now));
         let earlier = self.answers.get(&wanted).and_then(|it| it.found.clone());
@@ -185,7 +206,7 @@ impl Memory {
         assert!(self.asking.take().is_some(), "a question was asked");
         self.failed_at = Some(now);
         // Batches that still come ask again. Without them the node comes to rest.
-        self.questions.clear();
+        (self.questions, self.question_count) = (BTreeMap::new(), 0);
     }
 
     /// About how much memory the answers take.
@@ -216,8 +237,14 @@ impl Memory {
     }
 
     fn queue(&mut self, wanted: &Wanted) {
-        if self.questions.len() < MOST_QUESTIONS && !self.questions.contains(wanted) {
-            self.questions.push_back(wanted.clone());
+        let answer = self.answers.get(wanted);
+        let was_found = answer.is_some_and(|it| it.found.is_some());
+        let lane = self.questions.entry((wanted.subject.clone(), was_found));
+        let lane = lane.or_default();
+        let has_room = self.question_count < MOST_QUESTIONS || lane.len() < LANE_QUESTIONS;
+        if has_room && !lane.contains(&wanted.id) {
+            lane.push_back(wanted.id);
+            self.question_count += 1;
         }
     }
 

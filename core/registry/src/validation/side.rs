@@ -20,9 +20,9 @@ const MOST_FRAMINGS: usize = 64;
 const MOST_CHARS: usize = 300;
 
 #[derive(Debug)]
-pub(super) struct Side<'a> {
+pub(super) struct Side {
     is_key: bool,
-    topic: &'a str,
+    topic: String,
     strategy: SubjectStrategy,
     decodes: bool,
     ids: BTreeMap<SchemaId, Id>,
@@ -58,19 +58,19 @@ pub(super) enum Fault {
     Misfit(SchemaId, PayloadError),
 }
 
-impl<'a> Side<'a> {
-    pub(super) fn of_keys(batch: &Batch<'a>) -> Option<Self> {
+impl Side {
+    pub(super) fn of_keys(batch: &Batch<'_>) -> Option<Self> {
         (batch.rules.keys).then(|| Self::new(batch, true, batch.rules.key_strategy))
     }
 
-    pub(super) fn of_values(batch: &Batch<'a>) -> Option<Self> {
+    pub(super) fn of_values(batch: &Batch<'_>) -> Option<Self> {
         (batch.rules.values).then(|| Self::new(batch, false, batch.rules.value_strategy))
     }
 
-    fn new(batch: &Batch<'a>, is_key: bool, strategy: SubjectStrategy) -> Self {
+    fn new(batch: &Batch<'_>, is_key: bool, strategy: SubjectStrategy) -> Self {
         Self {
             is_key,
-            topic: batch.topic,
+            topic: batch.topic.to_owned(),
             strategy,
             decodes: batch.rules.level != ValidationLevel::Id,
             ids: BTreeMap::new(),
@@ -94,7 +94,7 @@ impl<'a> Side<'a> {
         let named = record.headers.filter(|it| it.key == name.as_bytes());
         let header = named.last().and_then(|it| it.value);
         let framed = Framed::find(header, data).ok_or(Fault::NoFraming)?;
-        let (id, names) = (framed.id(), (self.topic, self.name(), self.strategy));
+        let (id, names) = (framed.id(), (&*self.topic, self.name(), self.strategy));
         let known = match self.ids.entry(id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(_) if self.told.open.len() >= MOST_OPEN => return Ok(()),

@@ -25,6 +25,9 @@ struct Stand {
     now: Mono,
     is_away: bool,
     asked: usize,
+    /// Of each turn: how often the examination may go on.
+    turn: usize,
+    pauses: usize,
 }
 
 fn stand(level: ValidationLevel) -> Stand {
@@ -49,6 +52,8 @@ fn stand(level: ValidationLevel) -> Stand {
         now: Mono(0),
         is_away: false,
         asked: 0,
+        turn: usize::MAX,
+        pauses: 0,
     }
 }
 
@@ -73,7 +78,16 @@ impl Stand {
             bytes,
         };
         let recall = &mut |it: &Wanted| self.memory.recall(self.now, round, it);
-        batch.examine(round, recall, &mut Decompressor::new())
+        let (progress, scratch) = (&mut Progress::default(), &mut Decompressor::new());
+        loop {
+            let mut turn = 0..self.turn;
+            let goes_on = &mut || turn.next().is_some();
+            let outcome = batch.examine(round, recall, (progress, goes_on), scratch);
+            if outcome != Outcome::Paused {
+                return outcome;
+            }
+            self.pauses += 1;
+        }
     }
 
     fn answer_all(&mut self) {
@@ -123,6 +137,7 @@ impl Stand {
                 .map(|it| format!("{} {}", it.index, all.message(*it, "t-0")))
                 .map(|it| it.replace("Schema validation failed in t-0: ", ""))
                 .collect(),
+            Outcome::Paused => panic!("a round goes on to its end"),
             other @ (Outcome::Refused(_) | Outcome::Waits(_) | Outcome::Unchecked) => {
                 vec![format!("{other:?}")]
             }
@@ -222,6 +237,43 @@ fn bad_records_are_found_across_the_pieces_of_every_codec() {
         let indexes = faults.iter().map(|it| it.split_once(' ').unwrap().0);
         assert_eq!(indexes.collect::<Vec<_>>(), ["70", "399"], "{codec:?}");
     }
+}
+
+#[test]
+fn pauses_skip_no_record_and_repeat_none() {
+    let all_bad = [&ORDER[..7]; 100];
+    let mut some_bad = [ORDER; 100];
+    (some_bad[0], some_bad[16], some_bad[99]) = (b"", b"\0\0\0\0\x63", &ORDER[..7]);
+    for (values, count) in [([ORDER; 100], 0), (some_bad, 3), (all_bad, 100)] {
+        let sent = batch(Codec::Zstd, None, &values, &[]);
+        let mut paused = stand(ValidationLevel::Payload);
+        paused.turn = 1;
+        let faults = paused.faults(&sent);
+        assert_eq!(faults, stand(ValidationLevel::Payload).faults(&sent));
+        assert!(faults.len() == count && paused.pauses > 5);
+    }
+}
+
+#[test]
+fn a_flood_of_unknown_ids_holds_up_no_other_topic_and_no_id_in_use() {
+    let mut it = stand(ValidationLevel::Id);
+    assert!(it.waits(0));
+    let wanted = |id, subject: &str| Wanted {
+        id: SchemaId::Id(id),
+        subject: subject.to_owned(),
+    };
+    let flood: Vec<_> = (100..3_000).map(|id| wanted(id, "t-value")).collect();
+    let honest = [wanted(1, "t-value"), wanted(7, "u-value")];
+    let round = it.memory.round(it.now, None);
+    it.memory.want(round, &flood);
+    it.memory.want(round, &honest);
+    for _ in 0..3 {
+        it.memory.next(it.now).unwrap();
+        it.memory.answered(None);
+    }
+    assert!(it.memory.is_due(it.now, round, &honest));
+    it.answer_all();
+    assert_eq!(it.asked, 1_024);
 }
 
 #[test]

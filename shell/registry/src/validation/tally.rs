@@ -12,7 +12,7 @@ use chronik_node::{ClusterView, SchemaQuestion, SchemaVerdict, UncheckedBatch};
 use chronik_runtime::log;
 use chronik_runtime::repeats::RepeatLimit;
 
-/// Between two lines about one client and topic, or about the registry.
+/// Between two lines about one client and topic, or about batches without a verdict.
 const QUIET: Duration = Duration::from_secs(60);
 /// Of a `client.id`, in a line.
 const MOST_CHARS: usize = 200;
@@ -69,11 +69,7 @@ impl Tally {
 
     pub(super) fn trouble(&mut self, why: &str) {
         if let Some(suppressed) = self.troubles.admit((), Instant::now()) {
-            log!(
-                WARN,
-                suppressed,
-                "schema validation knows only the ids that it has met before: {why}"
-            );
+            log!(WARN, suppressed, "{why}");
         }
     }
 
