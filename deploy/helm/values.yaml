@@ -18,6 +18,10 @@ replicas: 3
 config:
   default.replication.factor: 3
   min.insync.replicas: 2
+  # These open ports for HTTP, also in the Service and the NetworkPolicy.
+  # registry.listener: ":8081"
+  # rest.listener: ":8082"
+  # search.listener: ":6080"
 
 # One volume for each node. It outlives its pod, a scale and `helm uninstall`.
 storage:

@@ -55,6 +55,21 @@ def test_a_failed_start_shows_the_error(user: Terminal, fixture: str, marker: st
     do(user, NOTHING_LEFT, shown="")
 
 
+@pytest.mark.parametrize("fixture", ["chronik_broker", "chronik_cluster"])
+def test_each_node_names_the_ports_that_the_marker_opens(user: Terminal, fixture: str):
+    tests = f"""
+        import pytest, urllib.request
+
+        @pytest.mark.chronik({{it + ".listener": "127.0.0.1:0" for it in ("search", "registry", "rest")}})
+        def test_ports({fixture}):
+            for node in {fixture}.nodes:
+                for url in (node.search, node.registry + "/schemas/types", node.rest + "/brokers"):
+                    urllib.request.urlopen(url, timeout=60).close()
+    """
+    save(user, "test_it.py", tests)
+    do(user, "pytest -q", shown="...\n1 passed in ...")
+
+
 def test_a_failed_test_shows_the_log_and_its_marker_wins_over_the_module(user: Terminal):
     tests = """
         import subprocess, chronik, pytest

@@ -57,6 +57,7 @@ def test_each_file_of_values_passes_lint_and_a_scale_changes_no_pod(helm: Helm, 
         ("config.node.id=1", "which the chart sets"),
         ("config.super.users=User:a", "use auth.superUsers"),
         ("config.authorizer.class.name=a", "set auth.secretName"),
+        ("config.rest.listener=localhost:8082", "write a colon and a port"),
         ("config.a b=1", "write a key of server.properties"),
         ("config.broker.rack=z\u00fcrich", "pass the value in extraEnv"),
         ("config.default.replication.factor=4", "lower it, or raise replicas"),
@@ -124,6 +125,14 @@ def test_settings_arrive_as_they_were_meant(helm: Helm, tmp_path):
     assert "CHRONIK_CORES" not in [variable["name"] for variable in pod["spec"]["containers"][0]["env"]]
     image = helm.run("template", CHART, "--values", tmp_path / "values.json", "--set=image.repository=a")
     assert 'image: "a:20261229"' in image
+
+
+def test_the_ports_for_http_are_open_to_clients(helm: Helm):
+    ports = "--set=config.registry.listener=:8081,config.rest.listener=0.0.0.0:8082,config.search.listener=:6080"
+    for options, more in (((), []), ((ports,), [8081, 8082, 6080])):
+        objects = helm.render("--set=networkPolicy.enabled=true", *options)
+        assert [it["port"] for it in objects["Service/chronik"]["spec"]["ports"]] == [9092, 9990, *more]
+        assert [it["port"] for it in objects["NetworkPolicy/chronik"]["spec"]["ingress"][1]["ports"]] == [9092, *more]
 
 
 def test_the_certificate_names_every_host_that_a_client_dials(helm: Helm):

@@ -9,12 +9,12 @@ from contextlib import ExitStack, closing
 from urllib.parse import urlsplit
 
 import pytest
-from differential.exchange import Peer
 from proxies import PATIENCE_S, Proxy, media, stored, write
 from quotas import limited
 
 from clients.deadline import wait_until
 from clients.reading import create_topic, delete_topic
+from differential.exchange import Peer
 
 pytestmark = pytest.mark.chronik_only
 

@@ -85,6 +85,19 @@ within maps. These come last, so that they win over the same key with dots.
 {{- toJson $flat -}}
 {{- end -}}
 
+{{/* The numbers of the ports for HTTP that `config` opens, by name, as YAML. */}}
+{{- define "chronik.httpPorts" -}}
+{{- $config := include "chronik.config" . | fromJson -}}
+{{- range $name := list "registry" "rest" "search" -}}
+{{- with get $config (print $name ".listener") }}
+{{- if not (regexMatch "^(0\\.0\\.0\\.0|\\[::\\])?:[1-9][0-9]*$" .) }}
+  {{- fail (printf "config: %s.listener is %s, which no Service can reach: write a colon and a port in quotes, such as \":8081\"" $name .) }}
+{{- end }}
+{{ $name }}: {{ splitList ":" . | last }}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "chronik.serverProperties" -}}
 {{- $keys := include "chronik.defaultKeys" . | fromYaml -}}
 {{- $keys = mergeOverwrite $keys (include "chronik.config" . | fromJson) (include "chronik.fixedKeys" . | fromYaml) -}}

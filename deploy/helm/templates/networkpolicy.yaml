@@ -14,7 +14,11 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "chronik.releaseSelector" . | nindent 14 }}
-    - ports: [{port: 9092}]
+    - ports:
+        - port: 9092
+        {{- range include "chronik.httpPorts" . | fromYaml }}
+        - port: {{ . }}
+        {{- end }}
       {{- with .Values.networkPolicy.clients }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}

@@ -11,6 +11,9 @@ spec:
   ports:
     - {name: clients, port: 9092, targetPort: clients, appProtocol: tcp}
     - {name: metrics, port: 9990, targetPort: metrics}
+    {{- range $name, $port := include "chronik.httpPorts" . | fromYaml }}
+    - {name: {{ $name }}, port: {{ $port }}}
+    {{- end }}
 ---
 # The names of the pods. Nodes need them to become ready, and while they wait for their turn to stop.
 apiVersion: v1

@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from pathlib import Path
 
 from chronik._program import program
@@ -43,6 +43,10 @@ class Node:
     listeners: Mapping[str, str]
     # The URL of the console and of /metrics.
     http: str | None
+    # The URLs of the ports that the settings `search.listener`, `registry.listener` and `rest.listener` open.
+    search: str | None = None
+    registry: str | None = None
+    rest: str | None = None
 
 
 class Cluster:
@@ -86,7 +90,7 @@ class Cluster:
                 raise StartError(f"Chronik did not start: {unknown[1]}")
             self.bootstrap_servers, self.cluster_id = ready["bootstrap_servers"], ready["cluster_id"]
             self.data_dir = Path(ready["data_dir"])
-            self.nodes = tuple(Node(it["node_id"], it["pid"], it["listeners"], it["http"]) for it in ready["nodes"])
+            self.nodes = tuple(Node(*(it[field.name] for field in fields(Node))) for it in ready["nodes"])
         except BaseException:
             self.stop()
             raise
