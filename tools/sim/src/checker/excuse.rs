@@ -58,8 +58,6 @@ excuses! {
         "A voter may win the quorum without a committed entry that a `rollback` has taken, after 100 ms without a refusal or 5 s after one. Nothing is promised from then on, so the run ends.",
     DeposedLeader "deposed-leader":
         "A leader or coordinator that has not heard of its successor answers with what was true when the successor began.",
-    DeposedController "deposed-controller":
-        "The leader of the registry's topic learns of its successor from the controller. If that has a successor too, and has not heard of it, the old leader tells its old end.",
     MisledMember "misled-member":
         "A member that a deposed coordinator still answers may keep a partition that another member is given.",
     RepeatedInput "repeated-input":

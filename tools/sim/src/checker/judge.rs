@@ -1,6 +1,6 @@
 //! The checkers at their place in the world: they hear the history and look into the brokers.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -34,8 +34,6 @@ pub struct Judge {
     calm: Option<Rc<RefCell<Calm>>>,
     /// A mirror may cut a log, so that its offsets go back.
     has_mirrors: bool,
-    /// The newest in which a controller has decided.
-    term: Rc<Cell<u64>>,
     steps: u64,
     chronicle: Option<Rc<RefCell<Chronicle>>>,
 }
@@ -61,11 +59,6 @@ impl Judge {
             cluster.elections.has_seen_fault = true;
         }
         self
-    }
-
-    /// Follows the newest term in which a controller has decided.
-    pub(crate) fn term(&self) -> Rc<Cell<u64>> {
-        Rc::clone(&self.term)
     }
 
     /// The same for a drill.
@@ -166,7 +159,6 @@ impl Watch for Judge {
     }
 
     fn decides(&mut self, at: Mono, broker: BrokerId, term: u64) -> Result<(), Violation> {
-        self.term.update(|newest| newest.max(term));
         self.in_cluster(at, |cluster| cluster.decides(at, broker, term))
     }
 

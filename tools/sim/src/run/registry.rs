@@ -31,8 +31,7 @@ pub fn registry(seed: Seed, has_faults: bool, tracer: Option<Tracer>) -> Report 
     };
     options.kinds.retain(|_| has_faults);
     let script = Script::draw(seed, &options);
-    let judge = Judge::default().of_brokers(script.setup.brokers);
-    let ledger = Rc::new(RefCell::new(Ledger::new(judge.term())));
+    let ledger = Rc::new(RefCell::new(Ledger::new()));
     let mut dice = (0..).map(|index| Dice::new(seed.stream(Purpose::Actor, index)));
     let mut on_each_node = |role| -> Vec<Box<dyn Actor>> {
         let nodes = (0..script.setup.brokers).map(BrokerId).zip(&mut dice);
@@ -45,11 +44,10 @@ pub fn registry(seed: Seed, has_faults: bool, tracer: Option<Tracer>) -> Report 
         actors,
         scanners: on_each_node(Role::Auditor),
         spare_scanners: Vec::new(),
-        watch: Box::new(judge),
+        watch: Box::new(Judge::default().of_brokers(script.setup.brokers)),
     };
     let report = play(&script, cast, tracer);
-    let ledger = ledger.replace(Ledger::new(Rc::default()));
-    report.excuses.add(&ledger.excuses);
+    let ledger = ledger.replace(Ledger::new());
     let faults = script.plan.faults.iter().map(|it| {
         let (broker, ms) = (it.broker.0, it.lasts_ns / 1_000_000);
         (it.at, format!("broker {broker}: {}, {ms} ms", it.kind))

@@ -1,17 +1,15 @@
 //! What the registries have answered, and the promises that follow from it.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::rc::Rc;
 
+use chronik_model::Mono;
 use chronik_model::rights::Operation;
-use chronik_model::{LeaderEpoch, Mono};
 use chronik_protocol::own::registry::{Call, CallAnswer};
 use chronik_registry::{Decision, Image, Occasion, Request, Rights, decide};
 use serde_json::{Value, json};
 
-use crate::checker::{Excuse, Excuses, Rule, Violation};
+use crate::checker::{Rule, Violation};
 use crate::world::Counters;
 
 /// A request that changes the registry. A schema goes by its number.
@@ -33,7 +31,6 @@ pub(super) enum Change {
 #[derive(Debug)]
 pub(super) struct Ledger {
     pub(super) counters: Counters,
-    pub(super) excuses: Excuses,
     pub(super) story: Vec<(Mono, String)>,
     /// The first.
     pub(super) violation: Option<Violation>,
@@ -47,19 +44,6 @@ pub(super) struct Ledger {
     deleted: BTreeSet<(String, i64)>,
     /// Numbers of schemas that were given out.
     numbers: u64,
-    /// Of the newest controller.
-    term: Rc<Cell<u64>>,
-    /// The leader epochs that were told, each with the term in which it was first asked for. `None` for no topic.
-    epochs: BTreeMap<Option<LeaderEpoch>, u64>,
-}
-
-/// What was known when a node asked for the log's end.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Known {
-    /// How many were given.
-    pub(super) promises: usize,
-    epoch: Option<LeaderEpoch>,
-    term: u64,
 }
 
 /// What a read has to find from an answer on.
@@ -73,10 +57,9 @@ struct Promise {
 struct SuperUser;
 
 impl Ledger {
-    pub(super) fn new(term: Rc<Cell<u64>>) -> Self {
+    pub(super) fn new() -> Self {
         Self {
             counters: Counters::of(COUNTERS),
-            excuses: Excuses::default(),
             story: Vec::new(),
             violation: None,
             promises: Vec::new(),
@@ -84,8 +67,6 @@ impl Ledger {
             doomed: BTreeSet::new(),
             deleted: BTreeSet::new(),
             numbers: 0,
-            term,
-            epochs: BTreeMap::new(),
         }
     }
 
@@ -101,19 +82,9 @@ impl Ledger {
         self.numbers / 2 * 2 + 1
     }
 
-    pub(super) fn known(&self) -> Known {
-        Known {
-            promises: self.promises.len(),
-            epoch: self.epochs.keys().next_back().copied().flatten(),
-            term: self.term.get(),
-        }
-    }
-
-    /// A node was told an end in this epoch. Whether that leader may have asked a deposed controller.
-    pub(super) fn is_excused(&mut self, known: Known, epoch: Option<LeaderEpoch>) -> bool {
-        let first_term = *self.epochs.entry(epoch).or_insert(known.term);
-        let applies = epoch < known.epoch && first_term < known.term;
-        self.excuses.grant(Excuse::DeposedController, applies)
+    /// How many promises were given until now.
+    pub(super) const fn promises(&self) -> usize {
+        self.promises.len()
     }
 
     pub(super) fn answered(&mut self, now: Mono, change: Change, answer: &CallAnswer) {
@@ -163,7 +134,7 @@ impl Ledger {
 
     /// When every request is answered, and the image was loaded anew.
     pub(super) fn audit(&mut self, now: Mono, image: &Image) {
-        self.check(Rule::Lost, now, image, 0..self.promises.len());
+        self.check(Rule::Lost, now, image, 0..self.promises());
         let deleted = image.all().filter(|it| it.is_deleted);
         let mut deleted = deleted.map(|it| (it.subject.to_string(), i64::from(it.number)));
         let unasked = deleted.find(|it| it.0.starts_with("shared") && !self.deleted.contains(it));

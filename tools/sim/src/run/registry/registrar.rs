@@ -6,7 +6,7 @@ use std::rc::Rc;
 use chronik_model::{Mono, Offset};
 use chronik_registry::{Log, Replica, Write};
 
-use super::ledger::{Change, Known, Ledger};
+use super::ledger::{Change, Ledger};
 use super::topic::Topic;
 use crate::actor::{Actor, ActorInput, ActorOutputs, BrokerId, Listener};
 use crate::checker::Rule;
@@ -52,7 +52,10 @@ pub(super) struct Registrar {
 #[derive(Debug, Clone, Copy)]
 enum Stage {
     PausedUntil(Mono),
-    CatchingUp(Known),
+    /// So many promises were given before it began.
+    CatchingUp {
+        promises: usize,
+    },
     WritingSince(Mono),
     Done,
 }
@@ -106,7 +109,8 @@ impl Registrar {
             };
             self.change = Some((change, Write::default()));
         }
-        Stage::CatchingUp(ledger.known())
+        let promises = ledger.promises();
+        Stage::CatchingUp { promises }
     }
 
     /// Runs `act` on the replies of this stage. `None` if it has asked for one more.
@@ -127,16 +131,13 @@ impl Registrar {
         (self.connection.in_flight() == 0).then_some(result)
     }
 
-    fn catch_up(&mut self, now: Mono, known: Known, out: &mut ActorOutputs) -> Option<Stage> {
+    fn catch_up(&mut self, now: Mono, promises: usize, out: &mut ActorOutputs) -> Option<Stage> {
         let replica = match self.run((now, out), |topic, replica| caught_up(topic, replica))? {
             Ok(replica) => replica,
             Err(why) => return Some(self.fail(now, why)),
         };
         let ledger = &mut *self.ledger.borrow_mut();
         let epochs = [&self.replica, &replica].map(|it| it.end.map(|end| end.leader_epoch));
-        if ledger.is_excused(known, epochs[1]) {
-            return Some(Stage::PausedUntil(self.dice.later(now, 1, 50)));
-        }
         let has_changed = epochs[0].is_some() && epochs[0] != epochs[1];
         ledger.counters.add("leaders-changed", has_changed.into());
         self.replica = replica;
@@ -145,7 +146,7 @@ impl Registrar {
             return Some(Stage::Done);
         }
         if ledger.violation.is_none() {
-            let newest = known.promises.saturating_sub(NEWEST)..known.promises;
+            let newest = promises.saturating_sub(NEWEST)..promises;
             ledger.check(Rule::StaleSchema, now, &self.replica.image, newest);
             if ledger.violation.is_some() {
                 let (node, end) = (self.connection.broker().0, self.replica.end);
@@ -202,9 +203,9 @@ impl Registrar {
         let is_ready = self.connection.is_open() && self.connection.in_flight() == 0;
         match self.stage {
             Stage::PausedUntil(end) if is_ready && end <= now => Some(self.begin()),
-            Stage::CatchingUp(known) if is_ready => self.catch_up(now, known, out),
+            Stage::CatchingUp { promises } if is_ready => self.catch_up(now, promises, out),
             Stage::WritingSince(since) if is_ready => self.write(now, since, out),
-            Stage::PausedUntil(_) | Stage::CatchingUp(_) | Stage::WritingSince(_) => None,
+            Stage::PausedUntil(_) | Stage::CatchingUp { .. } | Stage::WritingSince(_) => None,
             Stage::Done => {
                 self.connection.close(out);
                 None
@@ -233,9 +234,10 @@ impl Actor for Registrar {
     fn deadline(&self) -> Option<Mono> {
         match self.stage {
             Stage::PausedUntil(end) if self.connection.is_open() => Some(end),
-            Stage::PausedUntil(_) | Stage::CatchingUp(_) | Stage::WritingSince(_) | Stage::Done => {
-                self.connection.deadline()
-            }
+            Stage::PausedUntil(_)
+            | Stage::CatchingUp { .. }
+            | Stage::WritingSince(_)
+            | Stage::Done => self.connection.deadline(),
         }
     }
 
