@@ -146,7 +146,7 @@ fn write_part(
         }),
         PartResult::Unchecked => writer.partition(&ProducePartitionResponse {
             error_message: Some(
-                "the topic has schema validation, and the schema registry does not answer",
+                "the topic has schema validation, and the schema registry does not answer or the check takes too long",
             ),
             ..ProducePartitionResponse::failed(index, ErrorCode::RequestTimedOut)
         }),

@@ -17,7 +17,7 @@ pub(super) const SCHEMAS: &[Family] = &[
     ),
     counters(
         "chronik_schema_unchecked_batches_total",
-        "Batches that could not be validated because the schema registry did not answer",
+        "Batches that could not be validated because the schema registry did not answer, or the check took too long",
         &["topic"],
         |s, out| {
             for it in &s.store.validated {
