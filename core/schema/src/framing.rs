@@ -85,6 +85,7 @@ impl<'a> Framed<'a> {
     ///
     /// # Errors
     /// Protobuf's message indexes are cut off, negative or too many.
+    #[inline]
     pub fn body(&self, format: Format) -> Result<Body<'a>, PayloadError> {
         let mut reader = Reader(self.rest);
         let message = match format {
@@ -101,6 +102,7 @@ impl<'a> Framed<'a> {
     ///
     /// # Errors
     /// Those of [`Self::body`], if the framing is in a header.
+    #[inline]
     pub fn lenient_body(&self, schema: &Schema) -> Result<Body<'a>, PayloadError> {
         let body = self.body(schema.format());
         let is_named =

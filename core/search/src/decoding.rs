@@ -99,6 +99,8 @@ pub struct Decoding {
     decodes: [[Option<bool>; 3]; 2],
     /// Where in `schemas`. An id may have another schema in the context of the other part.
     places: BTreeMap<(Part, SchemaId), usize>,
+    /// The entry of `places` that key and value have used last. Most records have the schema of the one before.
+    last: [Option<(SchemaId, usize)>; 2],
     schemas: Vec<Result<Known, String>>,
     held_bytes: usize,
     /// Facts of an index that do not hold here.
@@ -122,6 +124,7 @@ impl Decoding {
             topic,
             decodes: [[None; 3]; 2],
             places: BTreeMap::new(),
+            last: [None; 2],
             schemas: Vec::new(),
             held_bytes: 0,
             disputed: BTreeSet::new(),
@@ -197,6 +200,7 @@ impl Decoding {
 
     pub(crate) fn forget_schemas(&mut self) {
         self.places.clear();
+        self.last = [None; 2];
         self.schemas.clear();
         self.held_bytes = 0;
     }
@@ -209,6 +213,7 @@ impl Decoding {
     }
 
     /// `None` if the part is not meant to be decoded.
+    #[inline(always)]
     fn resolve<'a>(
         &mut self,
         part: Part,
@@ -254,6 +259,20 @@ impl Decoding {
         id: SchemaId,
         schemas: &mut dyn Schemas,
     ) -> Result<usize, String> {
+        if let Some((_, place)) = part.of(&mut self.last).filter(|it| it.0 == id) {
+            return Ok(place);
+        }
+        let place = self.find_or_ask(part, id, schemas)?;
+        *part.of(&mut self.last) = Some((id, place));
+        Ok(place)
+    }
+
+    fn find_or_ask(
+        &mut self,
+        part: Part,
+        id: SchemaId,
+        schemas: &mut dyn Schemas,
+    ) -> Result<usize, String> {
         if let Some(place) = self.places.get(&(part, id)) {
             return Ok(*place);
         }
@@ -294,7 +313,7 @@ impl Part {
     }
 
     /// Its framing, if it has one.
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn framed<'a>(self, record: &RecordView<'a>) -> Option<(Framed<'a>, Naming)> {
         let (data, name) = match self {

@@ -19,7 +19,7 @@ use chronik_model::compression::Decompressor;
 use chronik_model::{Offset, PartitionIndex, TopicId, TopicName};
 
 use crate::cursor::{Cursor, Order, Place};
-use crate::decoding::{Decoded, Decoding, MAX_HELD_BYTES, Part};
+use crate::decoding::{Decoded, Decoding, MAX_HELD_BYTES, Opened, Part};
 use crate::doubt::Doubts;
 use crate::index::{Candidates, Plan};
 use crate::logs::{Extent, Failure, Logs, Read};
@@ -259,7 +259,12 @@ impl Walk {
                     .get_mut(&lane.topic)
                     .expect("each topic has one");
                 let judge = |record: &RecordView<'_>| {
-                    let opened = decoding.open(record, self.matcher.parts(), logs, None)?;
+                    let parts = self.matcher.parts();
+                    // Records without a schema do not pay for the call.
+                    if parts.iter().all(|it| it.framed(record).is_none()) {
+                        return Ok(self.matcher.judge(lane.partition, &Opened::plain(record)));
+                    }
+                    let opened = decoding.open(record, parts, logs, None)?;
                     Ok(self.matcher.judge(lane.partition, &opened))
                 };
                 window

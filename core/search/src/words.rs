@@ -68,8 +68,9 @@ pub(crate) fn numbers_of_time(word: &[u8]) -> [Option<&[u8]>; 2] {
 
 /// Whether the [`folded`] words of some bytes may have a run of ASCII that the bytes have not.
 pub(crate) fn may_hide_ascii(bytes: &[u8]) -> bool {
-    let mut characters = bytes.utf8_chunks().flat_map(|it| it.valid().chars());
-    !bytes.is_ascii() && characters.any(hides_ascii)
+    // Without an early end the compiler makes vector instructions of this.
+    let is_ascii = bytes.iter().fold(0, |all, it| all | it).is_ascii();
+    !is_ascii && (bytes.utf8_chunks()).any(|it| it.valid().chars().any(hides_ascii))
 }
 
 fn split(

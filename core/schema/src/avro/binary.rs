@@ -6,17 +6,9 @@ use crate::error::PayloadError;
 pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Reader<'a> {
-    /// A zigzag varint. Most have one byte: lengths, counts and branches.
-    #[inline(always)]
+    /// A zigzag varint.
+    #[inline]
     pub(crate) fn long(&mut self) -> Result<i64, PayloadError> {
-        let Some((&byte @ ..0x80, rest)) = self.0.split_first() else {
-            return self.long_of_many_bytes();
-        };
-        self.0 = rest;
-        Ok(i64::from(byte >> 1) ^ -i64::from(byte & 1))
-    }
-
-    fn long_of_many_bytes(&mut self) -> Result<i64, PayloadError> {
         let mut bits = 0_u64;
         for shift in (0..64).step_by(7) {
             let [byte] = *self.array()?;

@@ -148,7 +148,7 @@ impl<'a> Iterator for Reader<'a> {
 
 impl<'a> Reader<'a> {
     /// A value without a tag. It is no group.
-    #[inline(always)]
+    #[inline]
     pub(super) fn value(&mut self, wire_type: u32) -> Result<Wire<'a>, PayloadError> {
         Ok(match wire_type {
             0 => Wire::Varint(self.varint()?),
@@ -198,17 +198,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Most have one byte: tags and lengths.
-    #[inline(always)]
+    #[inline]
     fn varint(&mut self) -> Result<u64, PayloadError> {
-        let Some((&byte @ ..0x80, rest)) = self.0.split_first() else {
-            return self.varint_of_many_bytes();
-        };
-        self.0 = rest;
-        Ok(byte.into())
-    }
-
-    fn varint_of_many_bytes(&mut self) -> Result<u64, PayloadError> {
         let (mut value, mut shift) = (0, 0);
         while shift < 70 {
             let (byte, rest) = self.0.split_first().ok_or_else(ends_early)?;
