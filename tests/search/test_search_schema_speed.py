@@ -22,7 +22,9 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 DISTINCT, ROUNDS = 5_000, 3
 # The topics grow until a scan of JSON takes so long that the start of the command does not count.
 ENOUGH_S, MOST_RECORDS = 0.2, 1_280_000
-QUERIES = ("customer.id:4711", "status:failed", "note:refund")
+RARE = "customer.id:4711"
+# Each with the most time that it may take, as a multiple of JSON's. JSON without the rare digits is not even parsed.
+QUERIES = {RARE: 2.5, "status:failed": 1, "note:refund": 1}
 TEXTS = {"name": "string", "email": "string", "city": "string"}
 CUSTOMER, ITEM = {"id": "long"} | TEXTS, {"sku": "string", "count": "long", "price": "double"}
 
@@ -89,7 +91,7 @@ def cpu_seconds(bootstrap: str, topic: str, query: str, records: int) -> float:
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
 
-def test_a_scan_for_a_field_is_as_fast_as_in_json(new_broker, record_property):
+def test_the_speed_of_a_scan_for_a_field_beside_json(new_broker, record_property):
     registry = Registry(broker := new_broker())
     broker.start()
     values = {"json": [json.dumps(order(n), separators=(",", ":")).encode() for n in range(DISTINCT)]}
@@ -100,18 +102,15 @@ def test_a_scan_for_a_field_is_as_fast_as_in_json(new_broker, record_property):
     for topic in values:
         create_topic(broker.bootstrap, topic, 1)
     records = 0
-    while not records or (
-        records < MOST_RECORDS and cpu_seconds(broker.bootstrap, "json", QUERIES[0], records) < ENOUGH_S
-    ):
+    while not records or (records < MOST_RECORDS and cpu_seconds(broker.bootstrap, "json", RARE, records) < ENOUGH_S):
         for _ in range(max(records // DISTINCT, 1)):
             for topic, own in values.items():
                 for value in own:
                     producer.produce(topic, value)
             assert producer.flush(PATIENCE_S) == 0
             records += DISTINCT
-    for query in QUERIES:
+    for query, most in QUERIES.items():
         least = {it: min(cpu_seconds(broker.bootstrap, it, query, records) for _ in range(ROUNDS)) for it in values}
         figures = ", ".join(f"{topic} {seconds * 1e9 / records:.0f} ns" for topic, seconds in least.items())
         record_property(f"CPU for each record of a scan for {query}", figures)
-        # The goal is 1. The rest is room for a busy machine.
-        assert max(least.values()) < 2 * least["json"], figures
+        assert max(least["avro"], least["protobuf"]) < most * least["json"], figures
