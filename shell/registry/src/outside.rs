@@ -10,9 +10,9 @@ use chronik_http::{Lease, Node};
 use chronik_metrics::RegistrySample;
 use chronik_protocol::own::registry::{Call, CallAnswer};
 use chronik_registry::{Cache, Decision, Occasion, Relay, Request, Upstream};
-use chronik_runtime::sync::lock;
 use chronik_runtime::log;
 use chronik_runtime::repeats::RepeatLimit;
+use chronik_runtime::sync::lock;
 use chronik_settings::ServerConfig;
 
 /// For one request to one of its servers.
