@@ -13,6 +13,8 @@ use crate::{Decision, Image, Record, Refusal};
 
 /// For the batches of other registries, which may be compressed.
 const LIMITS: DecompressLimits = DecompressLimits::of_topic(1 << 20);
+/// How often one catching up asks again for the end. Once is enough, unless compaction keeps pace with the writers.
+const MAX_PASSES: usize = 8;
 
 /// The topic at its leader. Each call tries once. An error says why it has failed, and a later call may succeed.
 pub trait Log {
@@ -97,8 +99,26 @@ impl Replica {
         is_recent: bool,
         skipped: &mut dyn FnMut(Offset, String),
     ) -> Result<Self, String> {
+        let (mut replica, mut has_gaps) = self.pass(log, is_recent, skipped)?;
+        // Compaction may have removed a record for one that came after the end was told. The image would lack both.
+        for _ in 0..MAX_PASSES {
+            if !has_gaps {
+                return Ok(replica);
+            }
+            (replica, has_gaps) = replica.pass(log, true, skipped)?;
+        }
+        Err("the topic is compacted faster than it is read".to_owned())
+    }
+
+    /// Asks for the end, and reads up to it. Also says whether some offsets on the way had no record.
+    fn pass(
+        &self,
+        log: &mut impl Log,
+        is_recent: bool,
+        skipped: &mut dyn FnMut(Offset, String),
+    ) -> Result<(Self, bool), String> {
         let Some(end) = log.end()? else {
-            return Ok(Self::default());
+            return Ok((Self::default(), false));
         };
         let goes_on = |known: &End| {
             let is_same_log = End {
@@ -112,15 +132,17 @@ impl Replica {
             Some(known) => (self.image.clone(), known.offset),
             None => (Image::default(), Offset::ZERO),
         };
+        let mut missing = end.offset.0 - next.0;
         while next < end.offset {
             next = read(log, next..end.offset, &mut |record| {
+                missing -= 1;
                 if let Err(why) = image.replay_record(&record) {
                     skipped(record.offset, why);
                 }
             })?;
         }
         let end = Some(end);
-        Ok(Self { image, end })
+        Ok((Self { image, end }, missing > 0))
     }
 }
 
@@ -186,14 +208,18 @@ impl Write {
         if end.topic_id != at.topic_id || end.offset <= at.offset {
             return Ok(None);
         }
-        let mut found = Vec::new();
-        read(log, at.offset..at.offset.next(), &mut |record| {
-            found.push(Record {
-                key: Bytes::copy_from_slice(record.key.unwrap_or_default()),
-                value: record.value.map(Bytes::copy_from_slice),
+        // Compaction may have removed some of them, such as the note of the highest id. The last one is the change.
+        let (mut are_ours, mut last) = (true, None);
+        let behind = Offset(at.offset.0 + (decision.records.len() as u64).cast_signed());
+        read(log, at.offset..behind, &mut |record| {
+            last = usize::try_from(record.offset.0 - at.offset.0).ok();
+            let ours = last.and_then(|it| decision.records.get(it));
+            are_ours &= ours.is_some_and(|it| {
+                (Some(&*it.key), it.value.as_deref()) == (record.key, record.value)
             });
         })?;
-        let is_there = found == decision.records || mutant!(DoubtTrusted);
+        let is_there =
+            (are_ours && last == decision.records.len().checked_sub(1)) || mutant!(DoubtTrusted);
         Ok(self.in_doubt.take().map(|it| it.1).filter(|_| is_there))
     }
 }

@@ -34,6 +34,8 @@ struct Memory {
     obstacle: Option<String>,
     /// The next append gets no answer. With `true` it is committed all the same.
     failure: Option<bool>,
+    /// The next question for the end is answered with this earlier one.
+    told_before: Option<i64>,
 }
 
 impl Memory {
@@ -73,7 +75,7 @@ impl Log for Memory {
         Ok(self.exists.then_some(End {
             topic_id: TopicId([1; 16]),
             leader_epoch: LeaderEpoch(self.epoch),
-            offset: Offset(self.end),
+            offset: Offset(self.told_before.take().unwrap_or(self.end)),
         }))
     }
 

@@ -164,6 +164,37 @@ fn a_deletion_whose_answer_is_lost_is_made_once() {
 }
 
 #[test]
+fn a_deletion_in_doubt_is_found_when_compaction_has_taken_a_part_of_it() {
+    let mut registry = Registry::default();
+    registry.register("a", &order(1)).unwrap();
+    registry.register("b", &order(2)).unwrap();
+    registry.check("DELETE /subjects/a => [1]\nDELETE /subjects/b => [1]");
+    let erasure = request("DELETE /subjects/a?permanent=true", &Value::Null).unwrap();
+    let mut write = Write::default();
+    let mut attempt = |registry: &mut Registry| {
+        let decide = |image: &Image| decided(image, &registry.acls, &erasure);
+        write.attempt(&mut registry.log, &registry.replica, NOW_MS, decide)
+    };
+    registry.log.failure = Some(true);
+    assert!(attempt(&mut registry).is_err());
+    registry.check("DELETE /subjects/b?permanent=true => [1]");
+    registry.log.compact(i64::MAX, 0);
+    let decision = attempt(&mut registry).unwrap().unwrap();
+    assert_eq!(told(&decision.answer), Ok(json!([1])));
+}
+
+#[test]
+fn a_version_stays_known_that_compaction_replaces_between_the_end_and_the_read() {
+    let mut registry = Registry::default();
+    registry.register("a", &order(1)).unwrap();
+    let end = registry.log.end;
+    registry.check("DELETE /subjects/a/versions/1 => 1");
+    registry.log.compact(i64::MAX, 0);
+    registry.log.told_before = Some(end);
+    assert_eq!(registry.log.load().all().count(), 1);
+}
+
+#[test]
 fn a_replica_starts_anew_with_another_leader_and_after_a_long_time() {
     let mut registry = Registry::default();
     registry.register("a", &order(1)).unwrap();
