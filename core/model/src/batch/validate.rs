@@ -92,7 +92,7 @@ impl<'a> ValidatedBatch<'a> {
 /// # Errors
 /// The first rule that the bytes break. The checksum comes before the header's meaning, so that
 /// damage on the way is reported as such and the client tries again.
-#[inline]
+#[inline(always)]
 pub fn validate_produced<'a>(
     bytes: &'a [u8],
     rules: &ProduceRules,
