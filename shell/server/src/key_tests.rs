@@ -117,6 +117,7 @@ fn names_in_code() -> BTreeSet<String> {
         "core/frontend/src/api/tokens.rs",
         "core/controller/src/config_validator.rs",
         "core/shard/src/throttle.rs",
+        "shell/client/src/registry/outside.rs",
         "shell/tls/src/settings.rs",
     ] {
         own += &code_of(&repository().join(file));
@@ -125,7 +126,12 @@ fn names_in_code() -> BTreeSet<String> {
     let bounds = bounds
         .split('"')
         .filter(|text| text.starts_with("group.consumer."));
-    own.split('"').chain(bounds).map(str::to_owned).collect()
+    // The keys for an outside registry are those of a client, behind a prefix.
+    let client = ["client/src/login/registry.rs", "tls/src/settings.rs"];
+    let client = client.map(|it| code_of(&repository().join("shell").join(it)));
+    let prefixed = client.iter().flat_map(|it| it.split('"'));
+    let named = own.split('"').chain(bounds).map(str::to_owned);
+    (named.chain(prefixed.map(|it| format!("registry.{it}")))).collect()
 }
 
 /// The code of all files below a directory, but for those in `except`.
