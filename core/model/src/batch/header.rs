@@ -159,7 +159,11 @@ impl BatchHeader {
     pub fn compression(&self) -> Result<Codec, BatchError> {
         let [_, low] = self.attributes.to_be_bytes();
         let id = low & CODEC_MASK;
-        Codec::from_id(id).ok_or(BatchError::UnknownCodec { id })
+        // `ok_or` would make and drop an error for each sound batch.
+        let Some(codec) = Codec::from_id(id) else {
+            return Err(BatchError::UnknownCodec { id });
+        };
+        Ok(codec)
     }
 
     /// Where the timestamps come from.
