@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from tiers import tools
 from tiers.commands import REPOSITORY, TARGET, Shell, Timed, head_start, timed
 
-# With fewer seeds the simulator does not check that everything was exercised.
-SEEDS = "0..400"
+# With fewer than 400 seeds the simulator does not check that everything was exercised. For one broker the long tier does.
+SEEDS, CLUSTER_SEEDS = "0..200", "0..400"
 HOSTILE_FRAMES = "75000"
 # One of each implementation of the protocol that is in wide use, except librdkafka, which most other tests use.
 CLIENT_SUITES = ("java_4_3", "franz_go")
@@ -39,7 +39,7 @@ def pure(shell: Shell) -> None:
     unit_tests(shell)
     simulator = TARGET / "debug/chronik-sim"
     shell.run(simulator, "run", "--seeds", SEEDS)
-    shell.run(simulator, "run", "--seeds", SEEDS, "--brokers", "3..5")
+    shell.run(simulator, "run", "--seeds", CLUSTER_SEEDS, "--brokers", "3..5")
     shell.run(TARGET / "debug/chronik-hostile", "--frames", HOSTILE_FRAMES, "--seed", "1")
 
 
