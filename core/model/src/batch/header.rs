@@ -53,12 +53,13 @@ impl BatchHeader {
             Some(magic @ 0..MAGIC) => return Err(BatchError::UnsupportedMagic { magic }),
             Some(magic) => return Err(BatchError::UnknownMagic { magic }),
         }
-        let decoded = Self::decode(bytes);
-        let too_short = BatchError::TooShort {
-            present: bytes.len(),
-            needed: HEADER_BYTES,
+        // `ok_or` would make and drop an error for each sound batch.
+        let Some((header, batch_length)) = Self::decode(bytes) else {
+            return Err(BatchError::TooShort {
+                present: bytes.len(),
+                needed: HEADER_BYTES,
+            });
         };
-        let (header, batch_length) = decoded.ok_or(too_short)?;
         if header.size_bytes < HEADER_BYTES {
             return Err(BatchError::InvalidLength { batch_length });
         }
@@ -159,7 +160,6 @@ impl BatchHeader {
     pub fn compression(&self) -> Result<Codec, BatchError> {
         let [_, low] = self.attributes.to_be_bytes();
         let id = low & CODEC_MASK;
-        // `ok_or` would make and drop an error for each sound batch.
         let Some(codec) = Codec::from_id(id) else {
             return Err(BatchError::UnknownCodec { id });
         };

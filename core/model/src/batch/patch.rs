@@ -22,10 +22,10 @@ impl<'a> BatchMut<'a> {
     pub fn new(bytes: &'a mut [u8]) -> Result<Self, BatchError> {
         BatchView::parse(bytes)?;
         let present = bytes.len();
-        let (header, payload) = bytes.split_first_chunk_mut().ok_or(BatchError::TooShort {
-            present,
-            needed: HEADER_BYTES,
-        })?;
+        let Some((header, payload)) = bytes.split_first_chunk_mut() else {
+            let needed = HEADER_BYTES;
+            return Err(BatchError::TooShort { present, needed });
+        };
         Ok(Self {
             header,
             payload_bytes: payload.len(),
