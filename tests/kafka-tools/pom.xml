@@ -1,6 +1,7 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!-- Fetches Kafka's own server and command-line tools, with all they need, into target/kafka-tools/lib:
-     mvn -q -B -f tests/kafka-tools/pom.xml package -->
+     mvn -q -B -f tests/kafka-tools/pom.xml package
+     The jar with LocalTieredStorage goes to target/kafka-tools/tiered. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">
@@ -54,6 +55,25 @@
             <configuration>
               <includeScope>runtime</includeScope>
               <outputDirectory>${lib}</outputDirectory>
+            </configuration>
+          </execution>
+          <execution>
+            <!-- A jar of Kafka's tests. Only the class loader of the plug-in is to see it. -->
+            <id>tiered</id>
+            <phase>package</phase>
+            <goals>
+              <goal>copy</goal>
+            </goals>
+            <configuration>
+              <artifactItems>
+                <artifactItem>
+                  <groupId>org.apache.kafka</groupId>
+                  <artifactId>kafka-storage</artifactId>
+                  <version>${kafka.version}</version>
+                  <classifier>test</classifier>
+                </artifactItem>
+              </artifactItems>
+              <outputDirectory>${lib}/../tiered</outputDirectory>
             </configuration>
           </execution>
         </executions>

@@ -38,7 +38,7 @@ def venv(shell: Shell) -> None:
 
 def kafka_jars(shell: Shell) -> None:
     """Apache Kafka and its tools. Tests also write requests by the definitions in these jars."""
-    if not any(TARGET.glob("kafka-tools/lib/kafka-tools-*.jar")):
+    if not any(TARGET.glob("kafka-tools/tiered/kafka-storage-*.jar")):
         shell.run("mvn", "--quiet", "--batch-mode", "-f", "tests/kafka-tools/pom.xml", "package")
 
 
