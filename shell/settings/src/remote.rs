@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn a_node_has_no_bucket_unless_it_is_told() {
-        let config = load("").unwrap();
+        let config = load("# The defaults.").unwrap();
         assert_eq!(
             (config.bucket, config.static_broker.get(ENABLE)),
             (None, None)

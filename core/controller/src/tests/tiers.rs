@@ -242,7 +242,7 @@ fn nothing_is_tiered_at_level_0() {
     let mut config = config(1);
     config.settings.initial_level = Level::ZERO;
     let mut node = Node::with_brokers(config, 1);
-    let request = TierRequest::Purged(chronik_model::TopicId::ZERO);
+    let request = TierRequest::Purged(TopicId::ZERO);
     let reply = text(&node.ask(ControllerRequest::Tier(request)));
     assert!(
         reply.contains("chronik cluster upgrade --finalize"),
@@ -379,7 +379,7 @@ fn a_recovery_takes_nothing_that_no_catalog_has() {
     };
     check(changed("events", new, |_| {}), "delete it first");
     check(changed("other", known, |_| {}), "into a new cluster");
-    check(changed("a b", new, |_| {}), "a b");
+    check(changed("a b", new, |_| {}), "other than ASCII");
     check(
         changed("new", new, |it| it.partitions.clear()),
         "above zero",

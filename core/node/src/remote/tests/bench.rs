@@ -115,7 +115,7 @@ impl Bench {
                 ..BatchSpec::default()
             });
             let key = (log.len() % 4).to_be_bytes();
-            builder.append(1, Some(&key), Some(&[7; 945]), &[]).unwrap();
+            builder.append(1, Some(&key), Some(&[7; 946]), &[]).unwrap();
             log.push(builder.finish().unwrap().into());
         }
     }

@@ -292,7 +292,8 @@ impl Bench {
 
     pub(super) fn append(&mut self, written: Written) {
         let Written::Marker(producer_id, kind) = written else {
-            return drop(self.produce(written).unwrap());
+            self.produce(written).unwrap();
+            return;
         };
         let marker = Marker {
             producer_id,
