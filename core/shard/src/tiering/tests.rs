@@ -378,11 +378,12 @@ fn no_follower_gets_a_base_that_is_not_published() {
     bench.pass(1_000);
     bench.round();
     bench.wipe(LEADER);
-    let found = bench.fetch_as_follower(1, 0);
+    assert_eq!(bench.starts(LEADER), (0, 2));
+    let found = bench.fetch_as_follower(0, -1);
     let moved = ErrorCode::OffsetMovedToTieredStorage;
     assert_eq!((found.error, found.bytes), (moved, 0));
     bench.publish();
-    let found = bench.fetch_as_follower(1, 0);
+    let found = bench.fetch_as_follower(0, -1);
     assert_eq!((found.error, found.bytes > 0), (moved, true));
 }
 
