@@ -15,10 +15,10 @@ HOST = "127.0.0.1"
 
 
 class Seaweed:
-    """Not started."""
+    """Not started. It has room for about `room_bytes`."""
 
-    def __init__(self, root: Path):
-        self.root = root
+    def __init__(self, root: Path, room_bytes: int = 3_200 << 20):
+        self.root, self.room_bytes = root, room_bytes
         self.port, self.tls_port = free_port(), free_port()
         self.certificate = root / "certificate.pem"
         self.process: subprocess.Popen | None = None
@@ -41,10 +41,17 @@ class Seaweed:
         flags |= {"s3.port": self.port, "s3.port.https": self.tls_port, "s3.port.grpc": free_port()}
         flags |= {"s3.port.iceberg": 0, "s3.config": "s3.json", "s3.cert.file": self.certificate.name}
         flags |= {"s3.key.file": "key.pem", "s3.localSocket": "s3.sock", "filer.localSocket": "filer.sock"}
-        flags |= {"ip": HOST, "dir": self.root, "master.volumeSizeLimitMB": 64, "volume.max": 50}
+        flags |= {"ip": HOST, "dir": self.root, "master.volumeSizeLimitMB": self.room_bytes // 50 >> 20}
+        flags |= {"volume.max": 50}
         flags |= {"volume.minFreeSpace": "100MiB", "master.telemetry": "false", "master.electionTimeout": "1s"}
-        command = [PROGRAM, "server", "-s3", *(f"-{name}={value}" for name, value in flags.items())]
-        with (self.root / "weed.log").open("wb") as log:
+        self._run([PROGRAM, "server", "-s3", *(f"-{name}={value}" for name, value in flags.items())], bucket)
+
+    def start_again(self, bucket: str) -> None:
+        """After a kill, with the same ports and objects."""
+        self._run(self.process.args, bucket)
+
+    def _run(self, command: list, bucket: str) -> None:
+        with (self.root / "weed.log").open("ab") as log:
             self.process = subprocess.Popen(command, cwd=self.root, stdout=log, stderr=log, preexec_fn=die_with_parent)
         wait_until("a bucket", PATIENCE_S, lambda: self.put(bucket, "") in ("200", "409"))
         wait_until("an object", PATIENCE_S, lambda: self.put(f"{bucket}/ready", "x" * 10_000) == "200")

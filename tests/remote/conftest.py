@@ -1,13 +1,18 @@
 """Brokers with a bucket."""
 
 import os
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from fake_s3 import FakeS3
 from remotes import with_bucket
 
 from clients.harness import Broker
+from cluster.conftest import cluster
+
+__all__ = ["cluster"]
 
 
 @pytest.fixture(autouse=True)
@@ -27,3 +32,15 @@ def started(new_broker) -> Callable[..., Broker]:
         return broker
 
     return start
+
+
+@pytest.fixture
+def store(_no_settings_of_this_machine, monkeypatch) -> Iterator[FakeS3]:
+    """The S3 server that the environment of nodes and commands names."""
+    with FakeS3() as made:
+        for name, value in made.environment().items():
+            monkeypatch.setenv(name, value)
+        threading.Thread(target=made.serve_forever, args=(0.05,), daemon=True).start()
+        yield made
+        made.has_ended.set()
+        made.shutdown()

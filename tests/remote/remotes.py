@@ -2,14 +2,22 @@
 
 import json
 import subprocess
+import time
+from collections.abc import Callable
 from pathlib import Path
+from typing import TypeVar
 
 from backups import SMALL
 from nodes import PATIENCE_S
+from statuses import command
 
-from clients.deadline import wait_until
+from clients.deadline import Deadline
 from clients.harness import server_binary
 
+T = TypeVar("T")
+
+# Each look starts a process.
+LOOK_INTERVAL_S = 0.1
 # Records leave a disk as soon as the bucket has them.
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "1", "segment.bytes": str(1 << 20)}
 
@@ -44,17 +52,47 @@ def refusal(status: int, *arguments: object, brokers: str | None = None) -> str:
     return done.stdout + done.stderr
 
 
+def watch(what: str, look: Callable[[], T], holds: Callable[[T], object]) -> T:
+    """The first result of `look` for which something holds. A timeout shows the last one."""
+    deadline = Deadline(PATIENCE_S)
+    while not holds(seen := look()):
+        deadline.check(f"{what} (last seen: {str(seen)[:2_000]})")
+        time.sleep(LOOK_INTERVAL_S)
+    return seen
+
+
+def status_of(bootstrap: str, topic: str) -> dict:
+    """What `remote status` says of a topic."""
+    return remote("status", "--topic", topic, brokers=bootstrap)["topics"][0]
+
+
 def wait_uploaded(bootstrap: str, topic: str, is_evicted: bool = True) -> dict:
     """The status of a topic, once a catalog has all its records, and no leader has them on its disk."""
-    seen: list[dict] = []
 
-    def is_done() -> bool:
-        seen[:] = remote("status", "--topic", topic, brokers=bootstrap)["topics"]
-        has_left = all(it["local_start"] == it["end"] for it in seen[0]["partitions"])
-        return seen[0]["waiting"] == 0 and (has_left or not is_evicted)
+    def is_done(status: dict) -> bool:
+        has_left = all(it["local_start"] == it["end"] for it in status["partitions"])
+        return status["waiting"] == 0 and (has_left or not is_evicted)
 
-    try:
-        wait_until(f"the upload of {topic}", PATIENCE_S, is_done)
-    except TimeoutError as error:
-        raise TimeoutError(f"{error}: {seen}") from None
-    return seen[0]
+    return watch(f"the upload of {topic}", lambda: status_of(bootstrap, topic), is_done)
+
+
+def troubles(bootstrap: str) -> list[str]:
+    """What `doctor` finds wrong with tiered storage."""
+    findings = json.loads(command(bootstrap, "doctor", "--output=json").stdout)
+    return [it["message"] for it in findings if it["check"] == "remote" and it["level"] != "ok"]
+
+
+def wait_trouble(bootstrap: str, *parts: str) -> list[str]:
+    """All troubles, once one of them has all these parts."""
+    has_them = lambda found: any(all(part in line for part in parts) for line in found)
+    return watch(f"a finding with {parts}", lambda: troubles(bootstrap), has_them)
+
+
+def wait_no_trouble(bootstrap: str) -> None:
+    watch("the end of all findings", lambda: troubles(bootstrap), lambda found: not found)
+
+
+def configure(bootstrap: str, *arguments: str) -> None:
+    """`config set`."""
+    done = command(bootstrap, "config", "set", *arguments)
+    assert done.returncode == 0, done
