@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chronik_disk::filesystem::{free_bytes, total_bytes};
+use chronik_disk::spare::FREE_SPACE_RESERVE_BYTES;
 use chronik_model::Mono;
 use chronik_node::{ClusterView, Remote, RemoteConfig, RemoteInput, RemoteOutput, Space};
 use chronik_objects::{Keys, Objects, Settings};
@@ -192,7 +193,9 @@ impl Host {
         self.look_at = Some(now + LOOK_INTERVAL);
         if let (Ok(free), Ok(total)) = (free_bytes(&self.data_dir), total_bytes(&self.data_dir)) {
             let unpromised = free.saturating_sub(self.hub.memory.unwritten());
-            self.step(RemoteInput::Space(Space::of(unpromised, total)));
+            // All topics are refused below the reserve, which on a small disk is more than a tenth.
+            let usable = unpromised.saturating_sub(FREE_SPACE_RESERVE_BYTES);
+            self.step(RemoteInput::Space(Space::of(usable, total)));
         }
         let status = self.machine.status(self.hub.clock.now());
         *lock(&self.handle.status) = status;
