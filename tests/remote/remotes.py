@@ -1,21 +1,26 @@
 """Tiered topics, and the `remote` command."""
 
 import json
+import struct
 import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from backups import SMALL
+from backups import SMALL, fetch
 from nodes import PATIENCE_S
 from statuses import command
 
-from clients.deadline import Deadline
-from clients.harness import server_binary
+from clients import wire
+from clients.deadline import Deadline, wait_until
+from clients.harness import Broker, server_binary
 
 T = TypeVar("T")
 
+# What ListOffsets is asked for: the log start, the first offset on the disk, the last one in the bucket.
+START, LOCAL_START, LAST_UPLOADED = -2, -4, -5
+OUT_OF_RANGE, STORAGE_ERROR = 1, 56
 # Each look starts a process.
 LOOK_INTERVAL_S = 0.1
 # Records leave a disk as soon as the bucket has them.
@@ -96,3 +101,28 @@ def configure(bootstrap: str, *arguments: str) -> None:
     """`config set`."""
     done = command(bootstrap, "config", "set", *arguments)
     assert done.returncode == 0, done
+
+
+def edge(broker: Broker, topic: str, which: int, partition: int = 0) -> int | None:
+    """Nothing unless this broker leads."""
+    name = bytes([len(topic) + 1]) + topic.encode()
+    body = struct.pack(">bibb", 0, -1, 0, 2) + name + struct.pack(">biiq", 2, partition, -1, which) + bytes(3)
+    with wire.Connection(broker.port, PATIENCE_S) as connection:
+        connection.send(wire.LIST_OFFSETS, 9, 1, body)
+        error, _time, offset, _epoch = struct.unpack(">hqqi3x", connection.receive()[1][-25:])
+    return None if error else offset
+
+
+def wait_edge(broker: Broker, topic: str, which: int, offset: int) -> None:
+    watch(f"{which} of {topic} to be {offset}", lambda: edge(broker, topic, which), lambda seen: seen == offset)
+
+
+def answer_at(broker: Broker, topic: str, offset: int, partition: int = 0) -> tuple[int, list[bytes]]:
+    """The first answer to a Fetch that has an error code or batches."""
+    with wire.Connection(broker.port, PATIENCE_S) as connection:
+
+        def ask() -> tuple[int, list[bytes]] | None:
+            answer = fetch(connection, topic, partition, offset)
+            return answer if any(answer) else None
+
+        return wait_until(f"an answer for offset {offset} of {topic}", PATIENCE_S, ask)
