@@ -56,7 +56,7 @@ class Flow:
     def read(self, starts: Sequence[int] | None = None, **config: object) -> Iterator[list[int]]:
         """As `check`, and tells the next offsets now and then."""
         ends, places = list(self.acked), list(starts or [0] * len(self.acked))
-        quick = {"fetch_queue_backoff_ms": 5, "fetch_wait_max_ms": 100, "reconnect_backoff_max_ms": 500, "log_level": 2}
+        quick = {"fetch_queue_backoff_ms": 5, "fetch_wait_max_ms": 100, "reconnect_backoff_max_ms": 500}
         reader = consumer(self.bootstrap, **{"enable_partition_eof": False} | quick | config)
         try:
             reader.assign([TopicPartition(self.topic, *place) for place in enumerate(places)])
