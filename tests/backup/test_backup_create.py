@@ -337,7 +337,7 @@ def test_a_full_disk_fails_the_run_and_leaves_the_snapshots_sound(source, tmp_pa
 @pytest.mark.gate
 def test_wrong_arguments_say_what_to_do(source, started, tmp_path):
     assert "has no topic ordrs" in refusal(2, "create", tmp_path, "--topic", "ordrs", brokers=source.bootstrap)
-    assert "s3://BUCKET/PREFIX" in refusal(2, "list", "gs://bucket")
+    assert "s3://BUCKET/PREFIX" in refusal(2, "list", "ftp://bucket")
     assert "backup create" in refusal(2, "verify", tmp_path / "nothing")
     assert "30d" in refusal(2, "prune", tmp_path, "--keep", "a month")
     assert "Is the server running" in refusal(1, "create", tmp_path, brokers=f"127.0.0.1:{free_port()}")

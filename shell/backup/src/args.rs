@@ -8,19 +8,19 @@ use chronik_mirror::document::{Names, matches};
 use chronik_model::TopicName;
 use clap::{Args, Subcommand};
 
-/// Copy a cluster to a directory or to S3, and bring it back with its offsets.
+/// Copy a cluster to a directory or a bucket, and bring it back with its offsets.
 #[derive(Debug, Clone, Subcommand)]
 pub enum BackupCommand {
     /// Write a snapshot of topics, settings and group offsets. Only what is new is copied.
     Create(CreateArgs),
     /// Show the snapshots, their sizes, and what each leaves out.
     List {
-        /// A directory, or s3://BUCKET/PREFIX.
+        /// A directory, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
         place: String,
     },
     /// Read everything back and check it. The status is 3 if a file is damaged or missing.
     Verify {
-        /// A directory, or s3://BUCKET/PREFIX.
+        /// A directory, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
         place: String,
     },
     /// Bring the topics of a snapshot back. A second run continues the first.
@@ -47,7 +47,7 @@ impl BackupCommand {
 /// Arguments of `backup create`.
 #[derive(Debug, Clone, Args)]
 pub struct CreateArgs {
-    /// A directory, or s3://BUCKET/PREFIX.
+    /// A directory, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
     pub(crate) place: String,
     #[command(flatten)]
     pub(crate) topics: Selection,
@@ -68,7 +68,7 @@ pub struct CreateArgs {
 /// Arguments of `backup restore`.
 #[derive(Debug, Clone, Args)]
 pub struct RestoreArgs {
-    /// A directory, or s3://BUCKET/PREFIX.
+    /// A directory, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
     pub(crate) place: String,
     #[command(flatten)]
     pub(crate) which: Which,
@@ -119,7 +119,7 @@ pub(crate) enum Rules {
 /// Arguments of `backup drill`.
 #[derive(Debug, Clone, Args)]
 pub struct DrillArgs {
-    /// A directory, or s3://BUCKET/PREFIX.
+    /// A directory, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
     pub(crate) place: String,
     #[command(flatten)]
     pub(crate) which: Which,
@@ -136,7 +136,7 @@ pub struct DrillArgs {
 /// Arguments of `backup prune`.
 #[derive(Debug, Clone, Args)]
 pub struct PruneArgs {
-    /// A directory, or s3://BUCKET/PREFIX.
+    /// A directory, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
     pub(crate) place: String,
     /// Snapshots of this age or younger stay (12h, 30d, 4w).
     #[arg(long = "keep", value_parser = parse_age, value_name = "DURATION")]

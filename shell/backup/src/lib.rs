@@ -1,4 +1,4 @@
-//! `chronik-server backup`: copies a cluster to a directory or to S3, and brings it back with its offsets.
+//! `chronik-server backup`: copies a cluster to a directory or a bucket, and brings it back with its offsets.
 //!
 //! A backup is a set of snapshots. Each names the data files that it needs, and shares them with the others. Creating
 //! one takes Kafka's own requests only, so any Kafka can be the source. `docs/internals/formats/backup.md` has the format.

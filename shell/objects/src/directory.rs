@@ -17,6 +17,12 @@ use crate::{MAX_FILE_BYTES, Store};
 #[derive(Debug)]
 pub(crate) struct Directory(pub(crate) PathBuf);
 
+impl Directory {
+    fn path(&self, key: &str) -> io::Result<PathBuf> {
+        std::path::absolute(self.0.join(key))
+    }
+}
+
 impl Store for Directory {
     fn once(&self, op: &ObjectOp, _: Duration) -> Result<ObjectData, ObjectError> {
         self.try_once(op)
@@ -32,18 +38,13 @@ impl Store for Directory {
     }
 
     fn put(&self, key: &str, bytes: &[u8]) -> io::Result<()> {
-        let path = std::path::absolute(self.0.join(key))?;
-        written_beside(&path, bytes)?.persist(&path)?;
-        sync_parent(&path)
+        let path = self.path(key)?;
+        replace(written_beside(&path, bytes)?, &path)
     }
 
     fn put_new(&self, key: &str, bytes: &[u8]) -> io::Result<bool> {
-        let path = std::path::absolute(self.0.join(key))?;
-        match written_beside(&path, bytes)?.persist_noclobber(&path) {
-            Ok(_) => sync_parent(&path).map(|()| true),
-            Err(failure) if failure.error.kind() == ErrorKind::AlreadyExists => Ok(false),
-            Err(failure) => Err(failure.error),
-        }
+        let path = self.path(key)?;
+        create(written_beside(&path, bytes)?, &path)
     }
 
     fn list(&self, directory: &str) -> io::Result<BTreeMap<String, u64>> {
@@ -97,6 +98,22 @@ fn written_beside(path: &Path, bytes: &[u8]) -> io::Result<NamedTempFile> {
     file.as_file_mut().write_all(bytes)?;
     file.as_file().sync_all()?;
     Ok(file)
+}
+
+fn replace(file: NamedTempFile, path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), make_directory)?;
+    file.persist(path)?;
+    sync_parent(path)
+}
+
+/// `false` if a file is there.
+fn create(file: NamedTempFile, path: &Path) -> io::Result<bool> {
+    path.parent().map_or(Ok(()), make_directory)?;
+    match file.persist_noclobber(path) {
+        Ok(_) => sync_parent(path).map(|()| true),
+        Err(failure) if failure.error.kind() == ErrorKind::AlreadyExists => Ok(false),
+        Err(failure) => Err(failure.error),
+    }
 }
 
 /// Makes a directory and those above it, so that they survive a power cut.

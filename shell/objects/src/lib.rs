@@ -1,16 +1,16 @@
-//! Objects in a directory or in a bucket of S3, for backups and for tiered storage.
+//! Objects in a directory or in a bucket of S3, Google or Azure, for backups and for tiered storage.
 //!
 //! A backup calls a [`Store`], which waits and repeats. A node hands the requests of `chronik_tier` to [`Objects`], which tries each
 //! once, on threads of its own.
 
+mod bucket;
 mod directory;
 mod pool;
-mod s3;
 mod settings;
 mod store;
 #[cfg(test)]
 mod tests;
 
 pub use pool::Objects;
-pub use settings::{Keys, Settings};
+pub use settings::Settings;
 pub use store::{MAX_FILE_BYTES, Store, of_backup, of_tier};

@@ -1,30 +1,20 @@
 //! Where a store is, and as whom to ask it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-/// The settings of a store. For S3, AWS's environment variables give what is `None` here.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+/// The settings of a store. The variables of its cloud give what is left out here.
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// `s3://BUCKET/PREFIX`, or a directory, also as `file:///PATH`.
+    /// `s3://BUCKET/PREFIX`, the same with `gs:` or `az:`, or a directory, also as `file:///PATH`.
     pub url: String,
-    /// The address of a server that is not AWS's.
-    pub endpoint: Option<String>,
-    /// The region of the bucket.
-    pub region: Option<String>,
-    /// The keys that sign requests.
-    pub keys: Option<Keys>,
+    /// What stands before the keys of `storage`, such as `rsm.config.storage.`. Messages name it.
+    pub prefix: String,
+    /// The values below it, by the rest of their keys, such as `s3.region`.
+    pub storage: BTreeMap<String, String>,
     /// Whether the platform is asked for keys if there are none: the token of a pod, or the cloud's metadata address. Otherwise a
     /// bucket without keys is refused, and nothing is sent.
     pub may_ask_platform: bool,
-}
-
-/// An access key of S3.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Keys {
-    /// The access key id.
-    pub id: String,
-    /// The secret access key.
-    pub secret: String,
 }
 
 impl Settings {
@@ -38,8 +28,9 @@ impl Settings {
     }
 }
 
-impl fmt::Debug for Keys {
+impl fmt::Debug for Settings {
+    /// Leaves the keys out.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Keys")
+        write!(f, "Settings({})", self.url)
     }
 }

@@ -8,8 +8,8 @@ use chronik_tier::{ObjectData, ObjectError, ObjectOp};
 use chronik_tls::without_password;
 
 use crate::Settings;
+use crate::bucket::Bucket;
 use crate::directory::Directory;
-use crate::s3::Bucket;
 
 /// No file is larger, and no larger one is read.
 pub const MAX_FILE_BYTES: u64 = 1 << 30;
@@ -55,7 +55,7 @@ pub(crate) enum User {
     Tier,
 }
 
-/// The store of a backup, at a path or an `s3://` address. `timeout` is how long the server may be silent. Nothing is sent yet.
+/// The store of a backup, at a path or the address of a bucket. `timeout` is how long the server may be silent. Nothing is sent yet.
 ///
 /// # Errors
 /// What is wrong with the address, or missing in the environment.
@@ -78,7 +78,12 @@ fn open(settings: &Settings, user: User) -> Result<Box<dyn Store>, String> {
         (Some(("s3", _)), _) if shown != place => Err(format!(
             "write {shown}, and give the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
         )),
-        (Some(("s3", rest)), _) => Ok(Box::new(Bucket::open(rest, settings, user)?)),
+        (Some(("gs" | "az", _)), _) if shown != place => Err(format!(
+            "write {shown}, and give the account and its keys in the environment"
+        )),
+        (Some(address @ ("s3" | "gs" | "az", _)), _) => {
+            Ok(Box::new(Bucket::open(address, settings, user)?))
+        }
         (None, _) if !place.is_empty() => match mistake(place) {
             Some(why) => Err(format!(
                 "{place:?} {why}. For a directory of that name, write ./{place}"
@@ -88,14 +93,11 @@ fn open(settings: &Settings, user: User) -> Result<Box<dyn Store>, String> {
         (Some(("file", path)), User::Tier) if path.starts_with('/') => {
             Ok(Box::new(Directory(path.into())))
         }
-        (Some(("gs", rest)), User::Tier) if shown == place => Err(format!(
-            "only the API of S3 is spoken: write s3://{rest}, with HMAC keys and the endpoint https://storage.googleapis.com"
-        )),
         (_, User::Tier) => Err(format!(
-            "{shown:?} is no place for tiered storage: give a directory, or s3://BUCKET/PREFIX"
+            "{shown:?} is no place for tiered storage: give a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
         )),
         (_, User::Backup(_)) => Err(format!(
-            "{shown:?} is no place for a backup: give a directory, or s3://BUCKET/PREFIX"
+            "{shown:?} is no place for a backup: give a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
         )),
     }
 }
@@ -104,7 +106,11 @@ fn open(settings: &Settings, user: User) -> Result<Box<dyn Store>, String> {
 fn mistake(path: &str) -> Option<&'static str> {
     let lower = path.trim_start().to_ascii_lowercase();
     let first = lower.split('/').next().unwrap_or_default();
-    if first.ends_with(':') || first.starts_with("s3:") || lower.starts_with("s3//") {
+    if first.ends_with(':')
+        || ["s3:", "s3//", "gs:", "gs//", "az:", "az//"]
+            .iter()
+            .any(|it| lower.starts_with(it))
+    {
         Some("looks like an address: a bucket is written s3://BUCKET/PREFIX")
     } else if first.starts_with(['~', '$', '"', '\'']) {
         Some("was not expanded by a shell: give the full path")

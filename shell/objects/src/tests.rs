@@ -1,16 +1,17 @@
 //! The operations of tiered storage, on a directory and on a server that answers by a script.
 
+use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::ops::Range;
 use std::sync::mpsc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use chronik_tier::{ObjectData, ObjectError, ObjectOp, ObjectRequest, Token};
 
-use crate::{Keys, Objects, Settings, Store, of_tier};
+use crate::{Objects, Settings, Store, of_tier};
 
 const TIME: Duration = Duration::from_secs(60);
 
@@ -93,6 +94,26 @@ fn a_directory_does_what_a_bucket_does() {
 }
 
 #[test]
+fn what_a_crash_has_left_of_a_write_is_not_listed_and_goes_with_a_later_write() {
+    let root = tempfile::tempdir().unwrap();
+    let store = of_tier(&Settings::at(root.path().to_str().unwrap())).unwrap();
+    assert_eq!(outcome(&*store, &put("a/b")), "done");
+    let unfinished = root.path().join(".unfinished");
+    for (name, age) in [("old", 11 * TIME), ("young", 9 * TIME)] {
+        let file = File::create(unfinished.join(name)).unwrap();
+        file.set_modified(SystemTime::now() - age).unwrap();
+    }
+    let left = || -> Vec<_> {
+        let entries = fs::read_dir(&unfinished).unwrap();
+        entries.map(|it| it.unwrap().file_name()).collect()
+    };
+    assert_eq!(outcome(&*store, &list("", "", 9)), "a/b");
+    assert_eq!(left().len(), 2, "a reader changes nothing");
+    assert_eq!(outcome(&*store, &put_new("a/b", "other")), "exists");
+    assert_eq!(left(), ["young"]);
+}
+
+#[test]
 fn each_request_is_answered_with_its_token() {
     let root = tempfile::tempdir().unwrap();
     let (done, answers) = mpsc::channel();
@@ -112,16 +133,26 @@ fn each_request_is_answered_with_its_token() {
 }
 
 /// A bucket on loopback that gives these answers in turn, and the first line of each request. Then it is silent.
-fn scripted(answers: Vec<String>) -> (Box<dyn Store>, mpsc::Receiver<String>) {
+fn scripted(scheme: &str, answers: Vec<String>) -> (Box<dyn Store>, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let unsigned =
+        r#"{"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": true}"#;
+    let storage = [
+        ("s3.endpoint.url", &*endpoint),
+        ("s3.region", "here"),
+        ("aws.access.key.id", "id"),
+        ("aws.secret.access.key", "secret"),
+        ("gcs.endpoint.url", &endpoint),
+        ("gcs.credentials.json", unsigned),
+        ("azure.endpoint.url", &endpoint),
+        ("azure.sas.token", "sv=1&sig=a%2Bb"),
+    ];
     let settings = Settings {
-        endpoint: Some(format!("http://{}", listener.local_addr().unwrap())),
-        region: Some("here".to_owned()),
-        keys: Some(Keys {
-            id: "id".to_owned(),
-            secret: "secret".to_owned(),
-        }),
-        ..Settings::at("s3://b/p")
+        storage: storage
+            .map(|(key, it)| (key.to_owned(), it.to_owned()))
+            .into(),
+        ..Settings::at(&format!("{scheme}://b/p"))
     };
     let (seen, requests) = mpsc::channel();
     thread::spawn(move || {
@@ -142,7 +173,7 @@ fn scripted(answers: Vec<String>) -> (Box<dyn Store>, mpsc::Receiver<String>) {
 
 fn answer(status: u16, range: &str, body: &str) -> String {
     let headers = format!(
-        "content-range: bytes {range}\r\ncontent-length: {}",
+        "last-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\ncontent-range: bytes {range}\r\ncontent-length: {}",
         body.len()
     );
     format!("HTTP/1.1 {status} X\r\netag: \"1\"\r\nconnection: close\r\n{headers}\r\n\r\n{body}")
@@ -162,7 +193,7 @@ fn page(names: &[&str], token: &str) -> String {
 }
 
 #[test]
-fn an_answer_of_s3_has_one_meaning_and_no_second_try() {
+fn an_answer_has_one_meaning_and_no_second_try() {
     let rows = [
         (get("o", 2..4), answer(206, "2-3/10", "23"), "[23]"),
         (get("o", 8..20), answer(206, "8-9/10", "89"), "[89]"),
@@ -172,7 +203,29 @@ fn an_answer_of_s3_has_one_meaning_and_no_second_try() {
         (get("o", 2..4), answer(206, "2-3/10", "234"), "failed"),
         (get("o", 2..4), answer(206, "0-1/10", "01"), "failed"),
         (get("o", 2..4), answer(200, "", "0123456789"), "failed"),
+        (get("o", 0..9), answer(200, "", "012"), "[012]"),
+        (get("o", 0..2), answer(200, "", "012"), "failed"),
         (get("o", 0..1), refusal(404, "NoSuchKey"), "absent"),
+        (get("o", 0..1), refusal(404, "BlobNotFound"), "absent"),
+        (get("o", 0..1), refusal(404, "ContainerNotFound"), "failed"),
+        (
+            get("o", 0..1),
+            refusal(401, "AuthenticationRequired"),
+            "denied",
+        ),
+        (
+            put_new("o", "x"),
+            refusal(409, "BlobAlreadyExists"),
+            "exists",
+        ),
+        (delete("o"), answer(202, "", ""), "done"),
+        (delete("o"), refusal(404, "BlobNotFound"), "done"),
+        (delete("o"), refusal(404, "ContainerNotFound"), "failed"),
+        (
+            list("", "", 1),
+            answer(200, "", "<EnumerationResults><Blobs/></EnumerationResults>"),
+            "failed",
+        ),
         (get("o", 0..1), refusal(404, "NoSuchBucket"), "failed"),
         (get("o", 0..1), refusal(403, "AccessDenied"), "denied"),
         (put("o"), answer(200, "", ""), "done"),
@@ -185,15 +238,56 @@ fn an_answer_of_s3_has_one_meaning_and_no_second_try() {
         (delete("o"), refusal(404, "NoSuchBucket"), "failed"),
         (list("", "", 1), answer(200, "", "<html/>"), "failed"),
     ];
-    let (store, requests) = scripted(rows.iter().map(|it| it.1.clone()).collect());
-    for (op, answer, expected) in rows {
-        assert_eq!(outcome(&*store, &op), expected, "{op:?} {answer}");
-        assert_eq!(requests.try_iter().count(), 1, "{op:?} {answer}");
+    for scheme in ["s3", "gs", "az"] {
+        let (store, requests) = scripted(scheme, rows.iter().map(|it| it.1.clone()).collect());
+        for (op, answer, expected) in &rows {
+            assert_eq!(outcome(&*store, op), *expected, "{scheme} {op:?} {answer}");
+            assert_eq!(requests.try_iter().count(), 1, "{scheme} {op:?} {answer}");
+        }
+        let silent = store
+            .once(&put("o"), Duration::from_millis(100))
+            .unwrap_err();
+        assert!(silent.to_string().contains("not answered"), "{silent}");
     }
-    let silent = store
-        .once(&put("o"), Duration::from_millis(100))
-        .unwrap_err();
-    assert!(silent.to_string().contains("not answered"), "{silent}");
+}
+
+#[test]
+fn to_a_backup_a_missing_bucket_is_no_missing_file() {
+    let codes = ["NoSuchKey", "NoSuchBucket", "NoSuchKey", "NoSuchBucket"];
+    let (store, _requests) = scripted("s3", codes.map(|it| refusal(404, it)).to_vec());
+    assert_eq!(store.get("o").unwrap(), None);
+    assert!(store.get("o").is_err());
+    store.remove("o").unwrap();
+    assert!(store.remove("o").is_err());
+}
+
+#[test]
+fn azure_is_told_where_to_start_and_is_read_in_large_pages_if_it_does_not_listen() {
+    let about = "<Last-Modified>Thu, 01 Jan 2026 00:00:00 GMT</Last-Modified><Content-Length>1</Content-Length><Content-Type/>";
+    let blobs = |names: &[&str], marker: &str| {
+        let entry =
+            |name| format!("<Blob><Name>p/{name}</Name><Properties>{about}</Properties></Blob>");
+        let entries: String = names.iter().map(entry).collect();
+        let body = format!("<Blobs>{entries}</Blobs><NextMarker>{marker}</NextMarker>");
+        answer(
+            200,
+            "",
+            &format!("<EnumerationResults>{body}</EnumerationResults>"),
+        )
+    };
+    let pages = vec![
+        blobs(&["a/1"], "m"),
+        blobs(&["a/2", "a/3", "a/4", "a/5"], ""),
+    ];
+    let (store, requests) = scripted("az", pages);
+    assert_eq!(outcome(&*store, &list("a/", "a/3", 1)), "a/4");
+    for query in [
+        "startFrom=p%2Fa%2F3&maxresults=1&sv=1&sig=a%2Bb",
+        "marker=m&maxresults=1000",
+    ] {
+        let request = requests.recv().unwrap();
+        assert!(request.contains(query), "{request}");
+    }
 }
 
 #[test]
@@ -203,7 +297,7 @@ fn a_listing_goes_on_until_it_has_its_names_in_order() {
         page(&[], "t2"),
         page(&["a/4", "a/2"], "t3"),
     ];
-    let (store, requests) = scripted(pages.to_vec());
+    let (store, requests) = scripted("s3", pages.to_vec());
     assert_eq!(outcome(&*store, &list("a/", "a/1", 3)), "a/2 a/3 a/4");
     let first = requests.recv().unwrap();
     let query = "prefix=p%2Fa%2F&start-after=p%2Fa%2F1&max-keys=3";

@@ -2,18 +2,27 @@
 //!
 //! A directory that is not there may be a share that is not mounted. So it says nothing about its objects, and takes none. Only the
 //! first catalog makes it, which is written with `PutNew` after an empty listing.
+//!
+//! An object is written in a folder that no listing shows, and then moved. Each write removes what a crash has left there.
 
 use std::fs::{self, DirEntry, File};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_tier::{Listed, ObjectData, ObjectError, ObjectOp};
+use tempfile::NamedTempFile;
 
-use super::{Directory, present};
+use super::{Directory, create, present, replace, written_beside};
 use crate::{MAX_FILE_BYTES, Store};
+
+/// The folder of the objects that are being written.
+const UNFINISHED: &str = ".unfinished/";
+/// Nobody waits for a write so long. One that still goes on fails when it has lost its file.
+const ABANDONED_AFTER: Duration = Duration::from_secs(600);
 
 /// A listing under way.
 struct Listing<'a> {
@@ -42,13 +51,15 @@ impl Directory {
         Ok(match op {
             ObjectOp::Put { name, bytes } => {
                 fs::metadata(&self.0)?;
-                self.put(name, bytes)?;
+                replace(self.unfinished(bytes)?, &self.path(name)?)?;
                 Ok(ObjectData::Done)
             }
-            ObjectOp::PutNew { name, bytes } => match self.put_new(name, bytes)? {
-                true => Ok(ObjectData::Done),
-                false => Err(ObjectError::Exists),
-            },
+            ObjectOp::PutNew { name, bytes } => {
+                match create(self.unfinished(bytes)?, &self.path(name)?)? {
+                    true => Ok(ObjectData::Done),
+                    false => Err(ObjectError::Exists),
+                }
+            }
             ObjectOp::Get { name, range } => match present(File::open(self.0.join(name)))? {
                 Some(file) => Ok(ObjectData::Bytes(part(&file, range)?)),
                 None => fs::metadata(&self.0).map(|_| Err(ObjectError::Absent))?,
@@ -76,6 +87,20 @@ impl Directory {
         })
     }
 
+    /// The clocks of nodes may differ, so the new file tells the time. A failure to tidy up is no failure to write.
+    fn unfinished(&self, bytes: &[u8]) -> io::Result<NamedTempFile> {
+        let folder = self.path(UNFINISHED)?;
+        let file = written_beside(&folder.join("object"), bytes)?;
+        let now = file.as_file().metadata()?.modified()?;
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            let changed = entry.metadata().and_then(|it| it.modified());
+            if changed.is_ok_and(|at| now.duration_since(at).is_ok_and(|it| it > ABANDONED_AFTER)) {
+                fs::remove_file(entry.path()).unwrap_or_default();
+            }
+        }
+        Ok(file)
+    }
+
     /// A write that loses its folder to this fails, as any write may.
     fn remove_empty_folders(&self, name: &str) {
         for folder in Path::new(name).ancestors().skip(1) {
@@ -96,7 +121,9 @@ impl Listing<'_> {
             let is_folder = present(entry.file_type())?.is_some_and(|it| it.is_dir());
             let slash = if is_folder { "/" } else { "" };
             let name = format!("{folder}{}{slash}", entry.file_name().to_string_lossy());
-            if name.as_str() > self.after || (is_folder && self.after.starts_with(&name)) {
+            let is_ahead =
+                name.as_str() > self.after || (is_folder && self.after.starts_with(&name));
+            if is_ahead && name != UNFINISHED {
                 entries.push((name, entry));
             }
         }

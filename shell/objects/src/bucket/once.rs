@@ -4,18 +4,16 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_client::plain;
 use chronik_tier::{Listed, ObjectData, ObjectError, ObjectOp};
-use chronik_tls::first_cause;
 use http::StatusCode;
-use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{ObjectStoreExt, PutMode};
 
 use super::failure::Failure;
 use super::{Bucket, PIECE_BYTES};
 
-/// The most names that S3 gives in one answer.
+/// The most names that S3 and Google give in one answer.
 const PAGE_NAMES: usize = 1000;
 
 impl Bucket {
@@ -25,18 +23,12 @@ impl Bucket {
         time: Duration,
     ) -> Result<ObjectData, ObjectError> {
         let work = async {
-            // Otherwise the bucket would be blamed for a platform that gives no keys.
-            if let Err(error) = self.s3.credentials().get_credential().await {
-                let why = format!("{:.300}", first_cause(&error).to_string());
-                let said = format!("the platform gives no keys: {}", plain(&why));
-                return Err(ObjectError::Failed(said));
-            }
             let outcome = self.carry_out(op).await;
             outcome.or_else(|failure| self.judge(op, &failure))
         };
         let limited = async { tokio::time::timeout(time, Box::pin(work)).await };
         self.runtime.block_on(limited).unwrap_or_else(|_elapsed| {
-            let (host, seconds) = (self.transport.host(), time.as_secs_f64());
+            let (host, seconds) = (self.cloud.transport.host(), time.as_secs_f64());
             let said = format!("{host} has not answered within {seconds:.1} s");
             Err(ObjectError::Failed(said))
         })
@@ -50,7 +42,7 @@ impl Bucket {
         match op {
             ObjectOp::Put { bytes, .. } => self.upload(&path()?, bytes, PutMode::Overwrite).await?,
             ObjectOp::PutNew { bytes, .. } => self.upload(&path()?, bytes, PutMode::Create).await?,
-            ObjectOp::Delete { .. } => self.s3.delete(&path()?).await?,
+            ObjectOp::Delete { .. } => self.cloud.library.remove(&path()?).await?,
             ObjectOp::Get { range, .. } => {
                 return self.part(&path()?, range).await.map(ObjectData::Bytes);
             }
@@ -74,21 +66,19 @@ impl Bucket {
             (ObjectOp::Get { .. }, Some(StatusCode::RANGE_NOT_SATISFIABLE)) => {
                 Ok(ObjectData::Bytes(Bytes::new()))
             }
-            (ObjectOp::PutNew { .. }, Some(StatusCode::PRECONDITION_FAILED)) => {
-                Err(ObjectError::Exists)
-            }
+            (ObjectOp::PutNew { .. }, _) if failure.is_taken() => Err(ObjectError::Exists),
             (_, status)
                 if status == Some(StatusCode::FORBIDDEN) || failure.is_about_keys(false) =>
             {
-                Err(ObjectError::Denied(failure.with_advice(self.names)))
+                Err(ObjectError::Denied(failure.with_advice(&self.cloud.names)))
             }
-            _ => Err(ObjectError::Failed(failure.with_advice(self.names))),
+            _ => Err(ObjectError::Failed(failure.with_advice(&self.cloud.names))),
         }
     }
 
     async fn upload(&self, path: &Path, bytes: &Bytes, mode: PutMode) -> Result<(), Failure> {
         let pieces = bytes.chunks(PIECE_BYTES).map(|it| bytes.slice_ref(it));
-        let put = self.s3.put_opts(path, pieces.collect(), mode.into());
+        let put = self.objects().put_opts(path, pieces.collect(), mode.into());
         Ok(put.await.map(drop)?)
     }
 
@@ -99,7 +89,7 @@ impl Bucket {
         } else {
             range.clone()
         };
-        let bytes = self.s3.get_range(path, asked).await?;
+        let bytes = self.objects().get_range(path, asked).await?;
         Ok(if range.is_empty() {
             Bytes::new()
         } else {
@@ -107,18 +97,22 @@ impl Bucket {
         })
     }
 
-    /// A page may be short, or even empty, while more names follow.
+    /// A page may be short, or even empty, while more names follow. A server that ignores where to start is read from the beginning,
+    /// so only the first page is a small one.
     async fn names(&self, folder: &str, after: &str, limit: usize) -> Result<Vec<Listed>, Failure> {
         let prefix = format!("{}{folder}", self.prefix);
         let mut found: Vec<Listed> = Vec::new();
         let mut options = PaginatedListOptions {
             offset: (!after.is_empty()).then(|| format!("{}{after}", self.prefix)),
+            max_keys: Some(PAGE_NAMES.min(limit)),
             ..PaginatedListOptions::default()
         };
         while found.len() < limit {
-            options.max_keys = Some(PAGE_NAMES.min(limit - found.len()));
-            let page = self.s3.list_paginated(Some(&prefix), options.clone());
+            let page = self
+                .objects()
+                .list_paginated(Some(&prefix), options.clone());
             let page = page.await?;
+            options.max_keys = Some(PAGE_NAMES);
             // The library takes the slash off an object that stands for a folder.
             found.extend(page.result.objects.iter().filter_map(|object| {
                 let name = object.location.as_ref().strip_prefix(&self.prefix)?;
@@ -130,7 +124,7 @@ impl Bucket {
             match page.page_token.filter(|token| !token.is_empty()) {
                 None => break,
                 token if token == options.page_token => {
-                    return Err(Failure::unlike_s3("a listing has no end"));
+                    return Err(Failure::unlike_a_bucket("a listing has no end"));
                 }
                 token => options.page_token = token,
             }

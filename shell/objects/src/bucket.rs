@@ -1,24 +1,28 @@
-//! A store in a bucket of S3, or of a server that speaks its API.
+//! A store in a bucket of S3, of Google Cloud Storage or of Azure. Each cloud has a file for its address and keys. All else is shared.
 //!
 //! `object_store` makes and signs the requests, and reads listings. What counts as a failure, and which are repeated, is
 //! decided here.
 
-mod environment;
+mod azure;
 mod failure;
+mod given;
+mod google;
+mod keys;
 mod once;
-mod platform;
+mod s3;
+#[cfg(test)]
+mod tests;
 mod transport;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
-use std::{future, io, thread};
+use std::{env, fmt, future, io, thread};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use chronik_client::Retry;
 use chronik_tier::{ObjectData, ObjectError, ObjectOp};
-use http::StatusCode;
-use object_store::aws::{AmazonS3, Checksum};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload, RetryConfig};
@@ -27,36 +31,70 @@ use tokio::runtime::{Builder, Handle};
 use crate::pool::give_way;
 use crate::store::User;
 use crate::{Settings, Store};
-use environment::{Environment, Names};
-use failure::Failure;
+use failure::{Failure, Names};
+use given::{Given, is_word};
 use transport::Transport;
 
 /// A body leaves in pieces of this size, and each shows that the server still reads.
 const PIECE_BYTES: usize = 16 << 10;
 
-/// A store in a bucket of S3.
+/// A store in a bucket.
 #[derive(Debug)]
 pub(crate) struct Bucket {
-    s3: AmazonS3,
-    transport: Transport,
+    cloud: Cloud,
     runtime: Handle,
     /// What stands before every key; empty, or with a slash at the end.
     prefix: String,
     /// How long a request that fails is repeated.
     patience: Duration,
-    names: Names,
-    has_session_token: bool,
     refuses_keys: AtomicBool,
 }
 
+/// The way to a bucket.
+#[derive(Debug)]
+struct Cloud {
+    /// It has keys, or a provider of them. With neither, the library would ask the cloud's metadata address.
+    library: Box<dyn Library>,
+    transport: Transport,
+    names: Names,
+    has_session_token: bool,
+}
+
+/// What the library has for each cloud.
+trait Objects: ObjectStore + PaginatedListStore {}
+
+impl<T: ObjectStore + PaginatedListStore> Objects for T {}
+
+/// The library's client, and how it deletes one object.
+#[async_trait]
+trait Library: fmt::Debug + Send + Sync {
+    fn objects(&self) -> &dyn Objects;
+
+    async fn remove(&self, path: &Path) -> Result<(), Failure>;
+}
+
+#[async_trait]
+impl<T: Objects> Library for T {
+    fn objects(&self) -> &dyn Objects {
+        self
+    }
+
+    async fn remove(&self, path: &Path) -> Result<(), Failure> {
+        Ok(self.delete(path).await?)
+    }
+}
+
 impl Bucket {
-    /// `address` is `BUCKET/PREFIX`.
-    pub(crate) fn open(address: &str, settings: &Settings, user: User) -> Result<Self, String> {
+    /// `scheme` is `s3`, `gs` or `az`, and `address` is `BUCKET/PREFIX`.
+    pub(crate) fn open(
+        (scheme, address): (&str, &str),
+        settings: &Settings,
+        user: User,
+    ) -> Result<Self, String> {
         let (bucket, prefix) = address.split_once('/').unwrap_or((address, ""));
-        let is_of_name = |it: u8| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'.' | b'_');
-        if bucket.is_empty() || !bucket.bytes().all(is_of_name) {
+        if !is_word(bucket) {
             return Err(format!(
-                "{bucket:?} is no name of a bucket: write s3://BUCKET/PREFIX"
+                "{bucket:?} is no name of a bucket: write {scheme}://BUCKET/PREFIX"
             ));
         }
         let parts = prefix.split('/').filter(|part| !part.is_empty());
@@ -66,19 +104,13 @@ impl Bucket {
                 "{prefix:?} is no prefix in a bucket: write it without ., .. and control characters"
             ));
         }
-        let environment = Environment::read(bucket, settings, user)?;
-        let transport = Transport::to(&environment, user)?;
-        let s3 = environment
-            .builder
-            .with_http_connector(transport.clone())
-            .with_retry(no_retries())
-            // A bucket with Object Lock takes no object without it.
-            .with_checksum_algorithm(Checksum::SHA256)
-            // Not every server has the request that deletes many.
-            .with_disable_bulk_delete(true);
+        let given = Given {
+            settings,
+            user,
+            environment: &|name| env::var(name).ok(),
+        };
         Ok(Self {
-            s3: s3.build().map_err(|error| error.to_string())?,
-            transport,
+            cloud: Cloud::open(scheme, bucket, &given)?,
             runtime: start_runtime(user)
                 .map_err(|error| format!("cannot start a thread: {error}"))?,
             prefix,
@@ -86,10 +118,12 @@ impl Bucket {
                 User::Backup(timeout) => 3 * timeout,
                 User::Tier => Duration::ZERO,
             },
-            names: environment.names,
-            has_session_token: environment.has_session_token,
             refuses_keys: AtomicBool::new(false),
         })
+    }
+
+    fn objects(&self) -> &dyn Objects {
+        self.cloud.library.objects()
     }
 
     fn path(&self, key: &str) -> io::Result<Path> {
@@ -98,26 +132,26 @@ impl Bucket {
 
     /// Sends a request, and again while the network or the server fails. Every request here may be repeated.
     ///
-    /// `None` if the server answers with the status `expected`.
-    fn send<T>(
+    /// `None` if the server's refusal `is_expected`.
+    fn send<T, E: Into<Failure>>(
         &self,
-        expected: Option<StatusCode>,
-        request: impl AsyncFn() -> object_store::Result<T>,
+        is_expected: fn(&Failure) -> bool,
+        request: impl AsyncFn() -> Result<T, E>,
     ) -> io::Result<Option<T>> {
         let mut retry = None;
         loop {
-            let failure = match self.runtime.block_on(request()) {
+            let failure: Failure = match self.runtime.block_on(request()) {
                 Ok(answer) => return Ok(Some(answer)),
-                Err(error) => Failure::from(error),
+                Err(error) => error.into(),
             };
-            if expected.is_some() && failure.status == expected {
+            if is_expected(&failure) {
                 return Ok(None);
             }
             let retry = retry.get_or_insert_with(|| Retry::within(self.patience));
             if !failure.may_pass || !retry.again() {
-                let is_about_keys = failure.is_about_keys(self.has_session_token);
+                let is_about_keys = failure.is_about_keys(self.cloud.has_session_token);
                 self.refuses_keys.fetch_or(is_about_keys, Relaxed);
-                return Err(io::Error::other(failure.with_advice(self.names)));
+                return Err(io::Error::other(failure.with_advice(&self.cloud.names)));
             }
         }
     }
@@ -127,10 +161,15 @@ impl Bucket {
         let path = self.path(key)?;
         let pieces = bytes.chunks(PIECE_BYTES).map(Bytes::copy_from_slice);
         let payload: PutPayload = pieces.collect();
-        let taken = (*mode == PutMode::Create).then_some(StatusCode::PRECONDITION_FAILED);
+        let taken: fn(&Failure) -> bool = match *mode == PutMode::Create {
+            true => Failure::is_taken,
+            false => |_| false,
+        };
         let put = async || {
             let options = mode.clone().into();
-            self.s3.put_opts(&path, payload.clone(), options).await
+            self.objects()
+                .put_opts(&path, payload.clone(), options)
+                .await
         };
         Ok(self.send(taken, put)?.is_some())
     }
@@ -143,8 +182,8 @@ impl Store for Bucket {
 
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
         let path = self.path(key)?;
-        let get = async || self.s3.get(&path).await?.bytes().await;
-        Ok(self.send(Some(StatusCode::NOT_FOUND), get)?.map(Vec::from))
+        let get = async || self.objects().get(&path).await?.bytes().await;
+        Ok(self.send(Failure::is_absent, get)?.map(Vec::from))
     }
 
     fn put(&self, key: &str, bytes: &[u8]) -> io::Result<()> {
@@ -161,8 +200,12 @@ impl Store for Bucket {
         let prefix = format!("{}{directory}/", self.prefix);
         let (mut found, mut options) = (BTreeMap::new(), PaginatedListOptions::default());
         loop {
-            let list = async || self.s3.list_paginated(Some(&prefix), options.clone()).await;
-            let page = self.send(None, list)?.expect("no status is expected");
+            let list = async || {
+                self.objects()
+                    .list_paginated(Some(&prefix), options.clone())
+                    .await
+            };
+            let page = self.send(|_| false, list)?.expect("no refusal is expected");
             found.extend(page.result.objects.iter().filter_map(|object| {
                 let key = object.location.as_ref().strip_prefix(&self.prefix)?;
                 Some((key.to_owned(), object.size))
@@ -170,7 +213,9 @@ impl Store for Bucket {
             match page.page_token.filter(|token| !token.is_empty()) {
                 None => return Ok(found),
                 token if token == options.page_token => {
-                    return Err(io::Error::other(Failure::unlike_s3("a listing has no end")));
+                    return Err(io::Error::other(Failure::unlike_a_bucket(
+                        "a listing has no end",
+                    )));
                 }
                 token => options.page_token = token,
             }
@@ -179,16 +224,27 @@ impl Store for Bucket {
 
     fn remove(&self, key: &str) -> io::Result<()> {
         let path = self.path(key)?;
-        let delete = async || self.s3.delete(&path).await;
-        self.send(Some(StatusCode::NOT_FOUND), delete).map(drop)
+        let delete = async || self.cloud.library.remove(&path).await;
+        self.send(Failure::is_absent, delete).map(drop)
     }
 
     fn keeps_versions(&self) -> bool {
-        self.transport.has_seen_versions()
+        self.cloud.transport.has_seen_versions()
     }
 
     fn refuses_keys(&self) -> bool {
         self.refuses_keys.load(Relaxed)
+    }
+}
+
+impl Cloud {
+    /// Nothing is sent yet.
+    fn open(scheme: &str, bucket: &str, given: &Given<'_>) -> Result<Self, String> {
+        match scheme {
+            "gs" => google::open(bucket, given),
+            "az" => azure::open(bucket, given),
+            _ => s3::open(bucket, given),
+        }
     }
 }
 
@@ -209,6 +265,8 @@ fn start_runtime(user: User) -> io::Result<Handle> {
         }
         runtime.block_on(future::pending::<()>());
     };
-    thread::Builder::new().name("s3".to_owned()).spawn(serve)?;
+    thread::Builder::new()
+        .name("bucket".to_owned())
+        .spawn(serve)?;
     Ok(handle)
 }

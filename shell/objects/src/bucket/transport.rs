@@ -5,17 +5,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use chronik_tls::{Http, first_cause};
-use http::header::{CONTENT_LENGTH, ETAG, RANGE};
-use http::{Method, StatusCode};
+use chronik_tls::{Http, first_cause, system_roots};
+use http::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, RANGE};
+use http::{Method, StatusCode, Uri};
 use http_body_util::BodyExt;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
+use rustls::pki_types::CertificateDer;
 use tokio::time::{timeout, timeout_at};
 
-use super::environment::Environment;
 use super::failure::{Content, Failure};
 use crate::store::{MAX_FILE_BYTES, User};
 
@@ -23,8 +23,10 @@ use crate::store::{MAX_FILE_BYTES, User};
 const TRANSFER_TIME: Duration = Duration::from_secs(300);
 /// Tiered storage gives each request a time of its own, which is shorter.
 const TIER_SILENCE: Duration = Duration::from_secs(300);
-/// For tiered storage, the size of any answer but the bytes that were asked for. A listing has about 500 kB.
+/// For tiered storage, the size of any answer but the bytes that were asked for. A listing has up to 1 MB.
 const MAX_TIER_TEXT_BYTES: u64 = 4 << 20;
+/// Google names a generation also where it keeps no old one.
+const VERSION_HEADERS: [&str; 2] = ["x-amz-version-id", "x-ms-version-id"];
 
 /// The HTTP client that `object_store` sends its requests through.
 #[derive(Debug, Clone)]
@@ -40,18 +42,26 @@ pub(super) struct Transport {
 }
 
 impl Transport {
-    pub(super) fn to(environment: &Environment, user: User) -> Result<Self, String> {
+    /// It trusts the system's authorities, and `also_trusted`.
+    pub(super) fn to(
+        url: &str,
+        user: User,
+        also_trusted: impl FnOnce() -> Result<Vec<CertificateDer<'static>>, String>,
+    ) -> Result<Self, String> {
         let silence = match user {
             User::Backup(timeout) => timeout,
             User::Tier => TIER_SILENCE,
         };
-        let http = environment.http()?;
+        let http = Http::to(url, || Ok([system_roots(), also_trusted()?].concat()))?;
         let client = http.client(TRANSFER_TIME + silence);
         // Tests speak with their own server, whatever proxy the machine names.
         #[cfg(test)]
         let client = client.no_proxy();
         let client = client.build();
-        let host = environment.url.authority().map(ToString::to_string);
+        let host = url
+            .parse::<Uri>()
+            .ok()
+            .and_then(|it| it.authority().map(ToString::to_string));
         Ok(Self {
             client: client.map_err(|error| http.explain(&error))?,
             http: Arc::new(http),
@@ -71,29 +81,39 @@ impl Transport {
         self.has_seen_versions.load(Relaxed)
     }
 
-    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
-        let (method, has_query) = (request.method().clone(), request.uri().query().is_some());
-        let asked = asked_bytes(&request);
+    /// One request, and its answer if that is a success.
+    pub(super) async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
+        let (method, asked) = (request.method().clone(), asked_bytes(&request));
+        let mut query = request.uri().query().unwrap_or_default().split('&');
+        let is_listing = query.any(|it| matches!(it, "list-type=2" | "comp=list"));
         let mut answer = self.send(request).await?;
-        let part = asked.filter(|_| answer.status() == StatusCode::PARTIAL_CONTENT);
+        // HTTP lets a server answer with the whole object, which is right if the range covers it.
+        let is_whole = answer.status() == StatusCode::OK && answer.headers().contains_key(ETAG);
+        let is_part =
+            |first| answer.status() == StatusCode::PARTIAL_CONTENT || (is_whole && first == 0);
+        let part = asked.filter(|it| is_part(it.0)).map(|it| it.1);
         let body = self.receive(&mut answer, part).await?;
         let mut headers = std::mem::take(answer.headers_mut());
         // Records may hold any text, but no file of a backup begins as XML does.
         let is_object = part.is_some()
             || headers.contains_key(ETAG)
             || !body.trim_ascii_start().starts_with(b"<");
-        let content = match (method == Method::GET, has_query) {
+        let content = match (method == Method::GET, is_listing) {
             (true, true) => Content::Listing,
             (true, false) if is_object => Content::Object,
             _ => Content::Nothing,
         };
         Failure::of_answer(answer.status(), content, &body).map_or(Ok(()), Err)?;
-        let version = headers.get("x-amz-version-id");
+        let version = VERSION_HEADERS.iter().find_map(|it| headers.get(*it));
         if method != Method::PUT && version.is_some_and(|it| it != "null") {
             self.has_seen_versions.store(true, Relaxed);
         }
         // The library demands it, and a proxy may have sent chunks.
         headers.insert(CONTENT_LENGTH, body.len().into());
+        if part.is_some() && is_whole {
+            let range = format!("bytes 0-{}/{}", body.len().saturating_sub(1), body.len());
+            headers.insert(CONTENT_RANGE, range.parse().expect("a header holds digits"));
+        }
         let mut whole = HttpResponse::new(body.into());
         *whole.headers_mut() = headers;
         if part.is_some() {
@@ -168,12 +188,13 @@ impl Transport {
     }
 }
 
-/// The size of the range of a GET.
-fn asked_bytes(request: &HttpRequest) -> Option<u64> {
+/// The first byte and the size of the range of a GET.
+fn asked_bytes(request: &HttpRequest) -> Option<(u64, u64)> {
     let range = request.headers().get(RANGE)?.to_str().ok()?;
     let (first, last) = range.strip_prefix("bytes=")?.split_once('-')?;
-    let between = last.parse::<u64>().ok()?.checked_sub(first.parse().ok()?)?;
-    Some(between.saturating_add(1).min(MAX_FILE_BYTES))
+    let first = first.parse().ok()?;
+    let between = last.parse::<u64>().ok()?.checked_sub(first)?;
+    Some((first, between.saturating_add(1).min(MAX_FILE_BYTES)))
 }
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! Which answers of S3 are failures, what they say, and whether time may help.
+//! Which answers of a bucket are failures, what they say, and whether time may help.
 
 use std::fmt::Display;
 
@@ -6,16 +6,25 @@ use chronik_client::plain;
 use chronik_tls::first_cause;
 use http::StatusCode;
 
-use super::environment::Names;
-
-/// S3's codes for keys that are wrong or have expired.
-const BAD_KEYS: [&str; 5] = [
+/// The codes for a bucket that is not there. Azure gives the last if it does not know the account or the caller.
+const NO_BUCKET: [&str; 3] = ["NoSuchBucket", "ContainerNotFound", "ResourceNotFound"];
+/// The codes for keys that are wrong or have expired, beside the status 401.
+const BAD_KEYS: [&str; 6] = [
+    "AuthenticationFailed",
     "ExpiredToken",
     "InvalidAccessKeyId",
     "InvalidToken",
     "SignatureDoesNotMatch",
     "TokenRefreshRequired",
 ];
+
+/// What an operator can check, by the names under which it was given.
+#[derive(Debug)]
+pub(super) struct Names {
+    /// What says where the bucket is.
+    pub(super) place: String,
+    pub(super) keys: String,
+}
 
 /// Why one attempt has failed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -50,9 +59,12 @@ impl Failure {
     }
 
     /// Something else has answered, such as a proxy with a page of its own.
-    pub(super) fn unlike_s3(why: impl Display) -> Self {
+    pub(super) fn unlike_a_bucket(why: impl Display) -> Self {
         let why = format!("{:.300}", why.to_string());
-        let said = format!("the server does not answer as S3 does: {}", plain(&why));
+        let said = format!(
+            "the server does not answer as a bucket does: {}",
+            plain(&why)
+        );
         Self::new(said, true)
     }
 
@@ -70,31 +82,43 @@ impl Failure {
             Some("true") => {
                 element(&text, "NextContinuationToken").is_some_and(|it| !it.is_empty())
             }
-            other => other.is_some(),
+            Some(_) => true,
+            // Azure has a marker, which is empty on the last page.
+            None => text.contains("<NextMarker") && text.contains("</EnumerationResults>"),
         };
         (content == Content::Listing && !is_whole())
-            .then(|| Self::unlike_s3("a listing does not say how it goes on"))
+            .then(|| Self::unlike_a_bucket("a listing does not say how it goes on"))
     }
 
     /// Whether only other keys can help. Some servers deny access to temporary keys that have expired, and say no more.
     pub(super) fn is_about_keys(&self, are_temporary: bool) -> bool {
-        BAD_KEYS.contains(&self.code.as_str()) || (are_temporary && self.code == "AccessDenied")
+        BAD_KEYS.contains(&self.code.as_str())
+            || self.status == Some(StatusCode::UNAUTHORIZED)
+            || (are_temporary && self.code == "AccessDenied")
     }
 
     /// Whether the object is not there. A bucket that is not there says nothing about it.
     pub(super) fn is_absent(&self) -> bool {
-        self.status == Some(StatusCode::NOT_FOUND) && self.code != "NoSuchBucket"
+        self.status == Some(StatusCode::NOT_FOUND) && !NO_BUCKET.contains(&self.code.as_str())
+    }
+
+    /// Whether a write that must not replace an object has found one.
+    pub(super) fn is_taken(&self) -> bool {
+        self.status == Some(StatusCode::PRECONDITION_FAILED) || self.code == "BlobAlreadyExists"
     }
 
     /// What it says, and what to do about it.
-    pub(super) fn with_advice(&self, names: Names) -> String {
-        let Names { region, keys, .. } = names;
+    pub(super) fn with_advice(&self, names: &Names) -> String {
+        let Names { place, keys } = names;
         match self.code.as_str() {
             "NoSuchBucket" => format!("{self}. Create the bucket first"),
-            "PermanentRedirect" | "AuthorizationHeaderMalformed" => {
-                format!("{self}. Check {region}")
+            "ContainerNotFound" => format!("{self}. Create the container first"),
+            "PermanentRedirect" | "ResourceNotFound" | "AuthorizationHeaderMalformed" => {
+                format!("{self}. Check {place}")
             }
-            code if BAD_KEYS.contains(&code) => format!("{self}. Check {keys}"),
+            code if code == "AuthorizationFailure" || self.is_about_keys(false) => {
+                format!("{self}. Check {keys}")
+            }
             _ => self.to_string(),
         }
     }
@@ -102,6 +126,8 @@ impl Failure {
     fn refusal(status: StatusCode, text: &str) -> Self {
         let code = element(text, "Code").unwrap_or_else(|| status.to_string());
         let message = element(text, "Message").unwrap_or_else(|| "the server refuses".to_owned());
+        // Azure adds lines with the request's id and time.
+        let message = message.lines().next().unwrap_or_default();
         let said = format!("{:.300} ({code:.60})", message.trim_end_matches('.'));
         Self {
             said: plain(&said).into_owned(),
@@ -117,7 +143,7 @@ impl From<object_store::Error> for Failure {
     fn from(error: object_store::Error) -> Self {
         let cause = first_cause(&error);
         let failure = cause.downcast_ref().cloned();
-        failure.unwrap_or_else(|| Self::unlike_s3(cause))
+        failure.unwrap_or_else(|| Self::unlike_a_bucket(cause))
     }
 }
 

@@ -1,0 +1,181 @@
+//! S3, and servers that speak its API: where a bucket is, as whom to ask, and whom to trust.
+
+use std::sync::Arc;
+
+use object_store::StaticCredentialProvider;
+use object_store::aws::{
+    AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvider, Checksum,
+};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+
+use super::failure::Names;
+use super::given::{Given, Value, is_address};
+use super::keys::{Asker, checked};
+use super::transport::Transport;
+use super::{Cloud, no_retries};
+
+const NEEDS: &str = "S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL for a server that is not AWS's";
+const TOKEN_FILE: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
+/// AWS's variables that say whom to ask for keys.
+const PLATFORM: [(&str, Key); 8] = [
+    (TOKEN_FILE, Key::WebIdentityTokenFile),
+    ("AWS_ROLE_ARN", Key::RoleArn),
+    ("AWS_ROLE_SESSION_NAME", Key::RoleSessionName),
+    ("AWS_ENDPOINT_URL_STS", Key::StsEndpoint),
+    (
+        "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+        Key::ContainerCredentialsRelativeUri,
+    ),
+    (
+        "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+        Key::ContainerCredentialsFullUri,
+    ),
+    (
+        "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+        Key::ContainerAuthorizationTokenFile,
+    ),
+    ("AWS_EC2_METADATA_SERVICE_ENDPOINT", Key::MetadataEndpoint),
+];
+
+/// # Errors
+/// Which setting or variable is missing or wrong.
+pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
+    let region = given.either("s3.region", &["AWS_REGION", "AWS_DEFAULT_REGION"])?;
+    let region = region.unwrap_or_else(|| Value {
+        name: "AWS_REGION".to_owned(),
+        text: "us-east-1".to_owned(),
+    });
+    let (name_of_keys, keys) = keys(given)?;
+    let has_session_token = keys.as_ref().is_some_and(|it| it.token.is_some());
+    let keys: AwsCredentialProvider = match keys {
+        Some(keys) => Arc::new(StaticCredentialProvider::new(keys)),
+        None => of_platform(bucket, &region, given)?,
+    };
+    let variables = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"];
+    let endpoint = given.either("s3.endpoint.url", &variables)?;
+    let url = address(bucket, &region, endpoint.as_ref())?;
+    let transport = Transport::to(&url, given.user, || authorities(given))?;
+    let library = AmazonS3Builder::new()
+        .with_bucket_name(bucket)
+        .with_region(region.text)
+        // The library adds no name of a bucket to such an endpoint.
+        .with_virtual_hosted_style_request(true)
+        .with_endpoint(url)
+        .with_credentials(keys)
+        .with_http_connector(transport.clone())
+        .with_retry(no_retries())
+        // A bucket with Object Lock takes no object without it.
+        .with_checksum_algorithm(Checksum::SHA256)
+        // Not every server has the request that deletes many.
+        .with_disable_bulk_delete(true);
+    Ok(Cloud {
+        library: Box::new(library.build().map_err(|error| error.to_string())?),
+        transport,
+        names: Names {
+            place: region.name,
+            keys: name_of_keys,
+        },
+        has_session_token,
+    })
+}
+
+/// The keys of the settings, or else those of the environment, and where they stand.
+fn keys(given: &Given<'_>) -> Result<(String, Option<AwsCredential>), String> {
+    let (name, id, secret, token) = match given.setting("aws.access.key.id")? {
+        Some(id) => (
+            format!("{} and .secret.access.key", id.name),
+            Some(id),
+            given.setting("aws.secret.access.key")?,
+            None,
+        ),
+        None => (
+            "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN".to_owned(),
+            given.variable(&["AWS_ACCESS_KEY_ID"])?,
+            given.variable(&["AWS_SECRET_ACCESS_KEY"])?,
+            given.variable(&["AWS_SESSION_TOKEN"])?,
+        ),
+    };
+    let keys = id.zip(secret).map(|(id, secret)| AwsCredential {
+        key_id: id.text,
+        secret_key: secret.text,
+        token: token.map(|it| it.text),
+    });
+    Ok((name, keys))
+}
+
+/// What asks for keys at the first request, and again before they expire.
+fn of_platform(
+    bucket: &str,
+    region: &Value,
+    given: &Given<'_>,
+) -> Result<AwsCredentialProvider, String> {
+    given.allows_platform(NEEDS)?;
+    let service = format!("https://sts.{}.amazonaws.com", region.word()?);
+    let role = (given.variable(&[TOKEN_FILE])?).and(given.variable(&["AWS_ROLE_ARN"])?);
+    let mut builder = AmazonS3Builder::new()
+        .with_bucket_name(bucket)
+        .with_region(&region.text)
+        .with_retry(no_retries())
+        .with_http_connector(Asker::new(role.and(Some(&service)))?);
+    for (name, key) in PLATFORM {
+        if let Some(value) = given.variable(&[name])? {
+            builder = builder.with_config(key, value.text.trim_end_matches('/'));
+        }
+    }
+    let asking = builder.build().map_err(|error| error.to_string())?;
+    Ok(checked(asking.credentials(), |it| {
+        format!("{}{}", it.key_id, it.token.as_deref().unwrap_or_default())
+    }))
+}
+
+fn address(bucket: &str, region: &Value, endpoint: Option<&Value>) -> Result<String, String> {
+    let Value { name, text: region } = region;
+    let url = match endpoint {
+        Some(endpoint) => return Ok(format!("{}/{bucket}", endpoint.endpoint()?)),
+        // AWS's certificate does not cover a name with dots.
+        None if bucket.contains('.') => format!("https://s3.{region}.amazonaws.com/{bucket}"),
+        None => format!("https://{bucket}.s3.{region}.amazonaws.com"),
+    };
+    let url = Some(url).filter(|it| is_address(it));
+    url.ok_or_else(|| format!("{region:?} is no region: check {name}"))
+}
+
+/// Those that are trusted beside the system's.
+fn authorities(given: &Given<'_>) -> Result<Vec<CertificateDer<'static>>, String> {
+    let Some(Value { name, text: path }) = given.variable(&["AWS_CA_BUNDLE"])? else {
+        return Ok(Vec::new());
+    };
+    let read = CertificateDer::pem_file_iter(&path).and_then(Iterator::collect);
+    read.map_err(|why| format!("cannot read {name}, {path}: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_of_a_bucket_is_one_that_requests_can_have() {
+        let value = |text: &str| Value {
+            name: String::new(),
+            text: text.to_owned(),
+        };
+        let check = |bucket, region, endpoint: Option<&str>, expected: Option<&str>| {
+            let found = address(bucket, &value(region), endpoint.map(value).as_ref()).ok();
+            assert_eq!(found.as_deref(), expected, "{endpoint:?}");
+        };
+        check("b", "r", None, Some("https://b.s3.r.amazonaws.com"));
+        check("a.b", "r", None, Some("https://s3.r.amazonaws.com/a.b"));
+        check("b", "r", Some("http://h:1/x/"), Some("http://h:1/x/b"));
+        check("b", "eu west", None, None);
+        for endpoint in [
+            "h:1",
+            "ftp://h",
+            "http://${H}",
+            "http://h:99999",
+            "http://u:p@h",
+        ] {
+            check("b", "r", Some(endpoint), None);
+        }
+    }
+}
