@@ -48,7 +48,7 @@ pub use requests::{
 };
 pub use settings::{index_bytes, log_config};
 pub use shard::ShardInput;
-pub use tiering::{BucketReads, GroupsPage, Leadership, TierInput, TierNews};
+pub use tiering::{BucketReads, GroupsPage, Leadership, Stock, TierInput, TierNews};
 pub use validation::{SchemaQuestion, SchemaVerdict, UncheckedBatch};
 pub use view::{ClusterView, Heirs, Identity, ViewBuilder, ViewTopics, topic_settings};
 pub use wiring::{DirectoryWrite, Message, Order, Severity};

@@ -2,9 +2,12 @@
 //!
 //! A shard has the logs and answers clients. The remote machine has the rounds, the cache and the way to the store.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use chronik_model::tier::Head;
-use chronik_model::{LeaderEpoch, TopicPartition};
+use chronik_model::{LeaderEpoch, TopicId, TopicPartition};
+use chronik_status::{Gap, HeldBack};
 use chronik_tier::ask::{Ask, Reply};
 use chronik_tier::catalog::CommittedOffset;
 use chronik_tier::format::Many;
@@ -45,6 +48,8 @@ pub enum TierNews {
     FindBase(Leadership, Box<Head>),
     /// [`TierInput::Read`] follows, without a wait for the store.
     Read(BucketReads),
+    /// The answer to [`TierInput::TakeStock`].
+    Stock(ShardId, Box<Stock>),
     /// The [client](Seat::client) reads no more.
     Forget(u64),
     /// The answer to [`TierInput::Groups`]; `None` if that coordinator does not answer now.
@@ -58,6 +63,11 @@ pub enum TierInput {
     Admitted(bool),
     /// For every shard: the disk has passed a threshold. There is enough at the start.
     Space(Space),
+    /// For every shard: [`TierNews::Stock`] follows.
+    TakeStock,
+    /// For every shard: see [`Eviction::yield_ms`](chronik_tier::replica::Eviction::yield_ms). It holds until the next one, or
+    /// until the disk passes a threshold.
+    Yield(i64),
     /// A round is to begin: [`TierNews::Facts`] follows.
     Survey(Leadership),
     /// [`Ask::Read`] or [`Ask::Base`] of a round: [`TierNews::Batches`] or [`TierNews::Reply`] follows.
@@ -70,6 +80,32 @@ pub enum TierInput {
     Woken(Vec<Seat>),
     /// The next groups behind this id, of a partition of `__consumer_offsets`: [`TierNews::Groups`] follows.
     Groups(Leadership, Option<String>),
+}
+
+/// What the tiered replicas of one shard have on the disk. The lists with names have at most [`chronik_status::MOST_NAMED`] entries.
+#[derive(Debug, Default)]
+pub struct Stock {
+    /// Bytes of all of them.
+    pub local_bytes: u64,
+    /// Those that no catalog has.
+    pub pinned_bytes: u64,
+    /// The same of the partitions that this node leads, by topic.
+    pub waiting_bytes: BTreeMap<TopicId, u64>,
+    /// The longest time in ms for which one of those has waited.
+    pub lag_ms: u64,
+    /// How many of them should have been uploaded by now.
+    pub overdue_partitions: u64,
+    /// The bucket falls behind some replica, for whatever reason. This node may only follow it.
+    pub falls_behind: bool,
+    /// Only while the disk is short: the segments that may be evicted. Each has its bytes, and before them the time in ms since
+    /// the Unix epoch that [`TierInput::Yield`] has to reach.
+    pub evictable: Vec<(i64, u64)>,
+    /// Of the partitions that this node leads.
+    pub gaps: Vec<Gap>,
+    /// Likewise.
+    pub held_back: Vec<HeldBack>,
+    /// The partitions that wait for [`TierInput::Base`].
+    pub unserved: Vec<String>,
 }
 
 /// Some groups of one coordinator.

@@ -7,6 +7,7 @@
 //! node's own settings. While no topic is tiered it makes no request.
 
 mod admission;
+mod attached;
 mod bases;
 mod budget;
 mod catalogs;
@@ -17,12 +18,15 @@ mod leaders;
 mod rate;
 mod reading;
 mod schedule;
+mod stock;
 #[cfg(test)]
 mod tests;
+mod unclaimed;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use chronik_controller::ControllerReply;
 use chronik_messages::{ClusterView, Message, RemoteInput, TierInput, TierNews};
 use chronik_model::{Mono, Now, Offset};
@@ -32,12 +36,16 @@ use chronik_tier::replica::Space;
 use chronik_tier::{Input, ObjectDone, ObjectRequest, Patience, Token, reads, round};
 
 use self::admission::Admission;
+use self::attached::Followers;
+pub use self::attached::unlisted_source;
 use self::bases::Bases;
 use self::catalogs::Publishing;
 use self::context::{Context, Owner, Shared};
 use self::groups::Groups;
 use self::leaders::Leaders;
 use self::reading::Reading;
+use self::stock::Stocks;
+use self::unclaimed::Unclaimed;
 
 /// Commits that follow each other so closely get into one catalog.
 const GATHERING: Duration = Duration::from_millis(10);
@@ -63,13 +71,15 @@ pub struct RemoteConfig {
     pub sweep_interval: Duration,
 }
 
-/// What a step wants done. The host empties both lists.
+/// What a step wants done. The host empties all lists.
 #[derive(Debug, Default)]
 pub struct RemoteOutput {
     /// For other machines.
     pub messages: Vec<Message>,
     /// For the store. The host answers each with [`RemoteInput::Object`], unless it hangs.
     pub objects: Vec<ObjectRequest>,
+    /// The same for the buckets of other clusters, each by its place in `chronik.remote.attach.urls`. These only read.
+    pub attached: Vec<(usize, ObjectRequest)>,
 }
 
 /// The machine of tiered storage. It is not `Send`: one thread makes it and steps it.
@@ -90,6 +100,9 @@ struct Parts {
     reading: Reading,
     bases: Bases,
     groups: Groups,
+    followers: Followers,
+    stocks: Stocks,
+    unclaimed: Unclaimed,
     /// Requests that the controller has granted, each with the offset of the view that will show it.
     granted: Vec<(Token, Offset)>,
     space: Space,
@@ -134,6 +147,9 @@ impl Remote {
                 reading: Reading::new(config.reads),
                 bases: Bases::default(),
                 groups: Groups::default(),
+                followers: Followers::default(),
+                stocks: Stocks::default(),
+                unclaimed: Unclaimed::default(),
                 granted: Vec::new(),
                 space: Space::Enough,
             },
@@ -175,6 +191,9 @@ impl Remote {
             parts.reading.deadline(),
             parts.bases.deadline(),
             parts.groups.deadline(),
+            parts.followers.deadline(),
+            parts.stocks.deadline(),
+            parts.unclaimed.deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -190,20 +209,37 @@ impl Remote {
             cache_bytes: parts.reading.held_bytes(),
             is_disk_short: parts.space >= Space::Short,
             refuses_records: parts.space == Space::Full,
+            deleted_topics: self.shared.deleted_topics,
+            unclaimed: parts.unclaimed.found().to_vec(),
             ..RemoteStatus::default()
         };
-        if let Some(view) = &self.view {
-            let catalogs = view.image.catalogs();
-            status.is_stopped = catalogs.is_stopped;
-            status.catalog = catalogs.published.map(|it| it.0);
-            parts.leaders.describe(now, view, &mut status);
-        }
+        let Some(view) = &self.view else {
+            return status;
+        };
+        let (catalogs, mut topics) = (view.image.catalogs(), self.shared.topics.clone());
+        // A node that only reads attached topics lacks nothing.
+        status.has_bucket = view.broker.remote.has_bucket || !view.image.uses_bucket();
+        status.is_stopped = catalogs.is_stopped;
+        status.catalog = catalogs.published.map(|it| it.0);
+        parts.leaders.describe(view, &mut status, &mut topics);
         let of_node = [
             parts.admission.failure(),
             parts.publishing.failure(),
             parts.groups.failure(),
+            parts.followers.failure(),
+            unlisted_source(view),
         ];
         status.failure = of_node.into_iter().flatten().next().or(status.failure);
+        status.failure = (status.failure)
+            .or_else(|| parts.reading.failure(now.mono))
+            .or_else(|| self.shared.silence(now.mono));
+        parts.stocks.describe(&mut status, &mut topics);
+        for (id, figures) in topics {
+            match view.image.topic(id) {
+                Some(topic) => status.topics.push((topic.name.to_string(), figures)),
+                None => status.deleted_topics.count(&figures),
+            }
+        }
         status
     }
 }
@@ -221,6 +257,7 @@ impl Parts {
             RemoteInput::Space(space) => {
                 if std::mem::replace(&mut self.space, space) != space {
                     cx.tell_shards(|| TierInput::Space(space));
+                    self.stocks.look(space, true, cx);
                 }
             }
             RemoteInput::Tick => self.tick(cx),
@@ -231,6 +268,7 @@ impl Parts {
         self.admission.see_view(cx);
         self.leaders.see_view(cx);
         self.publishing.see_view(cx);
+        self.followers.see_view(cx);
         if cx.view.image.uses_bucket() {
             cx.look_again(cx.now.mono + GATHERING);
         }
@@ -244,14 +282,12 @@ impl Parts {
             TierNews::Facts(leadership, facts) => self.leaders.surveyed(leadership, facts, cx),
             TierNews::Reply(token, reply) => self.answer(token, *reply, cx),
             TierNews::Batches(token, pieces, aborted) => {
-                let bytes = match <[_; 1]>::try_from(pieces) {
-                    Ok([only]) => only,
-                    Err(pieces) => pieces.concat().into(),
-                };
+                let bytes = joined(pieces);
                 self.answer(token, Reply::Batches(Batches { bytes, aborted }), cx);
             }
             TierNews::FindBase(leadership, head) => self.bases.find(leadership, *head),
             TierNews::Read(reads) => self.reading.read(&reads, cx),
+            TierNews::Stock(shard, stock) => self.stocks.taken(shard, *stock, self.space, cx),
             TierNews::Forget(client) => self.reading.forget(client, cx),
             TierNews::Groups(leadership, page) => self.groups.collected(leadership, page, cx),
         }
@@ -279,6 +315,8 @@ impl Parts {
             Owner::Publisher => self.publishing.step(input, cx),
             Owner::Base(partition) => self.bases.step(partition, input, cx),
             Owner::Groups => self.groups.step(input, cx),
+            Owner::Follower(place) => self.followers.step(place, input, cx),
+            Owner::Unclaimed => self.unclaimed.step(input, cx),
         }
     }
 
@@ -289,6 +327,9 @@ impl Parts {
         self.reading.step(None, cx);
         self.bases.tick(cx);
         self.groups.step(Input::Time, cx);
+        self.followers.tick(cx);
+        self.unclaimed.step(Input::Time, cx);
+        self.stocks.look(self.space, false, cx);
         // What has to go through all heads is done here, and not for each view.
         if cx.takes_look() {
             self.publishing.look(cx);
@@ -309,7 +350,21 @@ impl Parts {
         self.reading.go_on(cx);
         self.bases.go_on(cx);
         self.groups.go_on(cx);
+        self.unclaimed.go_on(cx);
     }
+}
+
+/// Each piece is freed as soon as it is copied.
+fn joined(pieces: Vec<Bytes>) -> Bytes {
+    let pieces = match <[_; 1]>::try_from(pieces) {
+        Ok([only]) => return only,
+        Err(pieces) => pieces,
+    };
+    let mut all = Vec::with_capacity(pieces.iter().map(Bytes::len).sum());
+    for piece in pieces {
+        all.extend_from_slice(&piece);
+    }
+    all.into()
 }
 
 /// What a job is told of a reply that is no yes.

@@ -61,7 +61,7 @@ impl Beginnings {
         self.times.insert(producer_id, wall_ms);
     }
 
-    fn of(&self, open: &OpenTransaction) -> i64 {
+    pub(super) fn of(&self, open: &OpenTransaction) -> i64 {
         let seen = self.times.get(&open.producer_id);
         seen.copied().unwrap_or(open.timestamp_ms)
     }

@@ -7,13 +7,16 @@
 //!
 //! The shard decides by the heads in its view, and never waits for the store. Rounds and the cache are the remote machine's.
 
+mod attached;
 mod bases;
 mod eviction;
 mod fetch;
 mod log_start;
 mod lookups;
 mod preview;
+mod returns;
 mod rounds;
+mod stock;
 mod takeover;
 #[cfg(test)]
 mod tests;
@@ -33,6 +36,7 @@ use self::log_start::StartWish;
 pub(crate) use self::lookups::Across;
 use self::lookups::BucketLookups;
 pub(crate) use self::preview::preview_retention;
+use self::returns::Returns;
 use self::rounds::Uploads;
 use self::takeover::Taking;
 use super::replicas::Replicas;
@@ -51,8 +55,11 @@ pub(super) struct Tiering {
     pub(super) due: Option<Mono>,
     /// When all replicas are looked at for eviction.
     evict_at: Option<Mono>,
+    /// See [`TierInput::Yield`].
+    yield_ms: Option<i64>,
     lookups: BucketLookups,
     uploads: Uploads,
+    returns: Returns,
     quiet_until: Mono,
 }
 
@@ -143,6 +150,7 @@ impl Shard {
             self.tiering.replicas.entry(partition).or_default();
             self.apply_log_start(slot, out);
             self.schedule_eviction(now.mono);
+            self.pursue_return(now.mono, partition, out);
         } else {
             self.end_tiering(partition, out);
             self.give_up_bucket(slot, out);
@@ -152,6 +160,7 @@ impl Shard {
     /// A replica is deleted, or its topic is tiered no more.
     pub(super) fn end_tiering(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
         self.end_rounds(partition, ErrorCode::NotLeaderOrFollower, out);
+        self.end_return(partition, out);
         self.tiering.replicas.remove(&partition);
     }
 
@@ -201,6 +210,7 @@ impl Shard {
         };
         for partition in changed {
             self.evict(now, partition, out);
+            self.pursue_return(now.mono, partition, out);
             self.pursue_log_start(now.mono, partition, out);
         }
     }
@@ -219,9 +229,14 @@ impl Shard {
                 self.evict_all(now, out);
             }
             TierInput::Space(space) => {
-                self.replicas.space = space;
+                (self.replicas.space, self.tiering.yield_ms) = (space, None);
                 self.evict_all(now, out);
             }
+            TierInput::Yield(yield_ms) => {
+                self.tiering.yield_ms = Some(yield_ms);
+                self.evict_all(now, out);
+            }
+            TierInput::TakeStock => self.take_stock(now, out),
             TierInput::Survey(leadership) => {
                 let facts = self.facts(now, leadership, out).map(Box::new);
                 let news = TierNews::Facts(leadership, facts);
@@ -231,6 +246,9 @@ impl Shard {
                 self.answer_round(leadership, token, &ask, out);
             }
             TierInput::Base(leadership, base) => self.base_found(now, leadership, base, out),
+            TierInput::Read(number, mut outcomes) if returns::is_download(number) => {
+                self.downloaded(now.mono, number, outcomes.pop().flatten(), out);
+            }
             TierInput::Read(number, outcomes) if lookups::is_lookup(number) => {
                 self.bucket_looked(now.mono, number, outcomes, out);
             }
@@ -247,7 +265,9 @@ impl Shard {
             }
             TierInput::Woken(seats) => {
                 for seat in seats {
-                    if lookups::is_lookup(seat.client) {
+                    if returns::is_download(seat.client) {
+                        self.wake_download(now.mono, seat.client, out);
+                    } else if lookups::is_lookup(seat.client) {
                         self.look_in_bucket(seat.client, out);
                     } else {
                         self.reads.wake_reader(seat, out);
@@ -267,6 +287,7 @@ impl Shard {
         }
         self.schedule_eviction(now.mono);
         self.expire_bucket_lookups(now.mono, out);
+        self.tick_returns(now.mono, out);
         let waits = |it: &Tiered| it.taking.is_some() || it.start.is_open();
         let waiting = self.tiering.replicas.iter().filter(|(_, it)| waits(it));
         for partition in Vec::from_iter(waiting.map(|(partition, _)| *partition)) {

@@ -30,11 +30,13 @@ pub use freeze::{LOOK_INTERVAL, Stillness};
 pub use hanging::{Hanging, HangingTransaction, MOST_HANGING};
 pub use layout::{Layout, NodeLayout, PartitionLayout};
 pub use mirrors::{MOST_MIRRORS, MirrorStatus};
-pub use remote::{RemoteStatus, StoreRequests};
+pub use remote::{
+    Gap, HeldBack, MOST_NAMED, RemoteStatus, RemoteTopic, StoreRequests, findings as examine_remote,
+};
 pub use report::{Backlog, Frozen, Pace, RaftReport, Report, ShardsReport, Vitals};
 pub use status::{
     Blocker, ClusterStatus, Election, Node, NodeState, NodeStatus, Partitions, Question,
-    QuorumMember, QuorumStatus, Reason, Verdict, Work,
+    QuorumMember, QuorumStatus, Reason, Verdict, Work, span,
 };
 pub use survey::{Note, Survey, Want};
 pub use turn::{Next, Turn, Waiter, Wish};

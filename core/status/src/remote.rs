@@ -1,11 +1,13 @@
 //! How tiered storage is doing. It changes no verdict: a produce never waits for the bucket.
 
+mod findings;
+
 use serde::{Deserialize, Serialize};
 
-use crate::doctor::Finding;
-use crate::status::{ClusterStatus, Node, list};
+pub use self::findings::findings;
 
-const CHECK: &str = "remote";
+/// A report names at most so many gaps, transactions, partitions or prefixes, so that its size has a limit.
+pub const MOST_NAMED: usize = 10;
 
 /// What one node says of tiered storage. Partitions count at their leader, so the figures of all nodes add up.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,10 +25,20 @@ pub struct RemoteStatus {
     pub partitions: u64,
     /// Bytes of their batches in the bucket.
     pub bucket_bytes: u64,
-    /// Bytes that waited for their upload at the end of their last rounds.
+    /// Bytes of all tiered replicas on its disk, also of those that it follows.
+    pub local_bytes: u64,
+    /// Those of them that no catalog has, so that they can not leave the disk.
+    pub pinned_bytes: u64,
+    /// The same of the partitions that it leads: they wait for their upload.
     pub waiting_bytes: u64,
-    /// The longest time in ms since a partition with such bytes was last uploaded.
+    /// The longest time in ms for which a partition has had such bytes, and its upload has not caught up.
     pub lag_ms: u64,
+    /// Partitions whose upload should have come by now.
+    pub overdue_partitions: u64,
+    /// How fast the pinned bytes have grown lately; 0 while the uploads keep up.
+    pub growth_bytes_per_second: u64,
+    /// The time in ms until it refuses records for tiered topics, if that growth goes on.
+    pub full_in_ms: Option<u64>,
     /// Partitions whose last round has failed.
     pub failing_partitions: u64,
     /// What goes wrong at present, in one line.
@@ -39,6 +51,75 @@ pub struct RemoteStatus {
     pub cache_bytes: u64,
     /// Since its start.
     pub requests: StoreRequests,
+    /// Of the partitions that it leads.
+    pub gaps: Vec<Gap>,
+    /// Likewise.
+    pub held_back: Vec<HeldBack>,
+    /// Partitions for which it was elected, and which it can not serve before the bucket has answered.
+    pub unserved: Vec<String>,
+    /// Folders and files at the top of the bucket that belong to no topic. Only the controller's node looks for them.
+    pub unclaimed: Vec<String>,
+    /// The figures by topic. They are for the metrics, and no part of a report.
+    #[serde(skip)]
+    pub topics: Vec<(String, RemoteTopic)>,
+    /// The counts of the topics that are gone, so that no total falls.
+    #[serde(skip)]
+    pub deleted_topics: RemoteTopic,
+}
+
+/// Offsets that are neither in the bucket nor on the leader's disk.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The first of them.
+    pub from: i64,
+    /// The offset behind the last one.
+    pub to: i64,
+}
+
+/// An open transaction that holds the uploads of a partition back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldBack {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// Whose it is.
+    pub producer_id: i64,
+    /// A leader does not know it. A command asks the coordinators, with its caller's rights.
+    pub transactional_id: Option<String>,
+    /// Its first offset. Uploads end there.
+    pub start_offset: i64,
+    /// For how long it has been open, in ms.
+    pub open_ms: u64,
+    /// Bytes from that offset on.
+    pub bytes: u64,
+}
+
+/// One node's share of a tiered topic. The counts are since its start.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RemoteTopic {
+    /// Bytes in the bucket, of the partitions that it leads.
+    pub bucket_bytes: u64,
+    /// Bytes of those that wait for their upload.
+    pub waiting_bytes: u64,
+    /// Objects that it has sent.
+    pub copies: u64,
+    /// Their bytes.
+    pub copied_bytes: u64,
+    /// Rounds that have failed.
+    pub copy_errors: u64,
+    /// Objects that its rounds have deleted.
+    pub deletions: u64,
+    /// Reads that it has answered from the bucket, also with an error.
+    pub fetches: u64,
+    /// Bytes of their batches.
+    pub fetched_bytes: u64,
+    /// Those that have failed.
+    pub fetch_errors: u64,
 }
 
 /// Requests of one process to the object store.
@@ -61,97 +142,48 @@ pub struct StoreRequests {
     pub read_bytes: u64,
 }
 
-/// A cluster without a bucket has none.
-pub(crate) fn findings(status: &ClusterStatus) -> Vec<Finding> {
-    let reports = status.nodes.iter();
-    let reports = reports.filter_map(|it| Some((it.id, it.report.as_ref()?.remote.as_ref()?)));
-    of_reports(&Vec::from_iter(reports))
+impl RemoteStatus {
+    /// Sets [`Self::full_in_ms`]. `room_bytes` may be written before the node refuses records. Eviction adds to them.
+    pub fn forecast(&mut self, room_bytes: i128) {
+        let evictable = self.local_bytes.saturating_sub(self.pinned_bytes);
+        let room = (room_bytes + i128::from(evictable)).max(0);
+        let ms = (room * 1_000).checked_div(self.growth_bytes_per_second.into());
+        self.full_in_ms = ms.and_then(|it| it.try_into().ok());
+    }
 }
 
-fn of_reports(reports: &[(Node, &RemoteStatus)]) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    if reports.iter().any(|it| it.1.is_stopped) {
-        findings.push(Finding::problem(
-            CHECK,
-            "tiered storage is stopped: the bucket has a foreign catalog, or a recovery has not finished",
-            "Stop the other cluster or copy that uses this bucket, and run `chronik remote recover`.",
-        ));
+impl RemoteTopic {
+    /// Adds the counts of `other`, and not its sizes.
+    pub const fn count(&mut self, other: &Self) {
+        self.copies += other.copies;
+        self.copied_bytes += other.copied_bytes;
+        self.copy_errors += other.copy_errors;
+        self.deletions += other.deletions;
+        self.fetches += other.fetches;
+        self.fetched_bytes += other.fetched_bytes;
+        self.fetch_errors += other.fetch_errors;
     }
-    findings.extend(reports.iter().flat_map(|(id, it)| of_node(*id, it)));
-    if findings.is_empty() && !reports.is_empty() {
-        let sum = |figure: fn(&RemoteStatus) -> u64| {
-            let figures = reports.iter().map(|it| figure(it.1));
-            figures.fold(0, u64::saturating_add)
-        };
-        let message = format!(
-            "{} tiered partitions have {} MiB in the bucket, and {} MiB wait for their upload (nodes {})",
-            sum(|it| it.partitions),
-            sum(|it| it.bucket_bytes) >> 20,
-            sum(|it| it.waiting_bytes) >> 20,
-            list(reports.iter().map(|it| it.0))
-        );
-        findings.push(Finding::ok(CHECK, message));
-    }
-    findings
-}
-
-fn of_node(id: Node, status: &RemoteStatus) -> impl Iterator<Item = Finding> {
-    let without = (!status.has_bucket).then(|| {
-        Finding::problem(
-            CHECK,
-            format!("node {id} has no bucket, and the cluster has tiered topics"),
-            "Set chronik.remote.url as on the other nodes, and restart it.",
-        )
-    });
-    let failing = status.failure.as_ref().map(|failure| {
-        let others = match status.failing_partitions {
-            0 | 1 => String::new(),
-            count => format!(" ({count} partitions fail)"),
-        };
-        Finding::problem(
-            CHECK,
-            format!("node {id}: {failure}{others}"),
-            "Check the object store, and this node's address and keys for it. Until then the disks keep all new records.",
-        )
-    });
-    let full = (status.refuses_records && status.partitions > 0).then(|| {
-        Finding::problem(
-            CHECK,
-            format!("node {id} refuses records for tiered topics: less than 5 % of its disk are free"),
-            "Let the uploads catch up, enlarge the disk, or lower the retention of topics that are not tiered.",
-        )
-    });
-    [without, failing, full].into_iter().flatten()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Level;
 
     #[test]
-    fn each_trouble_names_its_node() {
-        let sound = RemoteStatus {
-            has_bucket: true,
-            partitions: 2,
-            bucket_bytes: 3 << 20,
-            ..RemoteStatus::default()
+    fn what_the_bucket_has_counts_as_room() {
+        let check = |growth_bytes_per_second, room_bytes, expected| {
+            let mut status = RemoteStatus {
+                local_bytes: 500,
+                pinned_bytes: 200,
+                growth_bytes_per_second,
+                ..RemoteStatus::default()
+            };
+            status.forecast(room_bytes);
+            assert_eq!(status.full_in_ms, expected);
         };
-        let check = |change: fn(&mut RemoteStatus), level, words: &str| {
-            let mut other = sound.clone();
-            change(&mut other);
-            let found = of_reports(&[(1, &sound), (2, &other)]);
-            assert!(
-                matches!(&found[..], [it] if it.level == level && it.message.contains(words)),
-                "{found:?}"
-            );
-        };
-        assert_eq!(of_reports(&[]), []);
-        check(|_| {}, Level::Ok, "4 tiered partitions have 6 MiB");
-        check(|it| it.has_bucket = false, Level::Problem, "node 2 has no");
-        check(|it| it.is_stopped = true, Level::Problem, "is stopped");
-        check(|it| it.refuses_records = true, Level::Problem, "2 refuses");
-        let fail = |it: &mut RemoteStatus| it.failure = Some("away".to_owned());
-        check(fail, Level::Problem, "node 2: away");
+        check(0, 100, None);
+        check(10, 100, Some(40_000));
+        check(10, -100, Some(20_000));
+        check(10, -400, Some(0));
     }
 }

@@ -372,6 +372,17 @@ impl fmt::Display for Partitions {
     }
 }
 
+/// A time in its largest unit of which it has two: `90s`, `5m`, `3h` or `2d`.
+#[must_use]
+pub fn span(ms: u64) -> String {
+    match ms / 1_000 {
+        seconds @ ..120 => format!("{seconds}s"),
+        seconds @ 120..7_200 => format!("{}m", seconds / 60),
+        seconds @ 7_200..172_800 => format!("{}h", seconds / 3_600),
+        seconds => format!("{}d", seconds / 86_400),
+    }
+}
+
 pub(crate) fn list(nodes: impl IntoIterator<Item = Node>) -> String {
     let nodes: Vec<String> = nodes.into_iter().map(|id| id.to_string()).collect();
     nodes.join(", ")

@@ -43,9 +43,9 @@ pub enum Source {
 pub enum Space {
     /// `local.retention.*` says what is evicted.
     Enough,
-    /// Less than 10 % are free. Everything is evicted that may be.
+    /// Less than 10 % are free. Uploads are urgent, and the oldest segments that the bucket has are evicted.
     Short,
-    /// Less than 5 % are free. Tiered topics also refuse records, so that the others keep the rest.
+    /// Less than 5 % are free. Everything is evicted that may be. Tiered topics refuse records, so that the others keep the rest.
     Full,
 }
 
@@ -60,6 +60,8 @@ pub struct Eviction {
     pub local_bytes: u64,
     /// The disk.
     pub space: Space,
+    /// While the disk is short, the segments go whose age counts from this time or an earlier one, in ms since the Unix epoch.
+    pub yield_ms: Option<i64>,
     /// The shard's guarded wall clock, in ms since the Unix epoch.
     pub wall_ms: i64,
 }
@@ -94,10 +96,16 @@ pub fn source(head: &Head, local_start: Offset, offset: Offset) -> Source {
 }
 
 impl Space {
+    /// The free bytes below which a disk of `total_bytes` is [full](Self::Full).
+    #[must_use]
+    pub const fn reserve_bytes(total_bytes: u64) -> u64 {
+        total_bytes / 20
+    }
+
     /// Of a disk of `total_bytes`.
     #[must_use]
     pub const fn of(free_bytes: u64, total_bytes: u64) -> Self {
-        if free_bytes < total_bytes / 20 {
+        if free_bytes < Self::reserve_bytes(total_bytes) {
             Self::Full
         } else if free_bytes < total_bytes / 10 {
             Self::Short
@@ -105,6 +113,21 @@ impl Space {
             Self::Enough
         }
     }
+}
+
+/// The [`Eviction::yield_ms`] that frees the oldest quarter of these segments of all logs, and at least 16 MiB. Each has the
+/// time that lets it go, and its bytes. A disk that stays short yields again.
+#[must_use]
+pub fn yield_ms(mut evictable: Vec<(i64, u64)>) -> i64 {
+    const LEAST_BYTES: u64 = 16 << 20;
+    let all_bytes: u64 = evictable.iter().map(|it| it.1).sum();
+    let mut wanted_bytes = (all_bytes / 4).max(LEAST_BYTES);
+    evictable.sort_unstable();
+    let last = evictable.into_iter().find(|(_, bytes)| {
+        wanted_bytes = wanted_bytes.saturating_sub(*bytes);
+        wanted_bytes == 0
+    });
+    last.map_or(i64::MAX, |it| it.0)
 }
 
 impl Eviction {
@@ -137,7 +160,10 @@ impl Eviction {
         let unread_end = heads.committed.start.max(heads.committed.exclusive_end);
         let (mut start, mut bytes) = (log.local_start, self.local_bytes);
         for segment in closed {
-            let is_due = segment.end <= unread_end || self.wants_to_drop(segment, bytes);
+            let is_due = segment.end <= unread_end
+                || self.retention.takes(segment, bytes, self.wall_ms)
+                || self.space == Space::Full
+                || self.yield_ms.is_some_and(|ms| segment.newest_ms <= ms);
             if segment.end > safe_end || !is_due {
                 break;
             }

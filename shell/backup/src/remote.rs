@@ -1,9 +1,12 @@
 //! The commands of `chronik-server remote`, which look at tiered storage and bring a cluster back from its bucket.
 
+mod attach;
 mod bucket;
 mod groups;
 mod plan;
 mod recover;
+mod sending;
+mod returning;
 mod status;
 mod verify;
 
@@ -20,12 +23,16 @@ const LOCAL_START: i64 = -4;
 /// Look at tiered storage, and bring a cluster back from its bucket.
 #[derive(Debug, Clone, Subcommand)]
 pub enum RemoteCommand {
-    /// Show what each tiered topic has in the bucket and on its leaders' disks. The status is 3 if uploads are stopped.
+    /// Show what each tiered topic has in the bucket and on its leaders' disks, and how each node's uploads are doing. The status is 3 if uploads are stopped.
     Status(status::StatusArgs),
     /// Read everything in the bucket back and check it. The status is 3 if an object is damaged or missing.
     Verify(verify::VerifyArgs),
+    /// Bring the records of a topic back to the disks of all replicas, and end its tiering. The status is 3 if that stands still.
+    Return(returning::ReturnArgs),
     /// Give a cluster the topics, settings and group offsets of a bucket. No record is downloaded.
     Recover(recover::RecoverArgs),
+    /// Make a read-only topic that follows a tiered topic in the bucket of another cluster. To detach it, delete it.
+    Attach(attach::AttachArgs),
 }
 
 /// A partition of a catalog that has a head.
@@ -42,6 +49,8 @@ pub fn run(command: &RemoteCommand, globals: &GlobalArgs) -> ExitCode {
     crate::exit_status(match command {
         RemoteCommand::Status(args) => status::run(args, globals),
         RemoteCommand::Verify(args) => verify::run(args, globals),
+        RemoteCommand::Attach(args) => attach::run(args, globals),
+        RemoteCommand::Return(args) => returning::run(args, globals),
         RemoteCommand::Recover(args) => recover::run(args, globals),
     })
 }

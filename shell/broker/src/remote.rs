@@ -1,7 +1,9 @@
-//! The thread of the remote machine, which only a node with a bucket has.
+//! The thread of the remote machine, which only a node with a bucket, or with buckets to attach, has.
 //!
 //! It steps the machine, hands its requests to the store's threads, and carries its messages as any other thread does. Checksums
 //! of objects are computed here, and never under a shard's lock.
+
+mod stores;
 
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -12,11 +14,12 @@ use chronik_disk::filesystem::{free_bytes, total_bytes};
 use chronik_disk::spare::FREE_SPACE_RESERVE_BYTES;
 use chronik_model::Mono;
 use chronik_node::{ClusterView, Remote, RemoteConfig, RemoteInput, RemoteOutput, Space};
-use chronik_objects::{Keys, Objects, Settings};
+use chronik_objects::Settings;
 use chronik_runtime::sync::lock;
 use chronik_settings::BucketConfig;
 use chronik_status::RemoteStatus;
 
+use self::stores::Stores;
 use crate::hub::Hub;
 
 /// The free space and the status are renewed so often while the cluster uses its bucket, and when the journal has grown.
@@ -25,7 +28,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// A bucket that is open, before the node has machines.
 #[derive(Debug)]
 pub(crate) struct Bucket {
-    objects: Objects,
+    objects: Stores,
     memory_bytes: u64,
     sender: Sender<Mail>,
     receiver: Receiver<Mail>,
@@ -51,7 +54,7 @@ enum Mail {
 struct Host {
     hub: Arc<Hub>,
     handle: Arc<RemoteHandle>,
-    objects: Objects,
+    objects: Stores,
     machine: Remote,
     out: RemoteOutput,
     data_dir: PathBuf,
@@ -64,22 +67,34 @@ impl Bucket {
     /// # Errors
     /// One line that says which setting is wrong or missing.
     pub(crate) fn open(config: &BucketConfig) -> Result<Self, String> {
-        let settings = Settings {
-            url: config.url.clone(),
-            endpoint: config.endpoint.clone(),
-            region: config.region.clone(),
-            keys: (config.keys.clone()).map(|(id, secret)| Keys { id, secret }),
-            may_ask_platform: config.may_ask_platform,
-        };
+        let mut bucket = Self::new(config.memory_bytes);
+        bucket.objects.open_own(&settings(config))?;
+        Ok(bucket)
+    }
+
+    /// Adds the buckets of other clusters to a node's `own`. Without any the node has no remote machine.
+    ///
+    /// # Errors
+    /// One line that says which setting is wrong or missing.
+    pub(crate) fn with_attachable(
+        mut own: Option<Self>,
+        attachable: &[BucketConfig],
+    ) -> Result<Option<Self>, String> {
+        for config in attachable {
+            let bucket = own.get_or_insert_with(|| Self::new(config.memory_bytes));
+            bucket.objects.open_attachable(&settings(config))?;
+        }
+        Ok(own)
+    }
+
+    fn new(memory_bytes: u64) -> Self {
         let (sender, receiver) = channel();
-        let answers = sender.clone();
-        let answer = move |done| drop(answers.send(Mail::Input(RemoteInput::Object(done))));
-        Ok(Self {
-            objects: Objects::start(&settings, answer)?,
-            memory_bytes: config.memory_bytes,
+        Self {
+            objects: Stores::new(sender.clone()),
+            memory_bytes,
             sender,
             receiver,
-        })
+        }
     }
 
     /// Gives `hub` its way to the machine, before the first view. The result is the work of the thread.
@@ -140,7 +155,12 @@ impl Hub {
             return Some(lock(&handle.status).clone());
         }
         let has_heads = view?.image.all_heads().next().is_some();
-        has_heads.then(RemoteStatus::default)
+        let failure = chronik_node::unlisted_source(view?);
+        (has_heads || failure.is_some()).then(|| RemoteStatus {
+            has_bucket: !has_heads,
+            failure,
+            ..RemoteStatus::default()
+        })
     }
 }
 
@@ -175,9 +195,7 @@ impl Host {
             if *has_ended {
                 return;
             }
-            for request in self.out.objects.drain(..) {
-                self.objects.submit(request);
-            }
+            self.objects.submit(&mut self.out);
             self.hub.carry(self.out.messages.drain(..));
         }
     }
@@ -187,17 +205,31 @@ impl Host {
     }
 
     fn look(&mut self, now: Mono) {
-        if !self.hub.view().is_some_and(|it| it.image.uses_bucket()) {
+        if !self.hub.view().is_some_and(|it| it.image.uses_bucket() || it.image.has_attachments()) {
             return self.look_at = None;
         }
         self.look_at = Some(now + LOOK_INTERVAL);
+        let mut room_bytes = None;
         if let (Ok(free), Ok(total)) = (free_bytes(&self.data_dir), total_bytes(&self.data_dir)) {
             let unpromised = free.saturating_sub(self.hub.memory.unwritten());
             // All topics are refused below the reserve, which on a small disk is more than a tenth.
             let usable = unpromised.saturating_sub(FREE_SPACE_RESERVE_BYTES);
             self.step(RemoteInput::Space(Space::of(usable, total)));
+            room_bytes = Some(i128::from(usable) - i128::from(Space::reserve_bytes(total)));
         }
-        let status = self.machine.status(self.hub.clock.now());
+        let mut status = self.machine.status(self.hub.clock.now());
+        if let Some(room_bytes) = room_bytes {
+            status.forecast(room_bytes);
+        }
         *lock(&self.handle.status) = status;
     }
+}
+
+fn settings(config: &BucketConfig) -> Settings {
+    Settings {
+            url: config.url.clone(),
+            prefix: config.prefix.clone(),
+        storage: config.storage.clone(),
+        may_ask_platform: config.may_ask_platform,
+        }
 }

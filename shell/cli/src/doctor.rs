@@ -8,7 +8,8 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use chronik_client::{
-    BrokerAddress, ClientError, ClientResult, Connection, Login, ask_status, now_ms, plain,
+    BrokerAddress, Client, ClientError, ClientResult, Connection, Login, ask_status,
+    name_transactions, now_ms, plain,
 };
 use chronik_protocol::messages::MetadataRequest;
 use chronik_status::{ClusterStatus, Finding, Level, examine};
@@ -53,7 +54,7 @@ pub(crate) fn run(globals: &GlobalArgs, login: &Login, out: &mut dyn Write) -> C
     Ok(written?)
 }
 
-fn write(finding: &Finding, out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn write(finding: &Finding, out: &mut dyn Write) -> io::Result<()> {
     let level = match finding.level {
         Level::Ok => "ok",
         Level::Warning => "WARNING",
@@ -92,7 +93,8 @@ fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Ve
     }
     let best = reached.max_by_key(|(_, visit)| visit.status.as_ref().map(|it| it.current.ok));
     if let Some((address, visit)) = best {
-        findings.extend(of_status(visit));
+        let client = Client::for_brokers(vec![address.clone()], timeout);
+        findings.extend(of_status(visit, &mut client.with_login(login.clone())));
         findings.extend(registry::examine(address, login, timeout));
     }
     findings
@@ -167,15 +169,16 @@ fn of_advertised(
     }
 }
 
-fn of_status(visit: &Visit) -> Vec<Finding> {
-    let Some(status) = &visit.status else {
+fn of_status(visit: &Visit, client: &mut Client) -> Vec<Finding> {
+    let Some(mut status) = visit.status.clone() else {
         return vec![Finding::warning(
             "nodes",
             "these brokers have no cluster status, so only addresses were checked",
             "Look at quorum, replicas and disks with the brokers' own tools.",
         )];
     };
-    let mut findings = examine(status);
+    name_transactions(client, &mut status);
+    let mut findings = examine(&status);
     if visit.clock_distance_ms > MAX_CLOCK_DISTANCE_MS {
         let (node, ms) = (status.answered_by, visit.clock_distance_ms);
         findings.push(Finding::warning(

@@ -75,10 +75,16 @@ fn describe(
     let mut described = Vec::with_capacity(names.len());
     for name in names {
         let topic = client.topic(name, IfMissing::Fail)?;
-        let logs = topics::logs(client, &topic)?;
+        let mut logs = topics::logs(client, &topic)?;
         let resource = ConfigResource::Topic(name.clone());
         let mut entries = configs::entries(client, &resource, &[])?;
         entries.retain(ConfigEntry::is_set_on_topic);
+        if entries.iter().any(|it| it.key == "remote.storage.enable") {
+            let sizes = topics::bucket_bytes(client, &topic).unwrap_or_default();
+            for (log, bytes) in logs.iter_mut().zip(sizes) {
+                log.bucket_bytes = Some(bytes);
+            }
+        }
         described.push((topic, entries, logs));
     }
     match format {
@@ -140,7 +146,7 @@ fn topic_json(topic: &Topic, entries: &[ConfigEntry], logs: &[Log]) -> Value {
 
 fn partition_table(topic: &Topic, logs: &[Log]) -> Table {
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
-    let columns = [
+    let mut columns = vec![
         "partition",
         "leader",
         "leader_epoch",
@@ -151,9 +157,11 @@ fn partition_table(topic: &Topic, logs: &[Log]) -> Table {
         "end",
         "bytes",
     ];
+    let is_tiered = logs.iter().any(|it| it.bucket_bytes.is_some());
+    columns.extend(is_tiered.then_some("bucket_bytes"));
     let mut table = Table::new(columns);
     for (partition, log) in topic.partitions.iter().zip(logs) {
-        table.push(vec![
+        let mut row = vec![
             json!(partition.index.0),
             json!(partition.leader.map(|node| node.0)),
             json!(partition.leader_epoch.0),
@@ -163,7 +171,9 @@ fn partition_table(topic: &Topic, logs: &[Log]) -> Table {
             json!(log.start),
             json!(log.end),
             json!(log.bytes),
-        ]);
+        ];
+        row.extend(is_tiered.then(|| json!(log.bucket_bytes)));
+        table.push(row);
     }
     table
 }

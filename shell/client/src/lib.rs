@@ -45,6 +45,6 @@ pub use offsets::{
 pub use output::{plain, plain_json, record_json};
 pub use reader::{Fetched, Reader, aborted_in};
 pub use retry::Retry;
-pub use status::{ask_status, ask_turn};
+pub use status::{ask_status, ask_turn, name_transactions};
 pub use time::now_ms;
 pub use writer::{NewRecord, WriteOptions, Writer, Written};

@@ -5,12 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_model::ErrorCode;
 use chronik_protocol::ApiKey;
-use chronik_protocol::messages::DescribeClusterRequest;
+use chronik_protocol::messages::{DescribeClusterRequest, ListTransactionsRequest, ProducerId};
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::turn::{TurnRequest, TurnResponse};
 use chronik_status::{ClusterStatus, STATUS_TAG};
 
 use crate::args::BrokerAddress;
+use crate::client::{Client, Target};
 use crate::connection::Connection;
 use crate::error::{ClientError, ClientResult, check};
 
@@ -39,6 +40,29 @@ pub fn ask_status(
         api: "DescribeCluster",
         reason: error.to_string(),
     })
+}
+
+/// Gives the transactions that hold uploads back their ids, as far as their coordinators answer and the client may describe them.
+pub fn name_transactions(client: &mut Client, status: &mut ClusterStatus) {
+    let reports = status.nodes.iter_mut().filter_map(|it| it.report.as_mut());
+    let remotes = reports.filter_map(|it| it.remote.as_mut());
+    let mut held: Vec<_> = remotes.flat_map(|it| &mut it.held_back).collect();
+    if held.is_empty() {
+        return;
+    }
+    let producers = held.iter().map(|it| ProducerId(it.producer_id)).collect();
+    let request = ListTransactionsRequest::default().with_producer_id_filters(producers);
+    for node in client.nodes().unwrap_or_default() {
+        let listed = client.call(Target::Broker(node), &request);
+        for found in listed.into_iter().flat_map(|it| it.transaction_states) {
+            for it in held
+                .iter_mut()
+                .filter(|it| it.producer_id == found.producer_id.0)
+            {
+                it.transactional_id = Some(found.transactional_id.to_string());
+            }
+        }
+    }
 }
 
 /// Takes one step towards the turn to stop. The steps that the controller decides have no status.

@@ -9,6 +9,7 @@ use chronik_http::{
     Service, Visit,
 };
 use chronik_model::mirror::Mirrored;
+use chronik_model::tier::Head;
 use chronik_model::{NodeId, PartitionIndex, TopicName};
 use chronik_node::{Identity, PartitionImage};
 use chronik_runtime::spawn;
@@ -120,6 +121,16 @@ impl Console {
         let view = self.node.view()?;
         let topic = view.image.topic_by_name(topic.as_str())?;
         topic.mirrored.clone().filter(|_| topic.is_mirrored())
+    }
+
+    /// The committed heads of a topic's partitions; `None` unless it is tiered. Nobody's rights are checked.
+    pub(crate) fn heads(&self, topic: &TopicName) -> Option<Vec<Head>> {
+        let view = self.node.view()?;
+        let topic = view.image.topic_by_name(topic.as_str())?;
+        let heads = topic
+            .identities()
+            .filter_map(|it| Some(view.image.heads(it)?.committed));
+        view.topic_config(topic.id).tiering.map(|_| heads.collect())
     }
 
     /// Where the partitions of a topic really are. Nobody's rights are checked.

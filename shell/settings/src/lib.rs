@@ -123,9 +123,14 @@ fn load_from(
     let data_dir =
         data_dir(&settings, &mut failure).unwrap_or_else(|| default_data_dir(shared_host));
     let remote = Remote::of(&settings, &mut failure);
+    let attachable = remote::attachable(&settings, &mut failure);
     failure.unless_any(())?;
 
-    let sizing = Sizing::of(&settings, cgroup::memory_limit(read_file));
+    let sizing = Sizing::of(
+        &settings,
+        cgroup::memory_limit(read_file),
+        remote.memory_bytes(),
+    );
     let static_broker = static_broker(&settings, &data_dir, &sizing, &remote);
     let search_port = flags.search_port.or(environment.search_port);
     let registry_port = flags.registry_port.or(environment.registry_port);
@@ -150,6 +155,7 @@ fn load_from(
         static_broker,
         sizing,
         remote,
+        attachable,
         in_container: environment.in_container,
         notes,
         warnings: environment.warnings,
@@ -188,6 +194,7 @@ struct Given<'a> {
     broker: BrokerConfig,
     sizing: Sizing,
     remote: Remote,
+    attachable: Vec<BucketConfig>,
     in_container: bool,
     notes: Vec<String>,
     warnings: Vec<String>,
@@ -240,6 +247,7 @@ impl Given<'_> {
             console: ConsoleConfig::of(settings),
             mirror_config_dir: settings.text("chronik.mirror.config.dir").map(Into::into),
             bucket: self.remote.bucket.clone(),
+            attachable: self.attachable.clone(),
             shutdown_timeout: Duration::from_millis(shutdown_ms),
             exits_when_removed: settings.is_on("chronik.removed.exit.enable"),
             in_container: self.in_container,
@@ -426,7 +434,7 @@ fn data_dir(settings: &Settings, failure: &mut ConfigFailure) -> Option<PathBuf>
     // A flag names one directory, whatever characters are in it.
     if !is_flag && items(&setting.value).count() > 1 {
         failure.add(setting.problem(
-            "there is one data directory: name one, and join several disks with RAID or LVM",
+            "there is one data directory: name one. For more space, tier topics to a bucket (chronik.remote.url), or join the disks with RAID or LVM. To lose only one disk at a time, run a node on each, with the machine as broker.rack",
         ));
     }
     if let Some(metadata) = settings.get("metadata.log.dir")

@@ -3,9 +3,12 @@
 //! Earlier versions took those keys without effect. So keys of a plug-in that name no usable bucket do not stop a start: the
 //! node warns, and has none.
 
+mod attach;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
+pub(super) use self::attach::attachable;
 use crate::settings::Settings;
 use crate::{ConfigFailure, ServerConfig, parsed};
 
@@ -14,17 +17,15 @@ const ENABLE: &str = "remote.log.storage.system.enable";
 const CLASS: &str = "remote.log.storage.manager.class.name";
 const AIVEN: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
 
-/// Where the bucket is, and as whom to ask it. AWS's environment variables give what is `None` here.
+/// Where the bucket is, and as whom to ask it. The variables of its cloud give what is left out here.
 #[derive(Clone, PartialEq, Eq)]
 pub struct BucketConfig {
-    /// `s3://BUCKET/PREFIX`, or a directory.
+    /// `s3://BUCKET/PREFIX`, the same with `gs:` or `az:`, or a directory.
     pub url: String,
-    /// The address of a server that is not AWS's.
-    pub endpoint: Option<String>,
-    /// The region of the bucket.
-    pub region: Option<String>,
-    /// The access key id, and its secret.
-    pub keys: Option<(String, String)>,
+    /// What stands before the keys of `storage`, such as `rsm.config.storage.`.
+    pub prefix: String,
+    /// The values below it, by the rest of their keys. Some are secrets.
+    pub storage: BTreeMap<String, String>,
     /// `chronik.remote.credentials=platform`.
     pub may_ask_platform: bool,
     /// `chronik.remote.memory.bytes`.
@@ -76,6 +77,11 @@ impl Remote {
                 warning: Some(without_bucket(&why)),
             },
         }
+    }
+
+    /// What the bucket takes beside the budget.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.bucket.as_ref().map_or(0, |it| it.memory_bytes)
     }
 
     /// Tells the machines whether there is a bucket.
@@ -146,14 +152,18 @@ impl Plugin<'_> {
                 self.prefix
             ));
         }
-        let has_keys = KEYS.iter().any(|name| self.text(name).is_some());
-        let [id, secret] = KEYS.map(|name| self.needed(name).map(str::to_owned));
-        let settings = self.settings;
+        if KEYS.iter().any(|name| self.text(name).is_some()) {
+            KEYS.iter().try_for_each(|it| self.needed(it).map(drop))?;
+        }
+        let (settings, prefix) = (self.settings, format!("{}storage.", self.prefix));
+        let storage = settings.iter().filter_map(|it| {
+            let key = it.name.strip_prefix(&prefix)?;
+            (!it.value.is_empty()).then(|| (key.to_owned(), it.value.clone()))
+        });
         Ok(BucketConfig {
             url,
-            endpoint: self.text("storage.s3.endpoint.url").map(str::to_owned),
-            region: self.text("storage.s3.region").map(str::to_owned),
-            keys: if has_keys { Some((id?, secret?)) } else { None },
+            storage: storage.collect(),
+            prefix,
             may_ask_platform: settings.text_or_default("chronik.remote.credentials") == "platform",
             memory_bytes: parsed(settings, "chronik.remote.memory.bytes").unwrap_or_default(),
             is_of_plugin,
@@ -237,14 +247,20 @@ mod tests {
         let bucket = load(OF_AIVEN).unwrap().bucket.unwrap();
         let expected = BucketConfig {
             url: "s3://records/kafka".to_owned(),
-            endpoint: Some("http://127.0.0.1:9000".to_owned()),
-            region: Some("eu-west-1".to_owned()),
-            keys: Some(("id".to_owned(), "hunter2".to_owned())),
+            prefix: "rsm.config.storage.".to_owned(),
+            storage: bucket.storage.clone(),
             may_ask_platform: false,
             memory_bytes: 64 << 20,
             is_of_plugin: true,
         };
         assert_eq!(bucket, expected);
+        assert_eq!(bucket.storage["s3.region"], "eu-west-1");
+        assert_eq!(bucket.storage["aws.secret.access.key"], "hunter2");
+        let of_google = OF_AIVEN.replace("S3Storage", "GcsStorage");
+        check(&of_google.replace("s3.", "gcs."), Ok("gs://records/kafka"));
+        let of_azure = OF_AIVEN.replace("S3Storage", "AzureBlobStorage");
+        let of_azure = of_azure.replace("s3.bucket", "azure.container");
+        check(&of_azure, Ok("az://records/kafka"));
         assert!(!format!("{bucket:?}").contains("hunter2"));
         check(&format!("{OF_AIVEN}{URL}=s3://other"), Ok("s3://other"));
         let local = "org.apache.kafka.server.log.remote.storage.LocalTieredStorage";

@@ -11,6 +11,7 @@ use crate::settings::{Origin, Settings};
 use crate::{Limits, parsed};
 
 const CORES: &str = "chronik.cores";
+const REMOTE: &str = "chronik.remote.memory.bytes";
 const MIB: u64 = 1 << 20;
 /// The budget is one part in so many of a memory limit. The page cache and the buffers of sockets count towards the limit too.
 const LIMIT_SHARE: u64 = 4;
@@ -33,12 +34,14 @@ pub(super) struct Sizing {
     cores_origin: Option<Origin>,
     budget_bytes: u64,
     budget_origin: Option<Origin>,
+    /// `chronik.remote.memory.bytes`, which comes on top of the budget; 0 without a bucket.
+    remote_bytes: u64,
     limit: Option<MemoryLimit>,
 }
 
 impl Sizing {
     /// Of settings that were checked.
-    pub(super) fn of(settings: &Settings, limit: Option<MemoryLimit>) -> Self {
+    pub(super) fn of(settings: &Settings, limit: Option<MemoryLimit>, remote_bytes: u64) -> Self {
         let cores = parsed(settings, CORES).filter(|cores: &usize| *cores > 0);
         let budget: Option<u64> = parsed(settings, MEMORY);
         let derived = limit.as_ref().map(|it| budget_for(it.bytes));
@@ -49,6 +52,7 @@ impl Sizing {
             cores_origin: cores.and_then(|_| origin(CORES)),
             budget_bytes: budget.or(derived).unwrap_or(USUAL_BUDGET_BYTES),
             budget_origin: budget.and_then(|_| origin(MEMORY)),
+            remote_bytes,
             limit,
         }
     }
@@ -74,13 +78,20 @@ impl Sizing {
         }
         let limit = limit.bytes;
         let (budget, request) = (self.budget_bytes, limits.max_request_bytes as u64);
-        let (limit_mib, room) = (limit / MIB, limit.saturating_sub(budget) / 2 / MIB * MIB);
+        let left = limit.saturating_sub(budget.saturating_add(self.remote_bytes));
+        let (limit_mib, room) = (limit / MIB, left / 2 / MIB * MIB);
+        if room == 0 && self.remote_bytes > 0 {
+            return Some(format!(
+                "{MEMORY}={budget} and {REMOTE}={} leave no room in the memory limit of {limit_mib} MiB, so the kernel may kill this server under load: lower them, or raise the limit",
+                self.remote_bytes
+            ));
+        }
         if room == 0 {
             return Some(format!(
                 "{MEMORY}={budget} leaves no room in the memory limit of {limit_mib} MiB, so the kernel may kill this server under load: lower it, or raise the limit"
             ));
         }
-        (request > (limit - budget) / 2).then(|| {
+        (request > left / 2).then(|| {
             format!(
                 "the largest request, {} MiB, does not fit the memory limit of {limit_mib} MiB, so one client can have the kernel kill this server: set {REQUEST}={room} or less, or raise the limit to {} MiB",
                 request.div_ceil(MIB),
@@ -91,7 +102,7 @@ impl Sizing {
 
     /// The smallest limit that has room for such a request. A derived budget grows with it.
     fn limit_for(&self, request_bytes: u64) -> u64 {
-        let on_top = 2 * request_bytes;
+        let on_top = 2 * request_bytes + self.remote_bytes;
         let derived = on_top.div_ceil(LIMIT_SHARE - 1);
         let derived = derived.clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES);
         on_top
@@ -122,6 +133,9 @@ impl fmt::Display for Sizing {
             f,
             "{CORES}={cores} ({of_cores}), {MEMORY}={budget} ({of_budget}); "
         )?;
+        if self.remote_bytes > 0 {
+            write!(f, "{REMOTE}={} comes on top; ", self.remote_bytes)?;
+        }
         match &self.limit {
             Some(limit) => write!(f, "{}", stated(limit)),
             None => f.write_str("there is no memory limit"),
@@ -211,6 +225,29 @@ mod tests {
         assert!(warnings(799, &request("314572800")).ends_with("the limit to 800 MiB"));
         assert_eq!(warnings(800, &request("314572800")), "");
         assert!(warnings(256, &[("CHRONIK_MEMORY_BYTES", "300000000")]).contains("no room"));
+    }
+
+    #[test]
+    fn the_memory_of_a_bucket_counts_towards_the_limit() {
+        let config = |limit| under(limit, &[("CHRONIK_REMOTE_URL", "/bucket")]).unwrap();
+        assert!(
+            config(296)
+                .warnings
+                .concat()
+                .ends_with("raise the limit to 360 MiB")
+        );
+        assert_eq!(config(360).warnings.concat(), "");
+        assert!(
+            config(128)
+                .warnings
+                .concat()
+                .contains("chronik.remote.memory.bytes=67108864 leave no room")
+        );
+        assert!(
+            config(360)
+                .sizing
+                .contains("chronik.remote.memory.bytes=67108864 comes on top")
+        );
     }
 
     #[test]

@@ -3,25 +3,28 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_controller::{ControllerRequest, TierRequest};
+use chronik_controller::{ControllerRequest, MetadataImage, TierRequest};
 use chronik_messages::{
     Asker, ClusterView, Message, Order, QuorumInput, Severity, ShardId, ShardInput, TierInput,
 };
 use chronik_model::rng::Rng;
 use chronik_model::tier::Refusal;
-use chronik_model::{Mono, Now, TopicPartition};
-use chronik_status::StoreRequests;
+use chronik_model::{Mono, Now, TopicId, TopicPartition};
+use chronik_status::{RemoteTopic, StoreRequests};
 use chronik_tier::ask::{Ask, Reply};
 use chronik_tier::{ObjectData, ObjectDone, ObjectError, ObjectOp, Outbox, Token};
 
+use super::attached::at_source;
 use super::{RemoteConfig, RemoteOutput};
 
 /// Catalogs, and rounds that are in a hurry, follow each other after this part of the task interval.
 const HURRIED_SHARE: u32 = 16;
 /// The log gets at most one warning in this time. An outage fails the rounds of all partitions.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+/// A store that has served no request for so long counts as failing. Jobs give up only after minutes.
+const LONG_SILENCE: Duration = Duration::from_secs(30);
 
-/// A job, which waits for one token at a time.
+/// A job. Only a round waits for several tokens at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Owner {
     Admission,
@@ -29,18 +32,26 @@ pub(super) enum Owner {
     Publisher,
     Base(TopicPartition),
     Groups,
+    /// With the place of its bucket in `chronik.remote.attach.urls`.
+    Follower(usize),
+    Unclaimed,
 }
 
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) config: RemoteConfig,
     pub(super) outbox: Outbox,
-    /// One entry for each job that waits.
+    /// Who waits for which answer. A round keeps the tokens that it has given up until it ends.
     pub(super) owners: BTreeMap<Token, Owner>,
     pub(super) rng: Rng,
     /// This node has read the cluster's catalog, and no foreign one has stopped the cluster.
     pub(super) is_admitted: bool,
     pub(super) requests: StoreRequests,
+    /// What was counted of each topic.
+    pub(super) topics: BTreeMap<TopicId, RemoteTopic>,
+    pub(super) deleted_topics: RemoteTopic,
+    /// When the first and the last request were sent since the store has served one.
+    unserved: Option<(Mono, Mono)>,
     /// When the metadata is looked through next.
     pub(super) look_at: Option<Mono>,
     looked_at: Option<Mono>,
@@ -64,6 +75,9 @@ impl Shared {
             owners: BTreeMap::new(),
             is_admitted: false,
             requests: StoreRequests::default(),
+            topics: BTreeMap::new(),
+            deleted_topics: RemoteTopic::default(),
+            unserved: None,
             look_at: None,
             looked_at: None,
             quiet_until: Mono(0),
@@ -73,9 +87,42 @@ impl Shared {
     pub(super) fn count_answer(&mut self, done: &ObjectDone) {
         match &done.result {
             Ok(ObjectData::Bytes(bytes)) => self.requests.read_bytes += bytes.len() as u64,
-            Err(ObjectError::Denied(_) | ObjectError::Failed(_)) => self.requests.failed += 1,
+            Err(ObjectError::Denied(_) | ObjectError::Failed(_)) => {
+                return self.requests.failed += 1;
+            }
             Ok(_) | Err(ObjectError::Absent | ObjectError::Exists) => {}
         }
+        self.unserved = None;
+    }
+
+    /// The counts of a partition's topic.
+    pub(super) fn counts(&mut self, partition: TopicPartition) -> &mut RemoteTopic {
+        self.topics.entry(partition.topic_id).or_default()
+    }
+
+    pub(super) fn forget_deleted(&mut self, image: &MetadataImage) {
+        for (_, counts) in self
+            .topics
+            .extract_if(.., |id, _| image.topic(*id).is_none())
+        {
+            self.deleted_topics.count(&counts);
+        }
+    }
+
+    /// Tells of a store that hangs, while somebody waits for it.
+    pub(super) fn silence(&self, now: Mono) -> Option<String> {
+        let (first, last) = self.unserved?;
+        let (silence, is_awaited) = (
+            now.since(first),
+            now.since(last) <= self.config.patience.timeout,
+        );
+        let line = || {
+            format!(
+                "the store has served no request for {} s",
+                silence.as_secs()
+            )
+        };
+        (silence >= LONG_SILENCE && is_awaited).then(line)
     }
 }
 
@@ -83,16 +130,14 @@ impl Context<'_> {
     /// Sends what the last step of `owner` wants of the store. What it wants of the node is the result.
     pub(super) fn post(&mut self, owner: Owner) -> Option<(Token, Ask)> {
         let outbox = &mut self.shared.outbox;
-        assert!(
-            outbox.objects.len() + outbox.asks.len() <= 1,
-            "a job waits for one thing at a time"
-        );
+        assert!(outbox.asks.len() <= 1, "a job asks one thing at a time");
         let ask = outbox.asks.pop();
-        let of_store = outbox.objects.first().map(|it| it.token);
-        if let Some(token) = of_store.or_else(|| Some(ask.as_ref()?.0)) {
+        let of_store = outbox.objects.iter().map(|it| it.token);
+        let tokens = Vec::from_iter(of_store.chain(ask.as_ref().map(|it| it.0)));
+        if !tokens.is_empty() && !matches!(owner, Owner::Round(_)) {
             self.disown(owner);
-            self.shared.owners.insert(token, owner);
         }
+        (self.shared.owners).extend(tokens.into_iter().map(|it| (it, owner)));
         self.send_requests();
         ask
     }
@@ -104,7 +149,13 @@ impl Context<'_> {
 
     pub(super) fn send_requests(&mut self) {
         let counts = &mut self.shared.requests;
-        for request in self.shared.outbox.objects.drain(..) {
+        let (now, timeout) = (self.now.mono, self.shared.config.patience.timeout);
+        for mut request in self.shared.outbox.objects.drain(..) {
+            let running = self
+                .shared
+                .unserved
+                .filter(|it| now.since(it.1) <= 2 * timeout);
+            self.shared.unserved = Some((running.map_or(now, |it| it.0), now));
             match &request.op {
                 ObjectOp::Put { bytes, .. } | ObjectOp::PutNew { bytes, .. } => {
                     counts.puts += 1;
@@ -114,7 +165,22 @@ impl Context<'_> {
                 ObjectOp::List { .. } => counts.lists += 1,
                 ObjectOp::Delete { .. } => counts.deletes += 1,
             }
-            self.out.objects.push(request);
+            let place = match (self.shared.owners.get(&request.token), &mut request.op) {
+                (Some(Owner::Follower(place)), _) => Some(*place),
+                // The cache asks, which knows no other bucket.
+                (None, ObjectOp::Get { name, .. }) if self.view.image.has_attachments() => {
+                    at_source(&self.view.image, name).and_then(|(attachment, theirs)| {
+                        let place = attachment.source.place_in(&self.view.static_broker)?;
+                        *name = theirs;
+                        Some(place)
+                    })
+                }
+                _ => None,
+            };
+            match place {
+                Some(place) => self.out.attached.push((place, request)),
+                None => self.out.objects.push(request),
+            }
         }
     }
 

@@ -7,15 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_controller::TierRequest;
 use chronik_messages::{ClusterView, Leadership, TierInput};
-use chronik_model::config::TopicTiering;
 use chronik_model::tier::{Heads, Refusal};
-use chronik_model::{LeaderEpoch, Mono, Now, TopicPartition};
-use chronik_status::RemoteStatus;
+use chronik_model::{LeaderEpoch, Mono, TopicId, TopicPartition};
+use chronik_status::{RemoteStatus, RemoteTopic};
 use chronik_tier::ask::{Ask, Reply};
 use chronik_tier::round::{Facts, Leader, Local, Report, Round, Settings};
 use chronik_tier::{Failure, Input, Token};
 
-use super::budget::{Budget, Wish, upload_bytes};
+use super::budget::{Budget, Wish};
 use super::compactions::Compactions;
 use super::context::{Context, Owner};
 use super::schedule::{Line, Schedule};
@@ -52,6 +51,8 @@ struct Led {
     revision: u64,
     /// Bytes behind the head's end, as far as the last round knew.
     waiting_bytes: u64,
+    /// There may be many more.
+    has_uncounted: bool,
     failures: u32,
     failure: Option<String>,
 }
@@ -173,6 +174,7 @@ impl Leaders {
         led.wall_ms = facts.wall_ms;
         led.revision = head.map_or(0, |it| it.revision);
         led.waiting_bytes = facts.local.waiting_bytes;
+        led.has_uncounted = facts.local.uncounted_end().is_some();
         let report = led.round.begin(cx.now, *facts, &mut cx.shared.outbox);
         self.stepped(partition, report, cx);
     }
@@ -181,9 +183,9 @@ impl Leaders {
         let Some(led) = self.all.get_mut(&partition) else {
             return;
         };
-        if let Input::Reply(_, Reply::Batches(batches)) = &input {
-            let bytes = upload_bytes(batches.bytes.len() as u64);
-            self.budget.correct(partition, bytes);
+        if let Input::Reply(_, Reply::Batches(_)) = &input {
+            // From here on the round counts them.
+            self.budget.release(partition);
         }
         let report = led.round.step(cx.now, input, &mut cx.shared.outbox);
         self.stepped(partition, report, cx);
@@ -203,23 +205,23 @@ impl Leaders {
         rounds.chain(others.into_iter().flatten()).min()
     }
 
-    pub(super) fn describe(&self, now: Now, view: &ClusterView, status: &mut RemoteStatus) {
+    pub(super) fn describe(
+        &self,
+        view: &ClusterView,
+        status: &mut RemoteStatus,
+        topics: &mut BTreeMap<TopicId, RemoteTopic>,
+    ) {
         for (partition, led) in &self.all {
             status.partitions += u64::from(!led.is_leftover);
-            status.waiting_bytes += led.waiting_bytes;
             if let Some(failure) = &led.failure {
                 status.failing_partitions += 1;
                 status.failure.get_or_insert_with(|| failure.clone());
             }
-            let Some(head) = view.image.heads(*partition).map(|it| it.committed) else {
-                continue;
-            };
-            status.bucket_bytes = status.bucket_bytes.saturating_add(head.all.bytes);
-            let config = view.topic_config(partition.topic_id);
-            if led.waiting_bytes > 0 && config.tiering.is_some_and(|it| it.copies) {
-                let waited_ms = now.wall_ms.saturating_sub(head.uploaded_ms);
-                status.lag_ms = status.lag_ms.max(u64::try_from(waited_ms).unwrap_or(0));
-            }
+            let heads = view.image.heads(*partition);
+            let bytes = heads.map_or(0, |it| it.committed.all.bytes);
+            let topic = topics.entry(partition.topic_id).or_default();
+            topic.bucket_bytes = topic.bucket_bytes.saturating_add(bytes);
+            status.bucket_bytes = status.bucket_bytes.saturating_add(bytes);
         }
     }
 
@@ -227,11 +229,16 @@ impl Leaders {
         if let Some(report) = report {
             return self.ended(partition, &report, cx);
         }
+        let bytes = self.led(partition).round.uploading_bytes();
+        self.budget.set_uploading(partition, bytes);
         let before = cx.shared.requests.written_bytes;
         let ask = cx.post(Owner::Round(partition));
         let written = cx.shared.requests.written_bytes - before;
         if written > 0 {
             self.budget.charge(written, cx);
+            let counts = cx.shared.counts(partition);
+            counts.copies += 1;
+            counts.copied_bytes += written;
         }
         if let Some((token, ask)) = ask {
             self.budget.release(partition);
@@ -253,10 +260,11 @@ impl Leaders {
                 let input = TierInput::Ask(leadership, token, Box::new(ask));
                 return cx.tell_shard_of(partition, input);
             }
+            Ask::Read { max_bytes, .. } if led.has_uncounted => *max_bytes,
             Ask::Read { max_bytes, .. } => {
                 // It may take a small last object along.
                 let block_bytes = u64::from(cx.shared.config.rounds.block_bytes);
-                upload_bytes((led.waiting_bytes + block_bytes).min(*max_bytes))
+                (led.waiting_bytes + block_bytes).min(*max_bytes)
             }
             Ask::Learn(batches) | Ask::Filter(batches) => {
                 OBJECTS_OF_A_PASS * batches.bytes.len() as u64
@@ -286,13 +294,15 @@ impl Leaders {
 
     fn ended(&mut self, partition: TopicPartition, report: &Report, cx: &mut Context<'_>) {
         cx.disown(Owner::Round(partition));
-        self.budget.release(partition);
+        self.budget.forget(partition);
         let led = self.led(partition);
         led.waiting_bytes = led.waiting_bytes.saturating_sub(report.written_bytes);
         led.failures = (report.failure.as_ref()).map_or(0, |_| led.failures.saturating_add(1));
         let failure = report.failure.as_ref().filter(|it| is_worth_telling(it));
         led.failure = failure.map(|it| format!("the tiering of {}: {it}", cx.name_of(partition)));
+        cx.shared.counts(partition).deletions += report.deleted;
         if let Some(line) = &led.failure {
+            cx.shared.counts(partition).copy_errors += 1;
             cx.warn(line);
         }
         if led.is_leftover && report.is_swept && led.failures == 0 {
@@ -358,6 +368,7 @@ impl Leaders {
             wall_ms: cx.now.wall_ms,
             revision: 0,
             waiting_bytes: 0,
+            has_uncounted: false,
             failures: 0,
             failure: None,
         };
@@ -370,7 +381,7 @@ impl Leaders {
             cx.disown(Owner::Round(partition));
             self.schedule.remove(partition);
             self.impatient.remove(&partition);
-            self.budget.release(partition);
+            self.budget.forget(partition);
             self.pass_turn(partition, cx);
         }
     }
@@ -396,7 +407,7 @@ fn leftover(view: &ClusterView, partition: TopicPartition) -> Option<Leadership>
     let state = topic.partition(partition.partition)?;
     let is_own = view.is_current && state.leader == Some(view.node_id);
     let epoch = state.leader_epoch;
-    (is_own && !TopicTiering::is_on(&topic.configs)).then_some(Leadership { partition, epoch })
+    (is_own && !view.image.is_tiered(topic)).then_some(Leadership { partition, epoch })
 }
 
 fn facts_of_leftover(leadership: Leadership, cx: &Context<'_>) -> Option<Box<Facts>> {

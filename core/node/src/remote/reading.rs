@@ -3,18 +3,22 @@
 //! A reader that is over the rate is told to wait, as for a load. When the debt is gone, each that waits gets one read.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_messages::{BucketReads, ShardId, TierInput};
-use chronik_model::Mono;
+use chronik_model::{Mono, TopicPartition};
 use chronik_tier::ObjectDone;
 use chronik_tier::reads::{Limits, Outcome, Reads, Seat, Wanted};
 
+use super::attached::name_at_source;
 use super::context::Context;
 use super::rate::Rate;
 
 /// Passes that readers have not used are dropped beyond this number.
 const MAX_PASSES: usize = 100_000;
+/// The status tells of a failed read for so long, unless its partition is read meanwhile.
+const TOLD: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(super) struct Reading {
@@ -24,6 +28,8 @@ pub(super) struct Reading {
     /// Readers that have waited for the rate. Otherwise the first to come back would take all of it.
     passes: BTreeSet<Seat>,
     resume_at: Option<Mono>,
+    /// The last read that has failed, with its time.
+    failure: Option<(TopicPartition, Mono, String)>,
 }
 
 impl Reading {
@@ -34,6 +40,7 @@ impl Reading {
             throttled: BTreeSet::new(),
             passes: BTreeSet::new(),
             resume_at: None,
+            failure: None,
         }
     }
 
@@ -47,11 +54,27 @@ impl Reading {
                 self.throttled.insert(seat);
                 return Outcome::Loading;
             }
-            let outcome = (self.reads).read(now, seat, head, wanted, &mut cx.shared.outbox);
+            let mut outcome = (self.reads).read(now, seat, head, wanted, &mut cx.shared.outbox);
+            if let Outcome::Failed(failure) = &mut outcome {
+                name_at_source(&cx.view.image, failure);
+            }
             if let Outcome::Batches { pieces, .. } = &outcome {
                 let bytes: usize = pieces.iter().map(Bytes::len).sum();
                 self.rate.charge(now, limit, bytes as u64);
                 self.passes.remove(&seat);
+                self.failure.take_if(|it| it.0 == seat.partition);
+                let counts = cx.shared.counts(seat.partition);
+                counts.fetches += 1;
+                counts.fetched_bytes += bytes as u64;
+            } else if let Outcome::Failed(failure) = &outcome {
+                let line = format!(
+                    "a read of {} has failed: {failure}",
+                    cx.name_of(seat.partition)
+                );
+                self.failure = Some((seat.partition, now, line));
+                let counts = cx.shared.counts(seat.partition);
+                counts.fetches += 1;
+                counts.fetch_errors += 1;
             }
             outcome
         });
@@ -97,6 +120,11 @@ impl Reading {
     pub(super) fn deadline(&self) -> Option<Mono> {
         let loads = self.reads.deadline();
         loads.into_iter().chain(self.resume_at).min()
+    }
+
+    pub(super) fn failure(&self, now: Mono) -> Option<String> {
+        let (_, at, line) = self.failure.as_ref()?;
+        (now.since(*at) < TOLD).then(|| line.clone())
     }
 
     pub(super) const fn held_bytes(&self) -> u64 {

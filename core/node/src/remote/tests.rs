@@ -188,7 +188,8 @@ fn an_outage_is_named_and_the_uploads_go_on_behind_it() {
         (status.failing_partitions, status.waiting_bytes),
         (3, 60 << 10)
     );
-    assert!(status.lag_ms >= 600_000 && status.failure.unwrap().contains("t-0"));
+    assert!(status.failure.unwrap().contains("t-0"));
+    assert_eq!(status.growth_bytes_per_second, 0);
     bench.bucket.set_faults(Faults::default());
     bench.run(60);
     assert!(partitions.iter().all(|it| bench.published_end(*it) == 21));
@@ -225,9 +226,27 @@ fn uploads_stay_within_their_memory_and_small_ones_share_it() {
         );
         bench.most_put_bytes as u64
     };
-    // Each object is read back beside itself.
-    assert_eq!(most_at_once(48), MEMORY_BYTES / 4);
-    assert!((4 << 10..=MEMORY_BYTES / 4).contains(&most_at_once(1)));
+    assert_eq!(most_at_once(48), MEMORY_BYTES / 2);
+    assert!((8 << 10..=MEMORY_BYTES / 2).contains(&most_at_once(1)));
+}
+
+#[test]
+fn one_partition_uploads_as_many_objects_at_once_as_the_memory_holds() {
+    let mut bench = Bench::new(&[]);
+    let partition = bench.topic("t", (1, 8 * 16), &[])[0];
+    bench.run(100);
+    assert_eq!(bench.published_end(partition), 8 * 16);
+    assert_eq!(bench.most_put_bytes as u64, MEMORY_BYTES / 2);
+}
+
+#[test]
+fn a_closed_segment_of_unknown_size_is_uploaded_at_once_and_within_the_memory() {
+    let mut bench = Bench::new(&[("chronik.remote.upload.ms", "3600000")]);
+    bench.lacks_indexes = true;
+    let partitions = bench.topic("t", (20, 40), &[]);
+    bench.run(100);
+    assert!(partitions.iter().all(|it| bench.published_end(*it) == 40));
+    assert_eq!(bench.most_put_bytes as u64, MEMORY_BYTES / 2);
 }
 
 #[test]
@@ -358,4 +377,33 @@ fn offsets_of_groups_are_written_when_they_have_changed() {
     recover(&mut bench);
     bench.run(100);
     assert_eq!(in_bucket(&bench), [bench.groups.clone()]);
+}
+
+#[test]
+fn a_backlog_that_grows_during_an_outage_has_a_rate() {
+    let mut bench = Bench::new(&[]);
+    let partition = bench.topic("t", (1, 1), &[])[0];
+    bench.run(100);
+    bench.bucket.set_refused((), true);
+    for _ in 0..120 {
+        bench.append(partition, 2);
+        bench.run(1);
+    }
+    let growth = bench.remote.status(bench.time()).growth_bytes_per_second;
+    assert!((1900..2200).contains(&growth), "{growth}");
+    bench.bucket.set_refused((), false);
+    bench.run(100);
+    assert_eq!(bench.remote.status(bench.time()).growth_bytes_per_second, 0);
+}
+
+#[test]
+fn what_no_topic_claims_is_named_within_a_day_and_kept() {
+    let mut bench = Bench::new(&[]);
+    bench.topic("t", (1, 1), &[]);
+    bench.run(100);
+    assert!(bench.remote.status(bench.time()).unclaimed.is_empty());
+    (bench.bucket.objects_mut()).insert("other/file".to_owned(), "x".into());
+    bench.run(86_400);
+    assert_eq!(bench.remote.status(bench.time()).unclaimed, ["other/"]);
+    assert_eq!(bench.objects_with("other/"), 1);
 }

@@ -63,6 +63,9 @@ impl Shard {
         let Some(heads) = self.replicas.heads(partition).copied() else {
             return;
         };
+        if self.replicas.is_leaving(partition) {
+            return self.maintenance.remove_emptied(&mut self.replicas, slot);
+        }
         self.evict_closed(slot, &heads, &eviction);
         if closes_active(&eviction, self.replicas.held_log(slot)) {
             self.replicas.store.roll(slot);
@@ -120,6 +123,7 @@ impl Shard {
             },
             local_bytes: log.local_bytes(),
             space: self.replicas.space,
+            yield_ms: self.tiering.yield_ms,
             wall_ms,
         };
         (eviction, tiering)

@@ -27,6 +27,13 @@ pub(super) struct Taking {
     has_warned: bool,
 }
 
+impl Taking {
+    /// Whether the store has failed to give the base.
+    pub(super) const fn has_failed(self) -> bool {
+        self.has_warned && !matches!(self.stage, Stage::Done)
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     AskAt(Mono),

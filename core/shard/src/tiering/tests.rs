@@ -1,6 +1,7 @@
 //! The shards of two nodes under a real controller, with real rounds and a real cache over a bucket in memory.
 
 mod bench;
+mod returns;
 
 use chronik_controller::ControllerRequest;
 use chronik_messages::{InBucket, PartitionAnswer, PartitionOp, ShardReply};
@@ -139,6 +140,8 @@ fn list_offsets_names_the_edges_of_both_tiers() {
     let mut bench = evicted(&[1]);
     let found = [-1, -2, -4, -5, -6].map(|it| bench.list(it));
     assert_eq!(found, [6, 0, 4, 3, 4].map(Ok));
+    assert_eq!(bench.delete_records(6), Ok(6));
+    assert_eq!(bench.list(-6), Ok(-1));
 }
 
 #[test]
@@ -299,8 +302,12 @@ fn offsets_in_neither_tier_are_not_skipped() {
     assert_eq!(bench.read_all(LEADER, 4), Err(ErrorCode::KafkaStorageError));
     bench.tier();
     assert_eq!(bench.head().all.end, Offset(4));
+    bench.tell_all(|| TierInput::TakeStock);
+    assert!(matches!(&bench.stocks[0].gaps[..], [it] if (it.from, it.to) == (4, 5)));
     assert_eq!(bench.delete_records(5), Ok(5));
     bench.tier();
+    bench.tell_all(|| TierInput::TakeStock);
+    assert_eq!(bench.stocks[1].gaps, []);
     assert_eq!(bench.read_all(LEADER, 5), Ok(vec![5]));
     assert_eq!(bench.head().all.end, Offset(6));
 }
@@ -314,6 +321,11 @@ fn a_short_disk_evicts_early_and_a_full_one_refuses_records() {
     bench.tell_all(|| TierInput::Space(Space::Short));
     assert!(bench.is_hurried);
     bench.tier();
+    bench.tell_all(|| TierInput::TakeStock);
+    let (oldest_ms, _) = bench.stocks[0].evictable[0];
+    bench.tell_all(|| TierInput::Yield(oldest_ms - 1));
+    assert_eq!(bench.starts(LEADER), (0, 0));
+    bench.tell_all(|| TierInput::Yield(i64::MAX));
     assert_eq!(bench.starts(LEADER), (0, 2));
     bench.tell_all(|| TierInput::Space(Space::Full));
     assert_eq!(

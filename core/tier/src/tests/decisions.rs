@@ -3,7 +3,7 @@
 use chronik_model::tier::{Head, Heads, Piece};
 use chronik_model::{LeaderEpoch, Offset};
 
-use crate::replica::{Eviction, Log, Source, Space, Takeover, source, takeover};
+use crate::replica::{Eviction, Log, Source, Space, Takeover, source, takeover, yield_ms};
 use crate::round::Retention;
 
 /// The bucket has the offsets from 10 to 100, and the last of them is of epoch 3.
@@ -66,6 +66,7 @@ fn local_retention_and_a_short_disk_evict_only_what_is_published() {
             retention: Retention::default(),
             local_bytes: 55,
             space: Space::of(10, 100),
+            yield_ms: None,
             wall_ms: 1000,
         };
         change(&mut eviction);
@@ -77,7 +78,10 @@ fn local_retention_and_a_short_disk_evict_only_what_is_published() {
     check(|_| {}, Some(3), 10);
     check(|it| it.retention.ms = Some(950), Some(3), 40);
     check(|it| it.retention.bytes = Some(25), Some(3), 70);
-    check(|it| it.space = Space::of(9, 100), Some(3), 100);
+    check(|it| it.space = Space::of(9, 100), Some(3), 10);
+    check(|it| it.yield_ms = Some(70), Some(3), 70);
+    check(|it| it.yield_ms = Some(i64::MAX), Some(3), 100);
+    check(|it| it.space = Space::Full, Some(3), 100);
     check(|it| it.space = Space::Full, Some(2), 10);
     check(|it| it.space = Space::Full, None, 10);
     check(
@@ -86,4 +90,12 @@ fn local_retention_and_a_short_disk_evict_only_what_is_published() {
         10,
     );
     assert_eq!(Space::of(4, 100), Space::Full);
+}
+
+#[test]
+fn a_short_disk_yields_the_oldest_quarter() {
+    let segments = |count, mib: u64| (1..=count).rev().map(|ms| (ms, mib << 20)).collect();
+    assert_eq!(yield_ms(segments(100, 1024)), 25);
+    assert_eq!(yield_ms(segments(20, 1)), 16);
+    assert_eq!(yield_ms(segments(15, 1)), i64::MAX);
 }

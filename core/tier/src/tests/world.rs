@@ -270,6 +270,7 @@ impl World {
             retention: Retention::default(),
             local_bytes: 0,
             space: Space::Short,
+            yield_ms: Some(i64::MAX),
             wall_ms,
         };
         let closed = node.log.segments(node.log.local_start);

@@ -1,9 +1,10 @@
 //! The commands' side of the API Remote.
 
+use chronik_cli::RemoteNodes;
 use chronik_client::admin::topics::{Log, logs};
 use chronik_client::{ClientError, ClientResult, Target, Topic};
 use chronik_model::TopicPartition;
-use chronik_model::tier::{Heads, Recovery};
+use chronik_model::tier::{Attach, Heads, Recovery};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::remote::{Field, RemoteRequest, RemoteResponse};
@@ -22,12 +23,24 @@ impl Cluster {
             .map(drop)
     }
 
+    /// What each node says of tiered storage.
+    pub(crate) fn remote_nodes(&mut self) -> ClientResult<RemoteNodes> {
+        self.patiently(None, |it| RemoteNodes::ask(&mut it.client))
+    }
+
+    /// Makes an attached topic, unless it is there.
+    pub(crate) fn attach(&mut self, attach: Attach) -> ClientResult<()> {
+        let what = format!("attach topic {}", attach.name);
+        self.ask_remote(&RemoteRequest::Attach(attach), &what)
+            .map(drop)
+    }
+
     /// Start, end and size of each partition on its leader.
     pub(crate) fn logs(&mut self, topic: &Topic) -> ClientResult<Vec<Log>> {
         logs(&mut self.client, topic)
     }
 
-    fn ask_remote(&mut self, request: &RemoteRequest, what: &str) -> ClientResult<RemoteResponse> {
+    pub(super) fn ask_remote(&mut self, request: &RemoteRequest, what: &str) -> ClientResult<RemoteResponse> {
         let body = OwnRequest::<{ ApiKey::Remote.code() }>(request.encode());
         let answer = self.patiently(None, |it| {
             let answer = it.client.call(Target::Any, &body)?;

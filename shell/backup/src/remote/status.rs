@@ -1,4 +1,4 @@
-//! `remote status`: the heads of the metadata beside what the leaders have on their disks. It does not ask the bucket.
+//! `remote status`: the heads of the metadata beside what the leaders have on their disks, and the nodes' reports. It does not ask the bucket.
 
 use std::io::{self, Write};
 
@@ -12,7 +12,8 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::LOCAL_START;
+use super::returning::Progress;
+use super::{LOCAL_START, attach};
 use crate::args::Selection;
 use crate::cluster::Cluster;
 use crate::error::BackupError;
@@ -84,6 +85,8 @@ pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> Result<(), BackupE
     cluster.introduce()?;
     let (tiers, known) = (cluster.tiers()?, cluster.topics()?);
     let names = tiers.topics.iter().map(|it| it.name.as_str());
+    let names = names.chain(tiers.attached.iter().map(|it| it.name.as_str()));
+    let attached = || tiers.attached.iter().filter(|it| args.topics.has(&it.name));
     if let Some(pattern) = args.topics.unmatched(names) {
         return Err(BackupError::Usage(format!(
             "no tiered topic is called {pattern}. See them with: remote status"
@@ -94,22 +97,31 @@ pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> Result<(), BackupE
         let topic = known.iter().find(|it| it.id == tiered.id);
         TopicStatus::of(tiered, topic, &mut cluster)
     });
-    let (topics, notes): (Vec<_>, _) = (topics.collect(), notes(&tiers));
+    let (topics, notes): (Vec<_>, _) = (topics.collect(), notes(&tiers, &known));
+    let nodes = cluster.remote_nodes()?;
     let mut out = io::stdout().lock();
     if globals.output == OutputFormat::Json {
-        let all = json!({
+        let mut all = json!({
             "catalog": tiers.catalogs.published.map(|it| it.0),
             "stopped": tiers.catalogs.is_stopped,
             "deleted_topics": tiers.deleted.len(),
             "topics": topics,
+            "attached": Vec::from_iter(attached().map(attach::figures)),
             "notes": notes,
         });
+        if let (Some(all), Value::Object(nodes)) = (all.as_object_mut(), json!(nodes)) {
+            all.extend(nodes);
+        }
         writeln!(out, "{all:#}")?;
     } else {
         if !topics.is_empty() {
             table(&topics, args.partitions).write(globals.output, &mut out)?;
         }
+        attached().try_for_each(|it| writeln!(out, "{}", attach::line(it)))?;
         notes.iter().try_for_each(|it| writeln!(out, "{it}"))?;
+        if !tiers.topics.is_empty() {
+            nodes.write(&mut out)?;
+        }
     }
     if tiers.catalogs.is_stopped {
         return Err(BackupError::Faulty(
@@ -197,16 +209,33 @@ fn table(topics: &[TopicStatus], has_partitions: bool) -> Table {
     table
 }
 
-fn notes(tiers: &RemoteResponse) -> Vec<String> {
+fn notes(tiers: &RemoteResponse, known: &[Topic]) -> Vec<String> {
     let mut notes = Vec::new();
-    if tiers.topics.is_empty() {
+    if tiers.topics.is_empty() && tiers.attached.is_empty() {
         notes.push(
             "No topic is tiered. Give all nodes chronik.remote.url, and a topic remote.storage.enable=true".to_owned(),
         );
-    } else if tiers.catalogs.published.is_none() && !tiers.catalogs.is_stopped {
+    } else if !tiers.topics.is_empty()
+        && tiers.catalogs.published.is_none()
+        && !tiers.catalogs.is_stopped
+    {
         notes.push(
-            "The bucket has no catalog yet, so nothing is uploaded. If that lasts, the controller's log says why".to_owned(),
+            "The bucket has no catalog yet, so nothing is uploaded. If that lasts, the controller's node names its failure here".to_owned(),
         );
+    }
+    for tiered in &tiers.topics {
+        let topic = known.iter().find(|it| it.id == tiered.id);
+        if let Some(progress) = topic.and_then(|it| Progress::of(it, tiered)) {
+            notes.push(format!(
+                "Topic {} leaves the bucket: {progress}",
+                tiered.name
+            ));
+        } else if !tiered.is_tiered {
+            let name = &tiered.name;
+            notes.push(format!(
+                "Topic {name} is tiered no more, and its objects are being removed"
+            ));
+        }
     }
     if !tiers.deleted.is_empty() {
         let topics = count(tiers.deleted.len(), "deleted topic");

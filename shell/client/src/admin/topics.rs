@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicName};
+use chronik_protocol::ApiKey;
 use chronik_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use chronik_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, DescribeLogDirsRequest, StrBytes,
 };
+use chronik_protocol::own::OwnRequest;
+use chronik_protocol::own::remote::{Field, RemoteRequest, RemoteResponse};
 use clap::Args;
 
 use super::{Outcomes, outcome};
@@ -84,8 +87,10 @@ pub struct Log {
     pub start: Option<i64>,
     /// The high watermark.
     pub end: Option<i64>,
-    /// Its size.
+    /// Its size on the disk.
     pub bytes: Option<i64>,
+    /// Its size in the bucket, if somebody has asked for [that](bucket_bytes).
+    pub bucket_bytes: Option<u64>,
 }
 
 /// One for each partition, in their order.
@@ -113,6 +118,19 @@ pub fn logs(client: &mut Client, topic: &Topic) -> ClientResult<Vec<Log>> {
         logs.push(log);
     }
     Ok(logs)
+}
+
+/// What each partition of a tiered topic has in the bucket, in bytes. `None` from other servers, and without Describe on the cluster.
+pub fn bucket_bytes(client: &mut Client, topic: &Topic) -> Option<Vec<u64>> {
+    let request = OwnRequest::<{ ApiKey::Remote.code() }>(RemoteRequest::Describe.encode());
+    let answer = RemoteResponse::decode(&client.call(Target::Any, &request).ok()?.0).ok()?;
+    let tiered = answer.topics.into_iter().find(|it| it.id == topic.id)?;
+    let heads = tiered.partitions.into_iter();
+    Some(
+        heads
+            .map(|it| it.map_or(0, |it| it.committed.all.bytes))
+            .collect(),
+    )
 }
 
 /// Bytes by leader and partition.

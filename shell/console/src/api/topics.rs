@@ -25,6 +25,13 @@ const TOPIC: &[Field] = fields! {
     has "under_replicated": Integer, "Partitions with a replica outside the ISR.";
     has "leaderless": Integer, "Partitions without a leader.";
 };
+const TIERED: &[Field] = fields! {
+    may "bucket": Object(&[BUCKET]), "Null unless it is tiered.";
+};
+const BUCKET: &[Field] = fields! {
+    has "bytes": Integer, "Of its batches in the bucket.";
+    may "uploaded_ms": Integer, "Its last upload, in ms since 1970. Null before the first one.";
+};
 const OUTCOME: &[Field] = fields! {
     has "topic": Text, "Its name.";
     has "result": Text, "What was done.";
@@ -89,7 +96,7 @@ pub(crate) const DESCRIBE: Route = Route {
     need: Need::Look,
     query: &[],
     body: &[],
-    answer: &[TOPIC, MIRRORED, TRAFFIC_NOW, HOUR, SILENT],
+    answer: &[TOPIC, MIRRORED, TIERED, TRAFFIC_NOW, HOUR, SILENT],
     handler: Some(describe),
 };
 
@@ -182,8 +189,19 @@ fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {
     Ok(merged([
         summary(call, &topic),
         mirrored(call.console, &topic),
+        tiered(call, &topic),
         figures.whole(),
     ]))
+}
+
+fn tiered(call: &Call<'_>, topic: &Topic) -> Value {
+    let bucket = call.console.heads(&topic.name).map(|heads| {
+        json!({
+            "bytes": heads.iter().map(|it| it.all.bytes).fold(0, u64::saturating_add),
+            "uploaded_ms": heads.iter().filter_map(|it| it.root.map(|_| it.uploaded_ms)).max(),
+        })
+    });
+    json!({ "bucket": bucket })
 }
 
 fn delete(call: &mut Call<'_>) -> Result<Value, Problem> {

@@ -1,10 +1,14 @@
 //! The rows about tiered storage. A node tells of the partitions that it leads, and has no series without a bucket.
 
-use chronik_status::RemoteStatus;
+use std::time::Duration;
+
+use chronik_status::{RemoteStatus, RemoteTopic};
 
 use crate::family::{Family, counters, gauges};
 use crate::scrape::Scrape;
 use crate::text::Series;
+
+const TOPIC: &[&str] = &["topic"];
 
 pub(super) const REMOTE: &[Family] = &[
     gauges(
@@ -32,24 +36,58 @@ pub(super) const REMOTE: &[Family] = &[
     ),
     gauges(
         "chronik_remote_log_bytes",
-        "Bytes of their batches in the bucket; Kafka's RemoteLogSizeBytes",
+        "Bytes of their batches in the bucket",
         &[],
         |s, out| put(s, out, |it| it.bucket_bytes),
     ),
     gauges(
         "chronik_remote_lag_bytes",
-        "Bytes that wait for their upload; Kafka's RemoteCopyLagBytes",
+        "Bytes that wait for their upload",
         &[],
         |s, out| put(s, out, |it| it.waiting_bytes),
     ),
     gauges(
         "chronik_remote_lag_seconds",
-        "The longest time since a partition with such bytes was uploaded; up to `chronik.remote.upload.ms` is usual",
+        "The longest time for which a partition has had such bytes; up to `chronik.remote.upload.ms` is usual",
         &[],
         |s, out| {
             if let Some(it) = &s.store.remote {
-                let lag = std::time::Duration::from_millis(it.lag_ms);
+                let lag = Duration::from_millis(it.lag_ms);
                 out.put(&[], lag.as_secs_f64());
+            }
+        },
+    ),
+    gauges(
+        "chronik_remote_overdue_partitions",
+        "Partitions whose upload should have come by now",
+        &[],
+        |s, out| put(s, out, |it| it.overdue_partitions),
+    ),
+    gauges(
+        "chronik_remote_held_back_partitions",
+        "Partitions in which an open transaction holds the uploads back; at most 10",
+        &[],
+        |s, out| put(s, out, |it| it.held_back.len() as u64),
+    ),
+    gauges(
+        "chronik_remote_gaps",
+        "Partitions with offsets that are neither in the bucket nor on this disk; at most 10",
+        &[],
+        |s, out| put(s, out, |it| it.gaps.len() as u64),
+    ),
+    gauges(
+        "chronik_remote_local_bytes",
+        "Bytes of all tiered replicas on this disk, also of those that the node follows",
+        &[],
+        |s, out| put(s, out, |it| it.local_bytes),
+    ),
+    gauges(
+        "chronik_remote_disk_full_seconds",
+        "Time until this node refuses records for tiered topics; no series while the uploads keep up",
+        &[],
+        |s, out| {
+            if let Some(ms) = s.store.remote.as_ref().and_then(|it| it.full_in_ms) {
+                out.put(&[], Duration::from_millis(ms).as_secs_f64());
             }
         },
     ),
@@ -74,13 +112,13 @@ pub(super) const REMOTE: &[Family] = &[
     ),
     counters(
         "chronik_remote_written_bytes_total",
-        "Bytes that were sent to the store; Kafka's RemoteCopyBytesPerSec",
+        "Bytes that were sent to the store",
         &[],
         |s, out| put(s, out, |it| it.requests.written_bytes),
     ),
     counters(
         "chronik_remote_read_bytes_total",
-        "Bytes that came from the store, also to check uploads; Kafka's RemoteFetchBytesPerSec",
+        "Bytes that came from the store, also to check uploads",
         &[],
         |s, out| put(s, out, |it| it.requests.read_bytes),
     ),
@@ -90,10 +128,77 @@ pub(super) const REMOTE: &[Family] = &[
         &[],
         |s, out| put(s, out, |it| it.cache_bytes),
     ),
+    gauges(
+        "kafka_server_brokertopicmetrics_remotelogsizebytes",
+        "Bytes in the bucket, in total and by topic",
+        TOPIC,
+        |s, out| by_topic(s, out, |it| it.bucket_bytes),
+    ),
+    gauges(
+        "kafka_server_brokertopicmetrics_remotecopylagbytes",
+        "Bytes that wait for their upload, in total and by topic",
+        TOPIC,
+        |s, out| by_topic(s, out, |it| it.waiting_bytes),
+    ),
+    counters(
+        "kafka_server_brokertopicmetrics_remotecopyrequests_total",
+        "Objects that were sent to the store, in total and by topic",
+        TOPIC,
+        |s, out| by_topic(s, out, |it| it.copies),
+    ),
+    counters(
+        "kafka_server_brokertopicmetrics_remotecopybytes_total",
+        "Bytes of those objects, in total and by topic",
+        TOPIC,
+        |s, out| by_topic(s, out, |it| it.copied_bytes),
+    ),
+    counters(
+        "kafka_server_brokertopicmetrics_remotecopyerrors_total",
+        "Rounds of upload, compaction and deletion that have failed, in total and by topic",
+        TOPIC,
+        |s, out| by_topic(s, out, |it| it.copy_errors),
+    ),
+    counters(
+        "kafka_server_brokertopicmetrics_remotedeleterequests_total",
+        "Objects that leaders have deleted, in total and by topic",
+        TOPIC,
+        |s, out| by_topic(s, out, |it| it.deletions),
+    ),
+    counters(
+        "kafka_server_brokertopicmetrics_remotefetchrequests_total",
+        "Reads of a partition from the bucket, in total and by topic",
+        TOPIC,
+        |s, out| by_topic(s, out, |it| it.fetches),
+    ),
+    counters(
+        "kafka_server_brokertopicmetrics_remotefetchbytes_total",
+        "Bytes of batches that they have given, in total and by topic",
+        TOPIC,
+        |s, out| by_topic(s, out, |it| it.fetched_bytes),
+    ),
+    counters(
+        "kafka_server_brokertopicmetrics_remotefetcherrors_total",
+        "Reads from the bucket that have failed, in total and by topic",
+        TOPIC,
+        |s, out| by_topic(s, out, |it| it.fetch_errors),
+    ),
 ];
 
 fn put(scrape: &Scrape, out: &mut Series<'_>, value: fn(&RemoteStatus) -> u64) {
     if let Some(status) = &scrape.store.remote {
         out.put(&[], value(status));
+    }
+}
+
+fn by_topic(scrape: &Scrape, out: &mut Series<'_>, value: fn(&RemoteTopic) -> u64) {
+    if let Some(status) = &scrape.store.remote {
+        let all = status.topics.iter().map(|it| value(&it.1));
+        out.put(
+            &[],
+            all.fold(value(&status.deleted_topics), u64::saturating_add),
+        );
+        for (topic, figures) in &status.topics {
+            out.put(&[topic.as_str().into()], value(figures));
+        }
     }
 }

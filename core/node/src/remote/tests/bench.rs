@@ -14,7 +14,7 @@ use chronik_messages::{
     ShardInput, TierInput, TierNews,
 };
 use chronik_model::batch::{BatchBuilder, BatchSpec};
-use chronik_model::tier::{Heads, Recovery};
+use chronik_model::tier::{Heads, Piece, Recovery};
 use chronik_model::{Mono, Now, Offset, TopicPartition};
 use chronik_test_cluster::Cluster;
 use chronik_tier::ask::{Ask, Reply};
@@ -44,6 +44,8 @@ pub(super) struct Bench {
     pub(super) is_admitted: bool,
     /// The machine gets no new view.
     pub(super) lags: bool,
+    /// Each log is one closed segment without its index.
+    pub(super) lacks_indexes: bool,
     /// The most bytes of batches that were on their way to the store at once.
     pub(super) most_put_bytes: usize,
     /// By client: what its reads have given. A reader asks until it has all.
@@ -69,6 +71,7 @@ impl Bench {
             groups: Vec::new(),
             is_admitted: false,
             lags: false,
+            lacks_indexes: false,
             most_put_bytes: 0,
             readers: BTreeMap::new(),
             puts: BTreeMap::new(),
@@ -287,7 +290,18 @@ impl Bench {
                 };
                 self.tell(TierNews::Groups(leadership, Some(page)));
             }
-            TierInput::Space(_) | TierInput::Base(..) => {}
+            TierInput::TakeStock => {
+                let mut stock = chronik_messages::Stock::default();
+                for (partition, log) in &self.logs {
+                    let published = self.heads(*partition).and_then(|it| it.published);
+                    let uploaded = published.map_or(0, |it| it.end().0.unsigned_abs());
+                    let bytes = (log.len() as u64).saturating_sub(uploaded) << 10;
+                    *stock.waiting_bytes.entry(partition.topic_id).or_default() += bytes;
+                    stock.pinned_bytes += bytes;
+                }
+                self.tell(TierNews::Stock(ShardId(0), Box::new(stock)));
+            }
+            TierInput::Yield(_) | TierInput::Space(_) | TierInput::Base(..) => {}
         }
     }
 
@@ -318,13 +332,19 @@ impl Bench {
             min_lag_ms: 0,
             max_lag_ms: i64::MAX,
         });
+        let uncounted = (self.lacks_indexes && uploaded < end).then_some(Piece {
+            end,
+            bytes: 0,
+            newest_ms: 0,
+        });
         Facts {
             heads,
             is_admitted: false,
             wall_ms: self.time().wall_ms,
             local: Local {
                 stable_end: end,
-                waiting_bytes: end.since(uploaded).unsigned_abs() << 10,
+                waiting_bytes: uncounted.map_or(end.since(uploaded).unsigned_abs() << 10, |_| 0),
+                waiting: Vec::from_iter(uncounted),
                 ..Local::default()
             },
             settings: Settings {

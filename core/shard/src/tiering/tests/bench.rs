@@ -77,6 +77,7 @@ pub(super) struct Bench {
     /// How much the remote machine was told.
     pub(super) news: usize,
     pub(super) is_hurried: bool,
+    pub(super) stocks: Vec<chronik_messages::Stock>,
     pub(super) is_store_paused: bool,
     pub(super) is_disk_paused: bool,
     pub(super) is_controller_away: bool,
@@ -138,6 +139,7 @@ impl Bench {
             upload_ms: 3_600_000,
             news: 0,
             is_hurried: false,
+            stocks: Vec::new(),
             is_store_paused: false,
             is_disk_paused: false,
             is_controller_away: false,
@@ -282,6 +284,15 @@ impl Bench {
         let slot = replicas.slot_of(self.partition).unwrap();
         replicas.store.reset(slot, start, None);
         self.show_view();
+    }
+
+    /// Smaller than a topic may have them, until its settings change.
+    pub(super) fn set_segment_bytes(&mut self, node: usize, bytes: u64) {
+        let mut config = self.log(node).config;
+        config.segment_bytes = bytes;
+        let replicas = &mut self.nodes[node].shard.replicas;
+        let slot = replicas.slot_of(self.partition).unwrap();
+        replicas.store.configure(slot, config);
     }
 
     pub(super) fn produce_at(&mut self, times: &[i64]) {
@@ -492,8 +503,12 @@ impl Bench {
     }
 
     fn decide(&mut self, request: ControllerRequest) {
+        let topic_id = self.partition.topic_id;
+        let before = self.cluster.view.topic_config(topic_id).tiering;
         self.cluster.send(request);
+        let is_switched = before != self.cluster.view.topic_config(topic_id).tiering;
         self.show(&MetadataDelta {
+            topic_configs_changed: is_switched.then_some(topic_id).into_iter().collect(),
             heads_changed: [self.partition].into(),
             ..MetadataDelta::default()
         });
@@ -548,6 +563,7 @@ impl Bench {
             }
             TierNews::Resigned(ended) => drop(self.round.take_if(|it| it.1 == ended)),
             TierNews::Hurry(_) => self.is_hurried = true,
+            TierNews::Stock(_, stock) => self.stocks.push(*stock),
             TierNews::Groups(..) => panic!("nobody has asked for groups"),
             TierNews::Facts(_, facts) => {
                 if let Some((mut facts, (_, _, round))) = facts.zip(self.round.as_mut()) {

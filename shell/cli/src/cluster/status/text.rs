@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use chronik_client::plain;
 use chronik_model::calendar;
-use chronik_status::{ClusterStatus, NodeStatus, Verdict, Work};
+use chronik_status::{ClusterStatus, NodeStatus, Verdict, Work, span};
 use serde_json::json;
 
 use crate::output::Table;
@@ -223,13 +223,4 @@ fn age(status: &ClusterStatus, since_ms: Option<i64>) -> Option<String> {
     Some(span(
         status.at_ms.saturating_sub(since_ms?).max(0).unsigned_abs(),
     ))
-}
-
-fn span(ms: u64) -> String {
-    match ms / 1_000 {
-        seconds @ ..120 => format!("{seconds}s"),
-        seconds @ 120..7_200 => format!("{}m", seconds / 60),
-        seconds @ 7_200..172_800 => format!("{}h", seconds / 3_600),
-        seconds => format!("{}d", seconds / 86_400),
-    }
 }
