@@ -20,6 +20,7 @@ def values(bootstrap: str, topic: str, partitions: int) -> list[str]:
     return sorted(entry.value.decode() for entries in found for entry in entries)
 
 
+@pytest.mark.gate
 def test_records_leave_the_disk_and_are_read_back_after_a_kill(started, tmp_path):
     broker, records = started(tmp_path), orders(0, 3_000, 2_000)
     create_topic(broker.bootstrap, "orders", 2, TIERED)
