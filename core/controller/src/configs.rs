@@ -79,12 +79,12 @@ fn alter(
         ConfigTarget::Group(_) => context.validator.group(&altered),
     };
     together.map_err(|message| RequestError::new(ErrorCode::InvalidConfig, message))?;
-    let emptied = match target {
+    let of_tiering = match target {
         ConfigTarget::Topic(topic_id) => {
             let topic = context.image.topic(topic_id).expect("it was found");
             crate::tiers::switch::alter(context.image, topic, &altered)?
         }
-        ConfigTarget::Broker(_) | ConfigTarget::Group(_) => None,
+        ConfigTarget::Broker(_) | ConfigTarget::Group(_) => Vec::new(),
     };
     let sets = difference(&target, current, &altered);
     let anonymous = || Principal::ANONYMOUS.to_string();
@@ -107,7 +107,7 @@ fn alter(
     Ok(sets
         .into_iter()
         .map(MetadataRecord::ConfigSet)
-        .chain(emptied)
+        .chain(of_tiering)
         .chain(history)
         .collect())
 }
@@ -282,7 +282,11 @@ fn subtract(mut list: Vec<String>, removed: &[String]) -> String {
 }
 
 /// The records that turn `current` into `altered`.
-fn difference(target: &ConfigTarget, current: &ConfigMap, altered: &ConfigMap) -> Vec<ConfigSet> {
+pub(crate) fn difference(
+    target: &ConfigTarget,
+    current: &ConfigMap,
+    altered: &ConfigMap,
+) -> Vec<ConfigSet> {
     let removed = current
         .keys()
         .filter(|key| !altered.contains_key(*key))

@@ -103,6 +103,6 @@ pub use snapshot::{
     METADATA_SNAPSHOT_FORMAT_VERSION, SnapshotError, decode_snapshot, encode_snapshot,
     members_of_snapshot,
 };
-pub use tiers::{TierRecord, TierRequest};
+pub use tiers::{AttachRecord, Follow, TierRecord, TierRequest};
 pub use topics_create::{MAX_PARTITIONS_PER_REQUEST, MAX_PARTITIONS_PER_TOPIC};
 pub use turn::{Turn, TurnRequest, TurnStage};

@@ -2,19 +2,24 @@
 //!
 //! The rules are those of [`Heads::after`] and [`Catalogs::apply`].
 
+mod attached;
+mod leaving;
 mod recovery;
 pub(crate) mod switch;
 
 use bytes::Bytes;
 use chronik_model::codec::field::Field;
-use chronik_model::config::{TopicTiering, broker_key};
+use chronik_model::config::broker_key;
 use chronik_model::rng::Rng;
 use chronik_model::tier::{
-    CatalogChange, Catalogs, Commit, Head, HeadChange, Heads, Recovery, Refusal,
+    Attach, CatalogChange, Catalogs, Commit, Head, HeadChange, Heads, Holding, Holdings, Leaving,
+    Recovery, Refusal, ReturnStep,
 };
 use chronik_model::{ErrorCode, Form, Level, NodeId, Offset, TopicId, TopicPartition, fields};
 use imbl::OrdMap;
 
+pub use self::attached::{AttachRecord, Follow};
+use self::leaving::Leavers;
 use crate::codec::Writer;
 use crate::controller::{Context, Outcome};
 use crate::delta::MetadataDelta;
@@ -62,6 +67,26 @@ pub enum TierRequest {
     },
     /// A step of `remote recover`. Its errors are no [`Refusal`]s.
     Recover(Recovery),
+    /// `remote attach`. Its errors are none either.
+    Attach(Attach),
+    /// The controller's node brings an attached topic to its source's newest catalog.
+    Follow(Follow),
+    /// A step of `remote return`. Nor are its errors.
+    Return {
+        /// The topic.
+        topic_id: TopicId,
+        /// The step.
+        step: ReturnStep,
+    },
+    /// A replica of a topic that leaves its bucket says what it has.
+    Holds {
+        /// The partition.
+        partition: TopicPartition,
+        /// See [`Leaving::since`].
+        since: Offset,
+        /// Who has what.
+        holding: Holding,
+    },
 }
 
 /// One change of what is kept for tiered storage. Level 1.
@@ -89,6 +114,22 @@ pub enum TierRecord {
     Emptied(TopicId),
     /// The partition has no heads any more.
     Forgotten(TopicPartition),
+    /// A topic reads the bucket of another cluster.
+    Attach(AttachRecord),
+    /// A topic begins to leave its bucket, or that is over. The reports of its replicas are forgotten.
+    Leaving {
+        /// The topic.
+        topic_id: TopicId,
+        /// Its new state.
+        leaving: Option<Leaving>,
+    },
+    /// All reports of a partition whose topic leaves its bucket.
+    Holdings {
+        /// The partition.
+        partition: TopicPartition,
+        /// The reports.
+        holdings: Holdings,
+    },
 }
 
 fields!(enum TierRequest {
@@ -97,6 +138,10 @@ fields!(enum TierRequest {
     2 => Purged(topic_id),
     3 => Swept { partition, revision },
     4 => Recover(step),
+    5 => Return { topic_id, step },
+    6 => Holds { partition, since, holding },
+    10 => Attach(attach),
+    11 => Follow(follow),
 });
 fields!(enum TierRecord {
     0 => Heads { partition, heads },
@@ -105,6 +150,9 @@ fields!(enum TierRecord {
     3 => Deleted { topic_id, at },
     4 => Emptied(topic_id),
     5 => Forgotten(partition),
+    6 => Leaving { topic_id, leaving },
+    7 => Holdings { partition, holdings },
+    10 => Attach(record),
 });
 
 /// The part of an image for tiered storage. It lies beside the topics, so that a commit copies no list of partitions.
@@ -114,6 +162,8 @@ pub(crate) struct Tiers {
     catalogs: Catalogs,
     published_below: Offset,
     deleted: OrdMap<TopicId, Offset>,
+    attached: attached::Attached,
+    leavers: Leavers,
 }
 
 impl MetadataImage {
@@ -203,6 +253,14 @@ impl MetadataImage {
                 delta.heads_changed.insert(*partition);
                 return Ok(());
             }
+            TierRecord::Leaving { topic_id, leaving } => {
+                return self.replay_leaving(*topic_id, *leaving, delta);
+            }
+            TierRecord::Holdings {
+                partition,
+                holdings,
+            } => return self.replay_holdings(*partition, holdings, delta),
+            TierRecord::Attach(record) => return self.replay_attach(record, delta),
             TierRecord::Catalogs(catalogs) => self.tiers.catalogs = catalogs.clone(),
             TierRecord::Published(as_of) => self.tiers.publish(*as_of, delta),
             TierRecord::Deleted { topic_id, at } => {
@@ -241,10 +299,14 @@ impl Tiers {
             .chain(published.map(TierRecord::Published))
             .chain(heads)
             .chain(deleted)
+            .chain(self.attached.records())
+            .chain(self.leavers.records())
     }
 
     /// The topic is deleted by the entry at `at`.
     pub(crate) fn bury(&mut self, topic: &TopicImage, at: Offset, delta: &mut MetadataDelta) {
+        self.leavers.forget(topic);
+        self.attached.forget(topic, delta);
         for partition in topic.identities() {
             if self.heads.remove(&partition).is_some() {
                 self.deleted.insert(topic.id, at);
@@ -313,6 +375,21 @@ pub(crate) fn decide(
     let decided = allowed.and_then(|()| {
         if let TierRequest::Recover(step) = request {
             return recovery::decide(context, rng, step, at);
+        } else if let TierRequest::Attach(attach) = request {
+            return attached::attach(context, rng, attach);
+        } else if let TierRequest::Follow(follow) = request {
+            return attached::follow(context, rng, follow);
+        }
+        if let TierRequest::Return { topic_id, step } = request {
+            return leaving::step(context.image, *topic_id, *step);
+        }
+        if let TierRequest::Holds {
+            partition,
+            since,
+            holding,
+        } = request
+        {
+            return leaving::report(context.image, *partition, *since, holding);
         }
         let records = records_of(context, request, at).map_err(|refusal| {
             let known = REFUSALS.iter().find(|(known, _)| *known == refusal);
@@ -356,6 +433,12 @@ fn records_of(
             {
                 return Err(Refusal::Overtaken);
             }
+            // Replicas download by the head that a leaving topic has.
+            let is_leaving = image.leaving(partition.topic_id).is_some();
+            if matches!(commit.change, HeadChange::Next(head) if is_leaving && head.root.is_some())
+            {
+                return Err(Refusal::Overtaken);
+            }
             let heads = Box::new(Heads::after(
                 image.heads(partition),
                 leadership,
@@ -395,12 +478,18 @@ fn records_of(
             }
             Ok(vec![TierRecord::Forgotten(partition)])
         }
-        TierRequest::Recover(_) => unreachable!("it has errors of its own"),
+        TierRequest::Recover(_)
+        | TierRequest::Attach(_)
+        | TierRequest::Follow(_)
+        | TierRequest::Return { .. }
+        | TierRequest::Holds { .. } => {
+            unreachable!("it has errors of its own")
+        }
     }
 }
 
 /// A mirror may cut the logs of its topics, which no head allows.
 fn is_tiered(image: &MetadataImage, partition: TopicPartition) -> bool {
     let topic = image.topic(partition.topic_id);
-    topic.is_some_and(|it| TopicTiering::is_on(&it.configs) && !it.is_mirrored())
+    topic.is_some_and(|it| image.is_tiered(it) && !it.is_mirrored())
 }

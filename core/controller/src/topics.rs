@@ -94,7 +94,7 @@ pub(crate) fn create_partitions(
             let message = format!("topic {} is named more than once", topic.name);
             Err(RequestError::new(ErrorCode::InvalidRequest, message))
         } else {
-            check_not_mirrored(context, &topic.name)
+            check_own(context, &topic.name)
                 .and_then(|()| add_partitions(context, rng, topic, partitions))
         };
         let result = added.map(|added| {
@@ -111,8 +111,12 @@ pub(crate) fn create_partitions(
     }
 }
 
-fn check_not_mirrored(context: &Context<'_>, name: &str) -> Result<(), RequestError> {
+fn check_own(context: &Context<'_>, name: &str) -> Result<(), RequestError> {
     let topic = context.image.topic_by_name(name);
+    if topic.is_some_and(|it| context.image.attachment(it.id).is_some()) {
+        let message = format!("topic {name} is attached: add partitions at its source");
+        return Err(RequestError::new(ErrorCode::PolicyViolation, message));
+    }
     if !topic.is_some_and(|it| it.is_mirrored()) {
         return Ok(());
     }

@@ -286,7 +286,10 @@ pub(crate) fn check_partition_limit(partitions: i32) -> Result<(), RequestError>
     Ok(())
 }
 
-fn check_configs(context: &Context<'_>, topic: &NewTopic) -> Result<ConfigMap, RequestError> {
+pub(crate) fn check_configs(
+    context: &Context<'_>,
+    topic: &NewTopic,
+) -> Result<ConfigMap, RequestError> {
     let invalid = |message| RequestError::new(ErrorCode::InvalidConfig, message);
     let mut configs = ConfigMap::new();
     for (key, value) in &topic.configs {

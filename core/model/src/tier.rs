@@ -8,11 +8,15 @@
 //!
 //! A head is *committed* once the controller has it, and *published* once a catalog in the bucket has it.
 
+mod attach;
 mod catalogs;
+mod leaving;
 mod recovery;
 
+pub use self::attach::{Attach, AttachedTopic, Attachment, Source};
 pub use self::catalogs::{CatalogChange, CatalogToken, Catalogs};
-pub use self::recovery::{CatalogTopic, Recovery};
+pub use self::leaving::{Holding, Holdings, Keep, Leaving, ReturnStep};
+pub use self::recovery::{CatalogPartitions, CatalogTopic, Recovery};
 use crate::{LeaderEpoch, NodeId, Offset, fields, mutant};
 
 /// Orders the objects of one partition by when they were begun.

@@ -37,5 +37,5 @@ pub use directory::Directory;
 pub use founding::Rescue;
 pub use obstacle::Obstacle;
 pub use peers::{Peers, PeersConfig, PeersOutput};
-pub use remote::{Remote, RemoteConfig, RemoteOutput};
+pub use remote::{Remote, RemoteConfig, RemoteOutput, unlisted_source};
 pub use start::{Start, StartError, Started, seed};

@@ -17,6 +17,10 @@ impl Shard {
         let mut round = self.reads.begin(now.mono, &mut fetch);
         let fetch = round.fetch;
         for part in &fetch.parts {
+            if fetch.replica.is_none() && self.replicas.is_attached(part.partition) {
+                self.read_attached(&mut round, part, out);
+                continue;
+            }
             let mut fetched = FetchedPart::empty(part.part, ErrorCode::None);
             let bound = self.prepare(now, part, fetch, &mut fetched, out);
             let replicas = &mut self.replicas;

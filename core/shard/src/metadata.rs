@@ -59,6 +59,7 @@ impl Shard {
             }
         }
         self.follow_heads(now, delta, out);
+        self.follow_attached(delta, out);
         if all_configs {
             self.maintenance
                 .follow_settings(now.mono, &self.config, &mut self.replicas);

@@ -80,8 +80,12 @@ impl Shard {
             end = end.filter(|_| self.replicas.view().leads(topic, partition.partition));
         }
         if let Some(end) = end {
+            let why = match topic.is_mirrored() || end > Offset::ZERO {
+                true => "for its mirror",
+                false => "as its source or bucket replaces it",
+            };
             out.notes.push(format!(
-                "{}: cut from offset {} to {end} for its mirror",
+                "{}: cut from offset {} to {end} {why}",
                 log.directory, log.log_end
             ));
             self.resign(partition, ErrorCode::NotLeaderOrFollower, out);

@@ -19,7 +19,7 @@ use super::tiering::Across;
 use super::{Shard, ShardOutputs};
 
 /// ListOffsets' names for special places (KIP-734, KIP-405, KIP-1005).
-const LATEST: i64 = -1;
+pub(super) const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
 pub(super) const MAX_TIMESTAMP: i64 = -3;
 pub(super) const EARLIEST_LOCAL: i64 = -4;
@@ -75,6 +75,10 @@ impl Shard {
         op: PartitionOp,
         out: &mut ShardOutputs,
     ) {
+        let is_attached = self.replicas.is_attached(partition);
+        if is_attached && self.operate_attached(now.mono, (asker, partition), &op, out) {
+            return;
+        }
         if let PartitionOp::WriteMarker(sent) = &op {
             return self.write_marker(now, asker, partition, sent, out);
         }

@@ -307,12 +307,14 @@ impl Shard {
         let rows = self.replicas.held().map(|(partition, slot)| {
             let topic = self.replicas.view().image.topic(partition.topic_id);
             let log = self.replicas.held_log(slot);
+            let attached = self.replicas.view().image.attached_head(partition);
+            let end = attached.map(|head| head.end());
             PartitionStatus {
                 topic: topic.expect("a replica goes with its topic").name.clone(),
                 partition: partition.partition.0,
-                log_start: log.log_start,
-                log_end: log.log_end,
-                high_watermark: self.replicas.committed_end(slot),
+                log_start: attached.map_or(log.log_start, |head| head.start),
+                log_end: end.unwrap_or(log.log_end),
+                high_watermark: end.unwrap_or_else(|| self.replicas.committed_end(slot)),
                 bytes: log.segments.iter().map(|segment| segment.bytes).sum(),
                 segments: log.segments.len(),
                 failed: log.failed.is_some(),

@@ -1,4 +1,4 @@
-//! Writing the committed offsets of one coordinator's groups. A reader takes the highest epoch of each partition that is whole.
+//! Writing the committed offsets of one coordinator's groups. A reader takes the newest object of each partition that is whole.
 
 use chronik_model::codec::field::Field;
 use chronik_model::{LeaderEpoch, PartitionIndex};

@@ -1,6 +1,6 @@
 //! Jobs that only read the bucket: for the start of a node, a new leader, and the commands that verify and recover.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_model::tier::{Catalogs, Head, Refusal};
@@ -35,40 +35,64 @@ pub fn admission(catalogs: Catalogs, patience: Patience) -> Job<Result<(), Failu
 #[must_use]
 pub fn newest_catalog(patience: Patience) -> Job<Result<(Catalog, Vec<String>), Failure>> {
     Job::new(patience, async move |io| {
-        let mut damaged = Vec::new();
-        for (number, bytes) in list_catalogs(&io).await? {
-            match read_catalog(&io, number, bytes).await {
-                Err(Failure::Damaged(name, FormatError::Checksum)) => damaged.push(name),
-                result => return result.map(|catalog| (catalog, damaged)),
-            }
-        }
-        Err(Failure::NoCatalog)
+        first_whole(&io, list_catalogs(&io).await?).await
     })
 }
 
-/// Each object with offsets of groups, or why it can not be read.
+/// The same, but `None` if the newest catalog has the number `known`. That takes one request.
+#[must_use]
+pub fn other_catalog(
+    known: Option<u64>,
+    patience: Patience,
+) -> Job<Result<Option<(Catalog, Vec<String>)>, Failure>> {
+    Job::new(patience, async move |io| {
+        let listed = list_catalogs(&io).await?;
+        if listed.first().is_some_and(|it| Some(it.0) == known) {
+            return Ok(None);
+        }
+        first_whole(&io, listed).await.map(Some)
+    })
+}
+
+async fn first_whole(io: &Io, listed: Vec<(u64, u64)>) -> Result<(Catalog, Vec<String>), Failure> {
+    let mut damaged = Vec::new();
+    for (number, bytes) in listed {
+        match read_catalog(io, number, bytes).await {
+            Err(Failure::Damaged(name, FormatError::Checksum)) => damaged.push(name),
+            result => return result.map(|catalog| (catalog, damaged)),
+        }
+    }
+    Err(Failure::NoCatalog)
+}
+
+/// The newest offsets that are whole of each partition of `__consumer_offsets`, and why other objects can not be read. An older
+/// object may have groups that are deleted. Leader epochs do not tell which is older: a copy of the cluster may have had higher ones.
 #[must_use]
 pub fn group_offsets(
     patience: Patience,
 ) -> Job<Result<Vec<Result<GroupOffsets, Failure>>, Failure>> {
     Job::new(patience, async move |io| {
-        let (mut found, mut after) = (Vec::new(), String::new());
+        let mut newest = BTreeMap::<_, GroupOffsets>::new();
+        let (mut failures, mut after) = (Vec::new(), String::new());
         loop {
             let listed = io.list(name::GROUPS, &after, LISTED_GROUPS).await?;
-            for it in listed
-                .iter()
-                .filter(|it| name::groups_writer(&it.name).is_some())
-            {
+            let writers = listed.iter().map(|it| (it, name::groups_writer(&it.name)));
+            for (it, partition) in writers.filter_map(|(it, writer)| Some((it, writer?.0))) {
                 // Its coordinator may have replaced it by a larger one since the listing.
                 let all = 0..MAX_SEALED_BYTES.into();
-                found.push(
-                    io.get(&it.name, all, |bytes| GroupOffsets::open(&bytes))
-                        .await,
-                );
+                let known_ms = newest.get(&partition).map(|it| it.written_ms);
+                let open = |bytes| GroupOffsets::open(&bytes);
+                match io.get(&it.name, all, open).await {
+                    Ok(offsets) if Some(offsets.written_ms) < known_ms => {}
+                    Ok(offsets) => drop(newest.insert(partition, offsets)),
+                    Err(failure) => failures.push(Err(failure)),
+                }
             }
             match listed.last() {
                 Some(last) if listed.len() == LISTED_GROUPS => after.clone_from(&last.name),
-                Some(_) | None => return Ok(found),
+                Some(_) | None => {
+                    return Ok(newest.into_values().map(Ok).chain(failures).collect());
+                }
             }
         }
     })

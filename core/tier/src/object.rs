@@ -136,7 +136,24 @@ impl Patience {
     }
 }
 
+impl ObjectRequest {
+    /// The answer of a host that has no store for it.
+    #[must_use]
+    pub fn denied(&self, why: &str) -> ObjectDone {
+        ObjectDone {
+            token: self.token,
+            result: Err(ObjectError::Denied(why.to_owned())),
+        }
+    }
+}
+
 impl ObjectOp {
+    /// Whether it leaves the bucket as it is.
+    #[must_use]
+    pub const fn only_reads(&self) -> bool {
+        matches!(self, Self::Get { .. } | Self::List { .. })
+    }
+
     /// The name of its object, or the prefix of a listing.
     #[must_use]
     pub fn name(&self) -> &str {

@@ -5,8 +5,8 @@ mod bucket;
 mod groups;
 mod plan;
 mod recover;
-mod sending;
 mod returning;
+mod sending;
 mod status;
 mod verify;
 

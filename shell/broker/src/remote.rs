@@ -205,7 +205,11 @@ impl Host {
     }
 
     fn look(&mut self, now: Mono) {
-        if !self.hub.view().is_some_and(|it| it.image.uses_bucket() || it.image.has_attachments()) {
+        if !self
+            .hub
+            .view()
+            .is_some_and(|it| it.image.uses_bucket() || it.image.has_attachments())
+        {
             return self.look_at = None;
         }
         self.look_at = Some(now + LOOK_INTERVAL);
@@ -227,9 +231,9 @@ impl Host {
 
 fn settings(config: &BucketConfig) -> Settings {
     Settings {
-            url: config.url.clone(),
-            prefix: config.prefix.clone(),
+        url: config.url.clone(),
+        prefix: config.prefix.clone(),
         storage: config.storage.clone(),
         may_ask_platform: config.may_ask_platform,
-        }
+    }
 }

@@ -151,7 +151,8 @@ fn serve(
         let stores = stores.map_err(|problem| Failure::new(Failure::CONFIG, problem))?;
         let logins = logins::load(config)?;
         own_rights::check(config, &stores)?;
-        let bucket = open_bucket(config)?;
+        let bucket = Bucket::with_attachable(open_bucket(config)?, &config.attachable);
+        let bucket = bucket.map_err(|problem| Failure::new(Failure::CONFIG, problem))?;
         let directory = DataDirectory::open(config)?;
         Ok((stores, logins, bucket, directory, listeners::bind(config)?))
     };

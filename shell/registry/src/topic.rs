@@ -138,6 +138,8 @@ impl Log for Topic {
             let config = view.topic_config(topic.id);
             if topic.is_mirrored() {
                 Some(format!("A mirror fills the topic {name}: write to the registry of its source, or promote the topic"))
+            } else if view.image.attachment(topic.id).is_some() {
+                Some(format!("The topic {name} is attached to the bucket of another cluster: write to the registry there"))
             } else if topic.is_fenced {
                 Some(format!("The topic {name} has moved to another cluster: write to the registry there"))
             } else if topic.partitions.len() != 1 {

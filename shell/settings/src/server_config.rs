@@ -52,6 +52,8 @@ pub struct ServerConfig {
     pub mirror_config_dir: Option<PathBuf>,
     /// The bucket of tiered storage, if there is one.
     pub bucket: Option<crate::BucketConfig>,
+    /// `chronik.remote.attach.urls`, in its order.
+    pub attachable: Vec<crate::BucketConfig>,
     /// How long a graceful stop may take.
     pub shutdown_timeout: Duration,
     /// `chronik.removed.exit.enable`.

@@ -288,9 +288,14 @@ impl Changes<'_> {
             }
             return invalid(format!("topic {name} follows mirror {}", known.mirror));
         }
-        if chronik_model::config::TopicTiering::is_on(&topic.configs) {
+        if self.context.image.is_tiered(topic) {
             return invalid(format!(
                 "topic {name} is tiered: delete it, and the mirror copies it anew"
+            ));
+        }
+        if self.draft.image().attachment(topic_id).is_some() {
+            return invalid(format!(
+                "topic {name} is attached to a bucket: delete it, and the mirror copies it anew"
             ));
         }
         // Its logs pass over the transactions of restored epochs. Only a copy of this topic has none there.

@@ -1,5 +1,9 @@
 //! Heads and catalogs in the metadata.
 
+mod attached;
+mod leaving;
+mod mending;
+
 use chronik_model::tier::{
     CatalogChange, CatalogToken, CatalogTopic, Commit, Head, HeadChange, Heads, Link, ObjectId,
     Recovery, Refusal,
@@ -293,6 +297,13 @@ fn switching_off_empties_the_heads_and_they_go_once_that_is_published_and_swept(
     let off = [(KEY, "false"), ("remote.log.delete.on.disable", "true")];
     assert!(set(&mut bench.node, topic(), &off[..1]).contains("give up the records"));
     assert!(set(&mut bench.node, topic(), &off).ends_with("ok"));
+    assert_eq!(bench.heads().committed, head);
+    let frozen = HeadChange::Next(Head {
+        revision: 2,
+        ..head
+    });
+    assert_eq!(bench.commit(frozen), Err(Refusal::Overtaken));
+    bench.report_until_left();
     let emptied = bench.heads().committed;
     assert!(!emptied.has_records());
     assert_eq!((emptied.root, emptied.floor), (None, head.floor));
@@ -386,8 +397,6 @@ fn a_recovery_takes_nothing_that_no_catalog_has() {
     );
     check(changed("new", new, |it| it.partitions[0].0.0 = 6), "epochs");
     check(changed("events", known, |it| it.configs.clear()), "=false");
-    let double = |it: &mut CatalogTopic| it.partitions.push(it.partitions[0]);
-    check(changed("events", known, double), "2 partitions first");
     let deletion = crate::encode_batch(&[MetadataRecord::TopicDeleted { topic_id: known }]);
     check(Recovery::Records(vec![deletion]), "no such record");
     check(Recovery::Records(vec![vec![9; 9].into()]), "damaged");

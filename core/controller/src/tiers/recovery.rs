@@ -5,21 +5,26 @@
 use bytes::Bytes;
 use chronik_model::config::TopicTiering;
 use chronik_model::rng::Rng;
-use chronik_model::tier::{CatalogToken, CatalogTopic, Catalogs, Head, Heads, Recovery};
-use chronik_model::{ErrorCode, LeaderEpoch, Offset, TopicId};
+use chronik_model::tier::{
+    CatalogPartitions, CatalogToken, CatalogTopic, Catalogs, Head, Heads, Recovery,
+};
+use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
 use super::TierRecord;
+use crate::configs::difference;
 use crate::controller::Context;
 use crate::failover::draft::Draft;
 use crate::image::{MetadataImage, TopicImage};
+use crate::mirrors::{LogCut, MirrorRecord};
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord, decode_batch};
-use crate::request::{NewTopic, RequestError};
-use crate::topics_create::create_topic;
+use crate::request::{NewPartitions, NewTopic, RequestError};
+use crate::topics::add_partitions;
+use crate::topics_create::{check_configs, create_topic};
 
 /// Leader epochs of a catalog lie below this one, so that they have room to rise.
-const MAX_EPOCH: i32 = i32::MAX / 2;
+pub(super) const MAX_EPOCH: i32 = i32::MAX / 2;
 
-type Decided<T = Vec<MetadataRecord>> = Result<T, RequestError>;
+pub(super) type Decided<T = Vec<MetadataRecord>> = Result<T, RequestError>;
 
 /// `at` is where the records will be.
 pub(super) fn decide(context: &Context<'_>, rng: &mut Rng, step: &Recovery, at: Offset) -> Decided {
@@ -43,6 +48,11 @@ pub(super) fn decide(context: &Context<'_>, rng: &mut Rng, step: &Recovery, at: 
         _ if !catalogs.is_stopped => invalid("no recovery is under way".to_owned()),
         Recovery::Records(entries) => records(context, entries),
         Recovery::Topic(topic) => take_topic(context, rng, topic, at),
+        Recovery::Partitions(partitions) => {
+            let mut draft = Draft::on(context.image);
+            take_partitions(context, rng, &mut draft, partitions, at)?;
+            Ok(draft.into_records())
+        }
         Recovery::Finish {
             number,
             token,
@@ -89,13 +99,11 @@ fn records(context: &Context<'_>, entries: &[Bytes]) -> Decided {
 }
 
 fn take_topic(context: &Context<'_>, rng: &mut Rng, wanted: &CatalogTopic, at: Offset) -> Decided {
-    let image = context.image;
-    check_epochs(wanted)?;
-    let mut draft = Draft::on(image);
-    let topic_id = match image.topic_by_name(&wanted.name) {
+    let mut draft = Draft::on(context.image);
+    let topic_id = match context.image.topic_by_name(&wanted.name) {
         // Any client may have caused an internal topic by now. It only needs the epochs, which name the groups' objects.
         Some(topic) if topic.id == wanted.id || topic.name.is_internal() => {
-            check_fit(topic, wanted)?;
+            take_settings(context, topic, wanted, &mut draft)?;
             topic.id
         }
         Some(_) => {
@@ -107,58 +115,156 @@ fn take_topic(context: &Context<'_>, rng: &mut Rng, wanted: &CatalogTopic, at: O
         }
         None => create(context, rng, wanted, &mut draft)?,
     };
-    let topic = draft.image().topic(topic_id).expect("it is there by now");
-    let partitions = Vec::from_iter(topic.identities());
-    for (partition, (epoch, head)) in partitions.into_iter().zip(&wanted.partitions) {
-        draft.change(partition, |state, _| {
-            let highest = state.leader_epoch.max(*epoch);
-            state.leader_epoch = LeaderEpoch(highest.0.saturating_add(1));
-        });
-        let Some(head) = head else { continue };
-        // Replicas have deleted what is below the start that they know.
-        let known = image.heads(partition).map(|it| it.committed.start);
-        let start = known.map_or(head.start, |known| known.max(head.start));
-        let heads = Box::new(Heads {
-            committed: Head { start, ..*head },
-            committed_at: at,
-            published: None,
-        });
-        draft.add(MetadataRecord::Tier(TierRecord::Heads { partition, heads }));
-    }
+    let partitions = CatalogPartitions {
+        topic_id,
+        first: PartitionIndex(0),
+        partitions: wanted.partitions.clone(),
+        replaced: Vec::new(),
+    };
+    take_partitions(context, rng, &mut draft, &partitions, at)?;
     Ok(draft.into_records())
 }
 
-fn check_epochs(wanted: &CatalogTopic) -> Decided<()> {
+/// A tiered topic gets the settings of the catalog. An older, shorter retention would delete what the bucket has.
+fn take_settings(
+    context: &Context<'_>,
+    topic: &TopicImage,
+    wanted: &CatalogTopic,
+    draft: &mut Draft,
+) -> Decided<()> {
+    let (name, key) = (&topic.name, TopicTiering::KEY);
+    if !TopicTiering::is_on(&wanted.configs.iter().cloned().collect()) {
+        // Its heads are empty, and would cut the log of a tiered topic.
+        let has_heads = wanted.partitions.iter().any(|it| it.1.is_some());
+        if has_heads && context.image.is_tiered(topic) {
+            return invalid(format!(
+                "in the bucket, topic {name} has {key}=false: make it so here first"
+            ));
+        }
+        return Ok(());
+    }
+    if topic.is_mirrored() || topic.name.is_internal() {
+        return invalid(format!(
+            "topic {name} is tiered in the bucket, and here it is internal or follows a mirror"
+        ));
+    }
+    // What its replicas have reported was about other heads.
+    if context.image.leaving(topic.id).is_some() {
+        draft.add(super::leaving::cancel(topic));
+    }
+    let configs = check_configs(context, &new_topic(wanted))?;
+    for set in difference(&ConfigTarget::Topic(topic.id), &topic.configs, &configs) {
+        draft.add(MetadataRecord::ConfigSet(set));
+    }
+    Ok(())
+}
+
+fn take_partitions(
+    context: &Context<'_>,
+    rng: &mut Rng,
+    draft: &mut Draft,
+    wanted: &CatalogPartitions,
+    at: Offset,
+) -> Decided<()> {
+    let (topic_id, first) = (wanted.topic_id, wanted.first.0);
+    let Some(topic) = draft.image().topic(topic_id) else {
+        return invalid(format!("there is no topic with the id {topic_id}"));
+    };
+    let is_tiered = TopicTiering::is_on(&topic.configs) && !topic.is_mirrored();
     let fits = |(epoch, head): &(LeaderEpoch, Option<Head>)| {
         let is_written_before = |it: Head| it.floor.epoch.max(it.last_epoch) <= *epoch;
         (0..MAX_EPOCH).contains(&epoch.0) && head.is_none_or(is_written_before)
     };
-    if wanted.partitions.iter().all(fits) {
-        return Ok(());
-    }
-    let name = &wanted.name;
-    invalid(format!("topic {name} has impossible leader epochs"))
-}
-
-/// Whether a topic that exists can take the heads of `wanted`.
-fn check_fit(topic: &TopicImage, wanted: &CatalogTopic) -> Decided<()> {
-    let name = &topic.name;
-    let Some(last) = wanted.partitions.iter().rposition(|it| it.1.is_some()) else {
-        return Ok(());
-    };
-    if last >= topic.partitions.len() {
-        let count = wanted.partitions.len();
-        return invalid(format!("give topic {name} {count} partitions first"));
-    }
-    // The heads of a topic that is not tiered are swept, and empty heads would cut the log of one that is.
-    let is_tiered = TopicTiering::is_on(&wanted.configs.iter().cloned().collect());
-    if TopicTiering::is_on(&topic.configs) != is_tiered || topic.is_mirrored() {
-        let key = TopicTiering::KEY;
+    let is_attached = draft.image().attachment(topic_id).is_some();
+    if first < 0 || is_attached || !wanted.partitions.iter().all(fits) {
+        let name = &topic.name;
         return invalid(format!(
-            "in the bucket, topic {name} has {key}={is_tiered} and no mirror: make it so here first"
+            "topic {name} has impossible leader epochs or heads"
         ));
     }
+    if !topic.name.is_internal() {
+        let count = i32::try_from(wanted.partitions.len()).unwrap_or(i32::MAX);
+        grow(context, rng, draft, topic_id, first.saturating_add(count))?;
+    }
+    for (index, (epoch, head)) in (first..i32::MAX).zip(&wanted.partitions) {
+        let partition = TopicPartition {
+            topic_id,
+            partition: PartitionIndex(index),
+        };
+        let Some(state) = draft.image().partition(partition) else {
+            break;
+        };
+        let leader_epoch = LeaderEpoch(state.leader_epoch.max(*epoch).0.saturating_add(1));
+        draft.change(partition, |state, _| state.leader_epoch = leader_epoch);
+        if let Some(head) = head {
+            let is_replaced = is_tiered && wanted.replaced.contains(&partition.partition);
+            let cut_in = is_replaced.then_some(leader_epoch);
+            take_head(draft, partition, *head, cut_in, at);
+        }
+    }
     Ok(())
+}
+
+/// With `cut_in` every replica gives up its log. A copy of a cluster writes other records under the same leader epochs, which
+/// no follower would notice.
+fn take_head(
+    draft: &mut Draft,
+    partition: TopicPartition,
+    mut head: Head,
+    cut_in: Option<LeaderEpoch>,
+    at: Offset,
+) {
+    if let Some(leader_epoch) = cut_in {
+        let end = Offset::ZERO;
+        let cut = LogCut { leader_epoch, end };
+        draft.add(MetadataRecord::Mirror(MirrorRecord::Cut { partition, cut }));
+    } else if let Some(known) = draft.image().heads(partition) {
+        // Replicas have deleted what is below the start that they know.
+        head.start = head.start.max(known.committed.start);
+    }
+    let heads = Box::new(Heads {
+        committed: head,
+        committed_at: at,
+        published: None,
+    });
+    draft.add(MetadataRecord::Tier(TierRecord::Heads { partition, heads }));
+}
+
+/// Adds partitions to a topic of the draft that has fewer than `new_total`.
+pub(super) fn grow(
+    context: &Context<'_>,
+    rng: &mut Rng,
+    draft: &mut Draft,
+    topic_id: TopicId,
+    new_total: i32,
+) -> Decided<()> {
+    let image = draft.image();
+    let topic = image.topic(topic_id).expect("the caller has found it");
+    if usize::try_from(new_total).unwrap_or(0) <= topic.partitions.len() {
+        return Ok(());
+    }
+    let request = NewPartitions {
+        name: topic.name.to_string(),
+        new_total,
+        assignments: None,
+    };
+    let context = Context { image, ..*context };
+    let records = Vec::from_iter(add_partitions(&context, rng, &request, 0)?);
+    for record in records {
+        draft.add(record);
+    }
+    Ok(())
+}
+
+fn new_topic(wanted: &CatalogTopic) -> NewTopic {
+    let configs = wanted.configs.iter().cloned();
+    NewTopic {
+        name: wanted.name.clone(),
+        partitions: i32::try_from(wanted.partitions.len()).unwrap_or(i32::MAX),
+        replication_factor: wanted.replication_factor,
+        assignments: Vec::new(),
+        configs: configs.map(|(key, value)| (key, Some(value))).collect(),
+    }
 }
 
 fn create(
@@ -168,19 +274,13 @@ fn create(
     draft: &mut Draft,
 ) -> Decided<TopicId> {
     if wanted.id == TopicId::ZERO || context.image.has_had_topic_id(wanted.id) {
-        return invalid(format!(
+        let message = format!(
             "this cluster has had a topic with the id of {}: recover into a new cluster",
             wanted.name
-        ));
+        );
+        return Err(RequestError::new(ErrorCode::DuplicateResource, message));
     }
-    let configs = wanted.configs.iter().cloned();
-    let topic = NewTopic {
-        name: wanted.name.clone(),
-        partitions: i32::try_from(wanted.partitions.len()).unwrap_or(i32::MAX),
-        replication_factor: wanted.replication_factor,
-        assignments: Vec::new(),
-        configs: configs.map(|(key, value)| (key, Some(value))).collect(),
-    };
+    let topic = new_topic(wanted);
     for mut record in create_topic(context, rng, &topic)?.1 {
         if let MetadataRecord::PartitionCreated(partition) = &mut record {
             partition.topic_id = wanted.id;
@@ -219,6 +319,6 @@ fn finish(
     records.map(MetadataRecord::Tier).collect()
 }
 
-fn invalid<T>(message: String) -> Decided<T> {
+pub(super) fn invalid<T>(message: String) -> Decided<T> {
     Err(RequestError::new(ErrorCode::InvalidRequest, message))
 }

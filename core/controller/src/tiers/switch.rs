@@ -1,12 +1,13 @@
 //! Switching the tiering of a topic on and off.
 //!
-//! The entry that switches it off also empties its heads. Their leaders sweep once that is published, and then the heads are
+//! A topic that is switched off [leaves](super::leaving) its bucket, which ends with emptied heads. Their leaders sweep once that is published, and then the heads are
 //! forgotten. A topic is not tiered again before that, so a head always continues the local logs.
 
 use chronik_model::config::{Layers, TopicTiering};
+use chronik_model::tier::Keep;
 use chronik_model::{ErrorCode, Form, TopicName};
 
-use super::TierRecord;
+use super::leaving;
 use crate::configs::NO_CONFIGS;
 use crate::image::{ConfigMap, MetadataImage, TopicImage};
 use crate::record::MetadataRecord;
@@ -30,16 +31,20 @@ pub(crate) fn check_new(
     Ok(())
 }
 
-/// Checks that `topic` may get the overrides `after`. The result is the record that goes with them.
+/// Checks that `topic` may get the overrides `after`. The result is the records that go with them.
 pub(crate) fn alter(
     image: &MetadataImage,
     topic: &TopicImage,
     after: &ConfigMap,
-) -> Result<Option<MetadataRecord>, RequestError> {
+) -> Result<Vec<MetadataRecord>, RequestError> {
     let has_heads = || topic.identities().any(|it| image.heads(it).is_some());
     match [&topic.configs, after].map(TopicTiering::is_on) {
+        [false, true] if image.leaving(topic.id).is_some() => Ok(vec![leaving::cancel(topic)]),
         [false, true] => {
             check_new(image, &topic.name, after)?;
+            if image.attachment(topic.id).is_some() {
+                return Err(refusal("the topic is attached to another cluster's bucket"));
+            }
             if topic.is_mirrored() {
                 return Err(refusal("the topic follows a mirror: promote it first"));
             }
@@ -47,15 +52,15 @@ pub(crate) fn alter(
                 let why = "the topic's old objects are still being deleted: try again in a minute";
                 return Err(refusal(why));
             }
-            Ok(None)
+            Ok(Vec::new())
         }
         [true, false] => {
             let layers = Layers::of_static(NO_CONFIGS);
             let allowed = TopicTiering::check_change(&topic.configs, after, &layers);
             allowed.map_err(|error| invalid(error.to_string()))?;
-            Ok(has_heads().then_some(MetadataRecord::Tier(TierRecord::Emptied(topic.id))))
+            Ok(leaving::begin(image, topic, Keep::OnDisks))
         }
-        [false, false] | [true, true] => Ok(None),
+        [false, false] | [true, true] => Ok(Vec::new()),
     }
 }
 

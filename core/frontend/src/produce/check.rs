@@ -71,6 +71,11 @@ impl<'a> TopicChecks<'a> {
         if (self.topic.is_mirrored() || self.topic.is_fenced) && !mutant!(MirroredTakesProduce) {
             return Err(closed(self.topic));
         }
+        if self.view.image.attachment(self.topic.id).is_some() {
+            return Err(PartResult::Closed(
+                &"the topic is attached to the bucket of another cluster, and is only read here",
+            ));
+        }
         let records = partition.records.unwrap_or_default();
         let (batch, header) =
             check_batch(records, &self.rules, self.config, scratch).map_err(refusal)?;

@@ -25,6 +25,8 @@ config_keys! { PROCESS:
         "Cores for which the server starts threads. 0 means all that its CPU affinity and the CPU limit of its cgroup allow.";
     "chronik.mirror.config.dir" String [] ANY, ReadOnly Honoured
         "Directory with the files of client properties, for TLS and logins, that mirrors may name. If it is unset, mirrors reach only sources without either.";
+    "chronik.remote.attach.urls" List [""] ANY, ReadOnly Honoured
+        "The buckets of other clusters that topics may be attached to. A node only reads them, with the keys in rsm.config.attach.*, or else with those of its own bucket.";
     "chronik.remote.credentials" String ["keys"] Validator::OneOf(&["keys", "platform"]), ReadOnly Honoured
         "Where the login for the bucket comes from. With keys it is in the settings or the environment. With platform the node may also ask its cloud's metadata service.";
     "chronik.remote.memory.bytes" Long ["67108864"] at_least(8 << 20), ReadOnly Honoured

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{CatalogToken, Head};
-use crate::{LeaderEpoch, TopicId, fields};
+use crate::{LeaderEpoch, PartitionIndex, TopicId, fields};
 
 /// A topic in a catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +20,19 @@ pub struct CatalogTopic {
     pub partitions: Vec<(LeaderEpoch, Option<Head>)>,
 }
 
+/// Some partitions of a topic in a catalog. All of a large one would not fit into one entry of the metadata log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CatalogPartitions {
+    /// The topic.
+    pub topic_id: TopicId,
+    /// The index of the first.
+    pub first: PartitionIndex,
+    /// As in [`CatalogTopic::partitions`].
+    pub partitions: Vec<(LeaderEpoch, Option<Head>)>,
+    /// Those with a head whose replicas all give up their logs, and begin anew behind it.
+    pub replaced: Vec<PartitionIndex>,
+}
+
 /// One step of a recovery, in this order. Each may be repeated. A recovery that is broken off leaves the cluster stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Recovery {
@@ -27,9 +40,11 @@ pub enum Recovery {
     Begin,
     /// Takes the records of a catalog: settings, ACLs, quotas, and the producer ids that were given out.
     Records(Vec<Bytes>),
-    /// Creates a topic with its id and heads, or gives the heads to the topic that has this id. Its leader epochs rise above
-    /// those of the catalog. The caller has made sure that a log with a head's last offset and epoch has the same batch.
+    /// Creates a topic with its id and heads, or gives them to the topic that has this id, with the settings if it is tiered.
+    /// Its leader epochs rise above those of the catalog. The caller has made sure that each log continues its head.
     Topic(CatalogTopic),
+    /// The same for further partitions of that topic, and for those whose logs do not continue their heads.
+    Partitions(CatalogPartitions),
     /// Makes the catalog this cluster's, and ends the stop. The next catalog fences the cluster that wrote it.
     Finish {
         /// The catalog.
@@ -44,9 +59,11 @@ pub enum Recovery {
 }
 
 fields!(struct CatalogTopic { name, id, replication_factor, configs, partitions });
+fields!(struct CatalogPartitions { topic_id, first, partitions, replaced });
 fields!(enum Recovery {
     0 => Begin,
     1 => Records(records),
     2 => Topic(topic),
     3 => Finish { number, token, newest_number, deleted },
+    10 => Partitions(partitions),
 });

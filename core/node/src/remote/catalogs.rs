@@ -4,7 +4,8 @@
 
 use chronik_controller::{MetadataImage, TierRequest, TopicImage};
 use chronik_messages::ClusterView;
-use chronik_model::tier::{CatalogTopic, Refusal};
+use chronik_model::config::TopicTiering;
+use chronik_model::tier::{CatalogTopic, Refusal, Source};
 use chronik_model::{Mono, Offset};
 use chronik_tier::ask::{Ask, Reply};
 use chronik_tier::catalog::Contents;
@@ -164,11 +165,19 @@ fn topic(image: &MetadataImage, topic: &TopicImage) -> CatalogTopic {
     // A partition that moves has more replicas for a while.
     let replicas = states.clone().map(|it| it.original().len()).max();
     let heads = (topic.identities()).map(|it| image.heads(it).map(|heads| heads.committed));
+    let mut configs = topic.configs.clone();
+    // Until a topic has left the bucket, a recovery brings it back with its objects.
+    if image.leaving(topic.id).is_some() {
+        configs.insert(TopicTiering::KEY.to_owned(), "true".to_owned());
+    }
+    if let Some(attachment) = image.attachment(topic.id) {
+        configs.insert(Source::CATALOG_KEY.to_owned(), attachment.source.to_text());
+    }
     CatalogTopic {
         name: topic.name.to_string(),
         id: topic.id,
         replication_factor: i16::try_from(replicas.unwrap_or(1)).unwrap_or(i16::MAX),
-        configs: topic.configs.clone().into_iter().collect(),
+        configs: configs.into_iter().collect(),
         partitions: states.map(|it| it.leader_epoch).zip(heads).collect(),
     }
 }

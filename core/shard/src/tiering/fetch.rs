@@ -63,7 +63,8 @@ impl Shard {
         connection: ConnectionId,
         out: &mut ShardOutputs,
     ) {
-        if !self.tiering.replicas.is_empty() {
+        let view = self.replicas.try_view();
+        if !self.tiering.replicas.is_empty() || view.is_some_and(|it| it.image.has_attachments()) {
             let news = TierNews::Forget(client_of(frontend, connection));
             out.messages.push(Message::Tier(news));
         }

@@ -86,7 +86,12 @@ impl Shard {
         }
         let replica = &self.replicas.led(slot).replica;
         let (partition, epoch) = (log.partition, replica.leader_epoch());
-        if let Some(answer) = place(log, head, epoch, timestamp) {
+        let visible_end = log.last_stable_offset(replica.high_watermark());
+        let readable_end = match is_committed {
+            true => visible_end,
+            false => replica.high_watermark(),
+        };
+        if let Some(answer) = place(log, head, (epoch, readable_end), timestamp) {
             return Ok(Some(answer));
         }
         let deadline = match timeout_ms {
@@ -101,12 +106,12 @@ impl Shard {
             bucket_end: head.end(),
             deadline,
         };
-        let visible_end = log.last_stable_offset(replica.high_watermark());
-        if !needs_bucket(log, head, timestamp, visible_end) {
+        if !self.replicas.is_attached(partition) && !needs_bucket(log, head, timestamp, visible_end)
+        {
             return self.look_locally(&lookup, None);
         }
-        if !self.replicas.has_bucket() {
-            self.tiering.warn(now, &super::no_bucket(), out);
+        if let Err(failure) = self.replicas.check_bucket(partition) {
+            self.tiering.warn(now, &failure, out);
             return Err(ErrorCode::KafkaStorageError);
         }
         let lookups = &mut self.tiering.lookups;
@@ -125,7 +130,8 @@ impl Shard {
         };
         let (client, partition) = (number, lookup.leadership.partition);
         let slot = self.replicas.slot_in(lookup.leadership);
-        let Some(head) = slot.and_then(|_| self.replicas.head(partition)) else {
+        let attached = || self.replicas.view().image.attached_head(partition);
+        let Some(head) = slot.and_then(|_| self.replicas.head(partition).or_else(attached)) else {
             return self.end_lookup(number, Err(ErrorCode::NotLeaderOrFollower), out);
         };
         let wanted = match lookup.timestamp {
@@ -234,21 +240,20 @@ impl Shard {
     }
 }
 
-/// The answer for a special timestamp that names the edge of a tier.
+/// The answer for a special timestamp that names the edge of a tier. As in Kafka, no offset is pending unless the client
+/// can read a record there, which is below `readable_end`.
 fn place(
     log: &PartitionLog,
     head: &Head,
-    current: LeaderEpoch,
+    (current, readable_end): (LeaderEpoch, Offset),
     timestamp: i64,
 ) -> Option<PartitionAnswer> {
-    let has_uploaded = head.root.is_some();
+    let pending = head.end().max(log.log_start);
     let offset = match timestamp {
         EARLIEST => log.log_start,
         EARLIEST_LOCAL => log.local_start,
-        LATEST_TIERED if has_uploaded => head.all.end - 1,
-        EARLIEST_PENDING_UPLOAD if has_uploaded || log.log_start < log.log_end => {
-            head.end().max(log.log_start)
-        }
+        LATEST_TIERED if head.root.is_some() => head.all.end - 1,
+        EARLIEST_PENDING_UPLOAD if pending < readable_end => pending,
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Some(NOTHING),
         _ => return None,
     };
@@ -258,6 +263,7 @@ fn place(
         false => current,
     };
     let leader_epoch = match timestamp {
+        LATEST_TIERED if offset < log.log_start => LeaderEpoch::NONE,
         LATEST_TIERED => head.last_epoch,
         _ => log.epochs.of_offset(offset).unwrap_or(unknown),
     };

@@ -40,7 +40,11 @@ impl Cluster {
         logs(&mut self.client, topic)
     }
 
-    pub(super) fn ask_remote(&mut self, request: &RemoteRequest, what: &str) -> ClientResult<RemoteResponse> {
+    pub(super) fn ask_remote(
+        &mut self,
+        request: &RemoteRequest,
+        what: &str,
+    ) -> ClientResult<RemoteResponse> {
         let body = OwnRequest::<{ ApiKey::Remote.code() }>(request.encode());
         let answer = self.patiently(None, |it| {
             let answer = it.client.call(Target::Any, &body)?;

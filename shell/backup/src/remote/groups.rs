@@ -1,6 +1,6 @@
 //! The committed offsets in a bucket, and their way back into a cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_tier::catalog::{CommittedOffset, GroupOffsets};
 use chronik_tier::inspect;
@@ -36,7 +36,7 @@ pub(super) fn read(bucket: &Bucket) -> Result<Stored, BackupError> {
 }
 
 impl Stored {
-    /// The latest commit counts. Leader epochs do not tell, as they begin anew in a cluster that was recovered.
+    /// The latest commit counts. A group is in two objects after a recovery into another number of coordinators.
     fn take(&mut self, object: GroupOffsets) {
         for (group, offsets) in object.groups.0 {
             let known = self.groups.entry(group).or_default();
@@ -52,12 +52,13 @@ impl Stored {
         }
     }
 
-    /// Commits the offsets that the cluster's groups lack, cut to `ends`. Returns how many groups got some, and the groups that
-    /// were left alone for their members.
+    /// Commits the offsets that the cluster's groups lack, or that they have in `replaced` logs, cut to `ends`. Returns how many
+    /// groups got some, and the groups that were left alone for their members.
     pub(super) fn restore(
         &self,
         cluster: &mut Cluster,
         ends: &ByPartition<i64>,
+        replaced: &BTreeSet<(String, i32)>,
     ) -> Result<(usize, Vec<String>), BackupError> {
         let (mut restored, mut busy) = (0, Vec::new());
         let present = cluster.groups()?;
@@ -65,7 +66,9 @@ impl Stored {
             let mut wanted = cut(offsets, ends);
             if present.contains_key(group) {
                 let own = cluster.committed(group)?.into_iter();
-                own.for_each(|it| drop(wanted.remove(&(it.topic, it.partition))));
+                let own = own.map(|it| (it.topic, it.partition));
+                own.filter(|it| !replaced.contains(it))
+                    .for_each(|it| drop(wanted.remove(&it)));
             }
             if wanted.is_empty() {
                 continue;

@@ -1,16 +1,18 @@
 //! What a recovery does to a cluster that has topics already. All of it is known before anything changes.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use chronik_client::{LATEST, LogMark, Topic};
 use chronik_model::batch::{BatchHeader, batches};
-use chronik_model::tier::{CatalogTopic, Head, Heads};
-use chronik_model::{LeaderEpoch, Offset, TopicName};
+use chronik_model::tier::{CatalogTopic, Head, Heads, Source};
+use chronik_model::{LeaderEpoch, Offset, TopicName, TopicPartition};
 use chronik_protocol::own::remote::RemoteResponse;
 use chronik_tier::catalog::Contents;
 use chronik_tier::{Failure, inspect};
 
+use super::attach::is_tiered;
 use super::bucket::Bucket;
 use super::{LOCAL_START, Tiered, partition_of};
 use crate::cluster::{Cluster, Read, heads_in};
@@ -26,23 +28,35 @@ pub(super) struct Plan {
     pub(super) topics: Vec<(CatalogTopic, bool)>,
     /// Topics of groups and transactions. They have no records, but their leader epochs name the objects of groups.
     pub(super) internal: Vec<(CatalogTopic, bool)>,
-    /// Topics without records in the bucket, whose names the cluster has given to others.
-    pub(super) passed_over: Vec<String>,
-    /// Partitions whose logs may have records that the bucket lacks, and will be replaced.
+    /// Topics that read the bucket of yet another cluster.
+    pub(super) attached: Vec<(CatalogTopic, Source)>,
+    /// Topics that do not come back, each with why.
+    pub(super) passed_over: Vec<(String, &'static str)>,
+    /// Partitions whose logs do not continue the bucket.
+    pub(super) cut: BTreeSet<TopicPartition>,
+    /// Those of them that may have records which the bucket lacks, by topic and index.
+    pub(super) replaced: BTreeSet<(String, i32)>,
+    /// All that may be lost, one line each.
     pub(super) losses: Vec<String>,
 }
+
+/// Why a topic whose id the cluster has had does not come back: a node that was away would take its old log for the new one.
+pub(super) const DELETED: &str =
+    "deleted in this cluster, so not recovered. Only an empty cluster can get that back";
+const NAME_TAKEN: &str = "the cluster has its own of that name, which stays";
+const NO_SCHEMAS: &str = "not tiered, so THE SCHEMAS ARE LOST. Bring the topic back with backup restore before a client registers one, or old records get the wrong schemas";
 
 /// What becomes of a log that the cluster has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
-    /// It continues the bucket, or the bucket has all of it.
-    Whole,
-    /// The leader will begin anew behind the bucket.
+    /// It continues the bucket.
+    Kept,
+    /// The bucket has all of it, and more.
+    Behind,
+    /// It may have records that the bucket lacks, and can not continue the bucket.
     Replaced,
-    /// It differs, and its leader would not see that.
-    Alike,
-    /// Offsets between the bucket's end and its own start are in neither.
-    Gap,
+    /// It stays, but has deleted every offset of the bucket. Nobody can say whether those were the same records.
+    Emptied,
 }
 
 /// A log beside its head in the catalog.
@@ -64,20 +78,44 @@ impl Plan {
     ) -> Result<Self, BackupError> {
         check_own_heads(bucket, contents, tiers)?;
         let (mut plan, present) = (Self::default(), cluster.topics()?);
+        let schemas = cluster.registry_topic();
         for topic in &contents.topics.0 {
             let (name, id) = (&topic.name, topic.id);
-            let tiered: Vec<_> = Tiered::all_of(topic).collect();
-            match present.iter().find(|it| it.name.as_str() == name) {
-                own if TopicName::new(name).is_ok_and(|it| it.is_internal()) => {
+            let mut settings = topic.configs.iter();
+            let source = settings.find(|it| it.0 == Source::CATALOG_KEY);
+            let source = source.and_then(|it| Source::from_text(&it.1));
+            let own = present.iter().find(|it| it.name.as_str() == name);
+            match (own, source) {
+                _ if TopicName::new(name).is_ok_and(|it| it.is_internal()) => {
                     plan.internal.push((topic.clone(), own.is_some()));
                 }
-                None => plan.topics.push((topic.clone(), false)),
-                Some(own) if own.id == id => {
-                    plan.compare(bucket, (cluster, tiers), own, &tiered)?;
+                (None, Some(source)) => plan.attached.push((topic.clone(), source)),
+                (Some(_), Some(source)) => {
+                    let mut attached = tiers.attached.iter();
+                    match attached.any(|it| it.name == *name && it.attachment.source == source) {
+                        true => plan.attached.push((topic.clone(), source)),
+                        false => plan.passed_over.push((name.clone(), NAME_TAKEN)),
+                    }
+                }
+                (own, None) if own.is_none_or(|it| it.id != id) && tiers.deleted.contains(&id) => {
+                    plan.losses.push(format!(
+                        "topic {name}: this cluster has deleted it, and will delete its objects"
+                    ));
+                }
+                (None, None) if *name == schemas && !is_tiered(topic) => {
+                    plan.passed_over.push((name.clone(), NO_SCHEMAS));
+                }
+                (None, None) => plan.topics.push((topic.clone(), false)),
+                (Some(own), None) if own.id == id => {
+                    if is_tiered(topic) {
+                        plan.compare(bucket, (cluster, tiers), own, topic)?;
+                    }
                     plan.topics.push((topic.clone(), true));
                 }
-                Some(_) if tiered.is_empty() => plan.passed_over.push(name.clone()),
-                Some(_) => {
+                (Some(_), None) if !is_tiered(topic) => {
+                    plan.passed_over.push((name.clone(), NAME_TAKEN));
+                }
+                (Some(_), None) => {
                     return Err(Usage(format!(
                         "the cluster has another topic called {name}. Stop the clients that create it, and delete it, or recover into an empty cluster"
                     )));
@@ -92,39 +130,44 @@ impl Plan {
         bucket: &Bucket,
         (cluster, tiers): (&mut Cluster, &RemoteResponse),
         own: &Topic,
-        partitions: &[Tiered],
+        topic: &CatalogTopic,
     ) -> Result<(), BackupError> {
-        let exists = |it: &&Tiered| {
-            own.partitions
-                .iter()
-                .any(|own| own.index == it.partition.partition)
-        };
-        for tiered in partitions.iter().filter(exists) {
-            let own = heads_in(tiers, tiered.partition);
+        let exists =
+            |it: &Tiered| usize::try_from(it.named().1).is_ok_and(|it| it < own.partitions.len());
+        for tiered in Tiered::all_of(topic).filter(exists) {
+            let (own, head) = (heads_in(tiers, tiered.partition), &tiered.head);
             // So it is after a recovery that was broken off, when the partition may have no leader yet.
-            if own.is_some_and(|it| it.committed.root == tiered.head.root) {
+            let is_same = |it: Head| last_batch(&it) == last_batch(head) && it.end() >= head.end();
+            if own.is_some_and(|it| is_same(it.committed)) {
                 continue;
             }
+            let mut mark = |time| cluster.mark(tiered.named(), LogMark::uncommitted(time));
+            let unknown = |error| {
+                BackupError::Failed(format!(
+                    "{error}. Its log has to be compared with the bucket, so it needs a leader and min.insync.replicas"
+                ))
+            };
             let comparison = Comparison {
-                tiered,
+                tiered: &tiered,
                 own,
-                local_start: Offset(cluster.offset(tiered.named(), LOCAL_START)?),
-                end: Offset(cluster.mark(tiered.named(), LogMark::uncommitted(LATEST))?),
+                local_start: Offset(mark(LOCAL_START).map_err(unknown)?),
+                end: Offset(mark(LATEST).map_err(unknown)?),
             };
-            let why = match comparison.fate(bucket, cluster)? {
-                Fate::Whole => continue,
+            match comparison.fate(bucket, cluster)? {
+                Fate::Kept => {}
+                Fate::Behind => drop(self.cut.insert(tiered.partition)),
                 Fate::Replaced => {
-                    self.losses.push(tiered.to_string());
-                    continue;
+                    self.cut.insert(tiered.partition);
+                    (self.replaced).insert((topic.name.clone(), tiered.named().1));
+                    self.losses.push(format!(
+                        "{tiered}: the bucket replaces its log, which has other records"
+                    ));
                 }
-                Fate::Alike => {
-                    "has other records than the bucket under the same offsets and leader epoch"
-                }
-                Fate::Gap => "has evicted records that this bucket lacks",
-            };
-            return Err(Usage(format!(
-                "{tiered} {why}, so it can not be mended in place. Save what you need with backup create, and recover into an empty cluster"
-            )));
+                Fate::Emptied => self.losses.push(format!(
+                    "{tiered}: this cluster has deleted the offsets below {}, so the bucket loses them too",
+                    head.end()
+                )),
+            }
         }
         Ok(())
     }
@@ -132,29 +175,44 @@ impl Plan {
 
 impl Comparison<'_> {
     fn fate(&self, bucket: &Bucket, cluster: &mut Cluster) -> Result<Fate, BackupError> {
+        if let Some(fate) = self.fate_by_offsets() {
+            return Ok(fate);
+        }
         let head = &self.tiered.head;
-        if self.local_start > head.end() {
-            return Ok(Fate::Gap);
-        }
         if self.end >= head.end() {
-            let last = head
-                .has_records()
-                .then(|| self.in_log(cluster, head.all.end - 1));
-            return Ok(last
-                .transpose()?
-                .map_or(Fate::Whole, |it| fate_by_last_batch(head, it)));
-        }
-        let published = self.own.and_then(|it| it.published);
-        if self.end <= self.local_start || published.is_some_and(|it| self.end <= it.end()) {
-            return Ok(Fate::Whole);
+            let continues = self.in_log(cluster, head.all.end - 1)? == Some(last_batch(head));
+            return Ok(if continues {
+                Fate::Kept
+            } else {
+                Fate::Replaced
+            });
         }
         let last = self.in_log(cluster, self.end - 1)?;
         let is_prefix = last.is_some() && last == self.in_bucket(bucket, self.end - 1)?;
         Ok(if is_prefix {
-            Fate::Whole
+            Fate::Behind
         } else {
             Fate::Replaced
         })
+    }
+
+    /// `None` if batches have to be compared. The leader's disk has them then.
+    fn fate_by_offsets(&self) -> Option<Fate> {
+        let head = &self.tiered.head;
+        let own_start = self.own.map_or(Offset::ZERO, |it| it.committed.start);
+        if self.local_start > head.end().max(own_start) {
+            return Some(Fate::Replaced);
+        }
+        if self.end < head.end() {
+            let published = self.own.and_then(|it| it.published);
+            let uploaded_end = published.map_or(Offset::ZERO, |it| it.end());
+            return (self.end <= self.local_start.max(uploaded_end)).then_some(Fate::Behind);
+        }
+        if head.has_records() && own_start >= head.end() {
+            return Some(Fate::Emptied);
+        }
+        // Metadata that has gone back does not know of the eviction, so the leader can not read that batch.
+        (!head.has_records() || self.local_start == head.end()).then_some(Fate::Kept)
     }
 
     /// The batch of the leader that has this offset.
@@ -188,13 +246,8 @@ impl Comparison<'_> {
     }
 }
 
-/// Of a log that reaches the head's end. A leader tells by the epoch alone whether it continues the head.
-fn fate_by_last_batch(head: &Head, last: Option<Mark>) -> Fate {
-    match last {
-        Some(mark) if mark == (head.all.end, head.last_epoch, head.last_checksum) => Fate::Whole,
-        Some((_, epoch, _)) if epoch != head.last_epoch => Fate::Replaced,
-        Some(_) | None => Fate::Alike,
-    }
+const fn last_batch(head: &Head) -> Mark {
+    (head.all.end, head.last_epoch, head.last_checksum)
 }
 
 fn mark_at(log: &[u8], offset: Offset) -> Option<Mark> {
@@ -211,7 +264,7 @@ fn check_own_heads(
 ) -> Result<(), BackupError> {
     for topic in &tiers.topics {
         let theirs = contents.topics.0.iter().filter(|it| it.id == topic.id);
-        let replaced: Vec<_> = theirs
+        let replaced: BTreeSet<_> = theirs
             .flat_map(Tiered::all_of)
             .map(|it| it.partition)
             .collect();
@@ -241,18 +294,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_continues_a_head_only_with_its_last_batch() {
-        let mut head = Head::first(Offset(0), LeaderEpoch(3), 0);
-        (head.all.end, head.last_epoch, head.last_checksum) = (Offset(10), LeaderEpoch(3), 7);
-        for (last, fate) in [
-            (Some((10, 3, 7)), Fate::Whole),
-            (Some((10, 4, 7)), Fate::Replaced),
-            (Some((10, 3, 8)), Fate::Alike),
-            (Some((11, 3, 7)), Fate::Alike),
-            (None, Fate::Alike),
+    fn offsets_decide_where_the_leader_has_no_batch_to_compare() {
+        let head = |start, end| {
+            let mut head = Head::first(Offset(start), LeaderEpoch(3), 0);
+            head.all.end = Offset(end);
+            head
+        };
+        let tiered = Tiered {
+            topic: TopicName::new("t").unwrap(),
+            partition: partition_of(chronik_model::TopicId::ZERO, 0),
+            head: head(0, 10),
+        };
+        for (own_start, local, fate) in [
+            (0, 0..12, None),
+            (0, 0..7, None),
+            (0, 0..5, Some(Fate::Behind)),
+            (0, 7..7, Some(Fate::Behind)),
+            (0, 10..12, Some(Fate::Kept)),
+            (0, 11..12, Some(Fate::Replaced)),
+            (11, 11..12, Some(Fate::Emptied)),
         ] {
-            let mark = last.map(|(end, epoch, crc)| (Offset(end), LeaderEpoch(epoch), crc));
-            assert_eq!(fate_by_last_batch(&head, mark), fate, "{last:?}");
+            let comparison = Comparison {
+                tiered: &tiered,
+                own: Some(Heads {
+                    committed: head(own_start, 5),
+                    committed_at: Offset(1),
+                    published: Some(head(0, 5)),
+                }),
+                local_start: Offset(local.start),
+                end: Offset(local.end),
+            };
+            assert_eq!(comparison.fate_by_offsets(), fate, "{local:?}");
         }
     }
 }

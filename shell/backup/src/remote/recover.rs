@@ -16,16 +16,18 @@ use serde_json::json;
 use super::bucket::Bucket;
 use super::groups::{self, ByPartition};
 use super::plan::Plan;
+use super::sending::{attach_again, send};
 use super::{Tiered, verify};
 use crate::cluster::Cluster;
 use crate::error::BackupError::{self, Failed, Usage};
 use crate::report::{Report, count, size, topics_by};
 use crate::work::Work;
 
-/// Settings, ACLs and quotas of one step.
-const RECORDS_AT_ONCE: usize = 500;
 /// Time for the cluster's own first catalog.
 const FENCE_TIME: Duration = Duration::from_secs(120);
+
+/// What a cluster that comes back from its bucket is told.
+const NOT_IN_A_BUCKET: &str = "a bucket has no users, tokens, secret settings, settings of single brokers, mirrors or open transactions: set up again what you had";
 
 /// Arguments of `remote recover`.
 #[derive(Debug, Clone, Args)]
@@ -59,41 +61,37 @@ pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> Result<(), Backup
     fit_replicas(&mut plan, args.replicas, brokers)?;
     let faults = faults(&bucket, &plan, !damaged.is_empty())?;
     let stored = groups::read(&bucket)?;
-    let mut report = describe(&catalog, &plan, args.dry_run);
-    report
-        .notes
-        .extend(faults.iter().chain(&stored.faults).cloned());
+    let losses = Vec::from_iter(faults.iter().chain(&plan.losses).cloned());
+    let mut notes = [&losses[..], &stored.faults].concat();
     if args.dry_run {
-        return report.print(globals.output);
+        return describe(&catalog, &plan, notes, true).print(globals.output);
     }
-    if let Some(first) = faults
-        .first()
-        .or_else(|| plan.losses.first())
-        .filter(|_| !args.accept_data_loss)
-    {
+    if let Some(first) = losses.first().filter(|_| !args.accept_data_loss) {
         return Err(Usage(format!(
-            "{} would lose records, such as {}. See all with --dry-run, and go on with --accept-data-loss",
-            count(faults.len() + plan.losses.len(), "partition"),
+            "records would be lost in {}, such as {}. See all with --dry-run, and go on with --accept-data-loss",
+            count(losses.len(), "place"),
             plain(first)
         )));
     }
     cluster.recover(Recovery::Begin, "begin the recovery")?;
-    let finish = |cluster: &mut Cluster| {
-        send(cluster, &catalog, &plan)?;
-        let ends = ends(cluster, &plan)?;
-        let restored = stored.restore(cluster, &ends)?;
+    let mut finish = || {
+        send(&mut cluster, &catalog, &mut plan)?;
+        notes.extend(attach_again(&mut cluster, &mut plan)?);
+        let ends = ends(&mut cluster, &plan)?;
+        let restored = stored.restore(&mut cluster, &ends, &plan.replaced)?;
         cluster.recover(last_step(&catalog, &damaged), "end the recovery")?;
         Ok::<_, BackupError>(restored)
     };
-    let (groups, busy) = finish(&mut cluster).map_err(|error| {
+    let (groups, busy) = finish().map_err(|error| {
         Failed(format!(
             "{error}. Uploads stay stopped: run the command again to continue"
         ))
     })?;
+    let left = |group| format!("group {group} has members, so its offsets were not restored");
+    notes.extend(busy.iter().map(left));
+    let mut report = describe(&catalog, &plan, notes, false);
     report.summary += &format!(", and the offsets of {}", count(groups, "group"));
     report.figures["groups"] = json!(groups);
-    let left = |group| format!("group {group} has members, so its offsets were not restored");
-    report.notes.extend(busy.iter().map(left));
     await_fence(&bucket, &mut cluster, catalog.number)?;
     report.print(globals.output)
 }
@@ -106,7 +104,8 @@ fn owns(catalogs: &Catalogs, catalog: &Catalog) -> bool {
 
 fn fit_replicas(plan: &mut Plan, replicas: Option<i16>, brokers: usize) -> Result<(), BackupError> {
     let topics = plan.topics.iter_mut().chain(&mut plan.internal);
-    for (topic, _) in topics.filter(|(_, exists)| !exists) {
+    let new = topics.filter(|(_, exists)| !exists).map(|it| &mut it.0);
+    for topic in new.chain(plan.attached.iter_mut().map(|it| &mut it.0)) {
         topic.replication_factor = replicas.unwrap_or(topic.replication_factor);
         if usize::try_from(topic.replication_factor).is_ok_and(|it| it > brokers) {
             return Err(Usage(format!(
@@ -144,18 +143,6 @@ fn tiered(plan: &Plan) -> impl Iterator<Item = Tiered> {
         .flat_map(|(topic, _)| Tiered::all_of(topic))
 }
 
-fn send(cluster: &mut Cluster, catalog: &Catalog, plan: &Plan) -> Result<(), BackupError> {
-    for records in catalog.contents.records.0.chunks(RECORDS_AT_ONCE) {
-        let step = Recovery::Records(records.to_vec());
-        cluster.recover(step, "recover settings, ACLs and quotas")?;
-    }
-    for (topic, _) in plan.internal.iter().chain(&plan.topics) {
-        let what = format!("recover topic {}", topic.name);
-        cluster.recover(Recovery::Topic(topic.clone()), &what)?;
-    }
-    Ok(())
-}
-
 /// Where each partition ends, as far as is sure. A leader of a tiered one may still wait for the bucket.
 fn ends(cluster: &mut Cluster, plan: &Plan) -> Result<ByPartition<i64>, BackupError> {
     let mut ends = ByPartition::new();
@@ -169,6 +156,10 @@ fn ends(cluster: &mut Cluster, plan: &Plan) -> Result<ByPartition<i64>, BackupEr
             };
             ends.insert((topic.name.clone(), index), end);
         }
+    }
+    for (topic, _) in &plan.attached {
+        let indexes = (0..).take(topic.partitions.len());
+        ends.extend(indexes.map(|index| ((topic.name.clone(), index), i64::MAX)));
     }
     Ok(ends)
 }
@@ -206,18 +197,14 @@ fn await_fence(bucket: &Bucket, cluster: &mut Cluster, recovered: u64) -> Result
     }
 }
 
-fn describe(catalog: &Catalog, plan: &Plan, is_dry_run: bool) -> Report {
+fn describe(catalog: &Catalog, plan: &Plan, more: Vec<String>, is_dry_run: bool) -> Report {
     let bytes: u64 = tiered(plan).map(|it| it.head.all.bytes).sum();
     let new = plan.topics.iter().filter(|(_, exists)| !exists);
     let empty = new.filter(|(topic, _)| Tiered::all_of(topic).next().is_none());
     let empty: Vec<_> = empty.map(|(topic, _)| topic.name.as_str()).collect();
-    let passed_over = plan.passed_over.iter();
-    let passed_over = passed_over.map(|it| {
-        (
-            it.as_str(),
-            "the cluster has its own of that name, which stays",
-        )
-    });
+    let passed_over = plan.passed_over.iter().map(|it| (it.0.as_str(), it.1));
+    let attached = plan.attached.iter().map(|it| it.0.name.as_str());
+    let passed_over = passed_over.chain(attached.map(|it| (it, "attached as before")));
     let not_tiered = empty
         .iter()
         .map(|it| (*it, "created empty, as the bucket has no records of it"));
@@ -225,8 +212,12 @@ fn describe(catalog: &Catalog, plan: &Plan, is_dry_run: bool) -> Report {
     let mut notes: Vec<_> = notes
         .map(|(why, topics)| format!("{topics}: {why}"))
         .collect();
-    let replaced = |it| format!("{it}: the bucket replaces its log, whose last records are others");
-    notes.extend(plan.losses.iter().map(replaced));
+    notes.extend(more);
+    if plan.topics.iter().all(|(_, exists)| !exists) {
+        notes.push(NOT_IN_A_BUCKET.to_owned());
+    }
+    let replaced = plan.replaced.iter();
+    let replaced = Vec::from_iter(replaced.map(|(topic, index)| format!("{topic} [{index}]")));
     Report {
         summary: format!(
             "{} catalog {} of {}: {} with {} in the bucket",
@@ -246,7 +237,7 @@ fn describe(catalog: &Catalog, plan: &Plan, is_dry_run: bool) -> Report {
             "topics": plan.topics.len(),
             "bytes": bytes,
             "empty_topics": empty,
-            "replaced": plan.losses,
+            "replaced": replaced,
         }),
         notes,
         fault: None,

@@ -63,6 +63,13 @@ fn reading_needs_describe_on_the_cluster_and_writing_needs_alter() {
     let of_handover = |step: HandoverRequest| (ApiKey::Handover, step.encode());
     let change = MirrorRequest::Change(MirrorChange::default());
     let recovery = RemoteRequest::Recover(chronik_model::tier::Recovery::Begin);
+    let attach = RemoteRequest::Attach(chronik_model::tier::Attach {
+        name: "t".to_owned(),
+        source: chronik_model::tier::Source::from_text("AAAAAAAAAAAAAAAAAAAAAQ t /b").unwrap(),
+        partitions: 1,
+        replication_factor: 1,
+        configs: Vec::new(),
+    });
     for ((key, body), only_reads) in [
         (of_mirror(MirrorRequest::Describe(Vec::new())), true),
         (of_mirror(MirrorRequest::Ends(Vec::new())), true),
@@ -73,6 +80,7 @@ fn reading_needs_describe_on_the_cluster_and_writing_needs_alter() {
         (of_handover(producers()), false),
         ((ApiKey::Remote, RemoteRequest::Describe.encode()), true),
         ((ApiKey::Remote, recovery.encode()), false),
+        ((ApiKey::Remote, attach.encode()), false),
     ] {
         let request = samples::raw(crate::api::find(key.code()).unwrap(), &body);
         // A user of that name is not the node's own principal.

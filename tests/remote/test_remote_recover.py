@@ -1,0 +1,276 @@
+"""`remote recover`: into an empty cluster, and for one that a copy of its data directory has stopped."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+from backups import assert_equal, commit, committed, logs_of, orders, own_settings, produce
+from clusters import Cluster
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import NewPartitions
+from members import recover
+from nodes import PATIENCE_S, make_nodes
+from registries import Registry
+from remotes import TIERED, attempt, configure, refusal, remote, wait_trouble, wait_uploaded, watch, with_bucket
+
+from clients.deadline import wait_until
+from clients.harness import Broker
+from clients.reading import admin, create_topic, delete_topic
+
+pytestmark = pytest.mark.chronik_only
+
+# The disks keep everything.
+KEPT = {"remote.storage.enable": "true", "file.delete.delay.ms": "0"}
+
+
+def upload(bootstrap: str, first: int, count: int = 100) -> None:
+    produce(bootstrap, "orders", orders(first, count))
+    wait_uploaded(bootstrap, "orders", is_evicted=False)
+
+
+def save(brokers: list[Broker]) -> None:
+    """Copies the data directories of stopped nodes."""
+    for broker in brokers:
+        shutil.copytree(broker.data_dir, broker.root / "copy")
+
+
+def go_back(brokers: list[Broker]) -> None:
+    for broker in brokers:
+        shutil.rmtree(broker.data_dir)
+        shutil.move(broker.root / "copy", broker.data_dir)
+
+
+def wait_stopped(bootstrap: str) -> None:
+    watch("the stop", lambda: attempt("status", brokers=bootstrap), lambda done: done.returncode == 3)
+
+
+def objects(bucket: Path) -> dict[Path, bytes]:
+    """All but the catalogs and the offsets of groups."""
+    return {path: path.read_bytes() for path in bucket.glob("*/*/*/*")}
+
+
+def groups_with(bucket: Path, group: str) -> list[Path]:
+    return [path for path in bucket.glob("groups/*[0-9]") if group.encode() in path.read_bytes()]
+
+
+def assert_goes_on(brokers: list[Broker], bucket: Path) -> None:
+    """Records are uploaded again, and the bucket has what the leaders have."""
+    upload(brokers[0].bootstrap, 9_000)
+    assert remote("verify", bucket, "--compare", brokers=brokers[0].bootstrap)["faults"] == []
+
+
+def test_of_a_cluster_and_its_copy_one_stops_and_deletes_nothing(started, new_broker, tmp_path):
+    original, copy = started(tmp_path), new_broker(properties=with_bucket(tmp_path))
+    create_topic(original.bootstrap, "orders", 1, KEPT)
+    upload(original.bootstrap, 0)
+    original.stop()
+    shutil.copytree(original.data_dir, copy.data_dir, dirs_exist_ok=True)
+    original.start()
+    upload(original.bootstrap, 100)
+    copy.start()
+    wait_trouble(copy.bootstrap, "is stopped")
+    # Both have the same leader epoch now, and write other records under the same offsets.
+    produce(copy.bootstrap, "orders", orders(1_000, 300))
+    commit(copy.bootstrap, "billing", [TopicPartition("orders", 0, 350)])
+    commit(original.bootstrap, "billing", [TopicPartition("orders", 0, 150)])
+    wait_until("the groups", PATIENCE_S, lambda: groups_with(tmp_path, "billing"))
+    upload(original.bootstrap, 200)
+    assert remote("verify", tmp_path, "--compare", brokers=original.bootstrap)["faults"] == []
+    logs = logs_of([original], "orders")
+
+    assert "orders [0]: the bucket replaces" in refusal(2, "recover", tmp_path, brokers=copy.bootstrap)
+    assert logs_of([copy], "orders")[0].end == 400
+    assert remote("recover", tmp_path, "--accept-data-loss", brokers=copy.bootstrap)["replaced"] == ["orders [0]"]
+    assert_equal(logs_of([copy], "orders"), logs)
+    assert committed(copy.bootstrap, "billing") == {("orders", 0): (150, "")}
+    produce(original.bootstrap, "orders", orders(2_000, 10))
+    wait_stopped(original.bootstrap)
+    copy.kill9()
+    copy.start()
+    assert_equal(logs_of([copy], "orders"), logs)
+    assert_goes_on([copy], tmp_path)
+
+
+def test_a_copy_that_writes_first_owns_the_bucket_and_the_original_takes_it_back(started, new_broker, tmp_path):
+    original, copy = started(tmp_path), new_broker(properties=with_bucket(tmp_path))
+    create_topic(original.bootstrap, "orders", 1, TIERED)
+    produce(original.bootstrap, "orders", orders(0, 100))
+    wait_uploaded(original.bootstrap, "orders")
+    original.stop()
+    shutil.copytree(original.data_dir, copy.data_dir, dirs_exist_ok=True)
+    newest = min(tmp_path.glob("catalog/*"))
+    copy.start()
+    wait_until("its catalog", PATIENCE_S, lambda: min(tmp_path.glob("catalog/*[0-9]")) < newest)
+    original.start()
+    wait_stopped(original.bootstrap)
+    produce(original.bootstrap, "orders", orders(100, 100))
+    logs = logs_of([original], "orders")
+    copy.stop()
+    assert remote("recover", tmp_path, brokers=original.bootstrap)["replaced"] == []
+    assert_equal(logs_of([original], "orders"), logs)
+    assert_goes_on([original], tmp_path)
+
+
+def test_a_copy_from_before_the_tiering_gets_the_records_partitions_and_settings(started, tmp_path):
+    broker = started(tmp_path)
+    create_topic(broker.bootstrap, "orders", 1, {"retention.bytes": "1000"})
+    create_topic(broker.bootstrap, "plain")
+    produce(broker.bootstrap, "orders", orders(0, 100))
+    broker.stop()
+    save([broker])
+    broker.start()
+    configure(broker.bootstrap, "--topic=orders", "remote.storage.enable=true", "retention.bytes=-1")
+    client = admin(broker.bootstrap)
+    client.create_partitions([NewPartitions("orders", 2)])["orders"].result(PATIENCE_S)
+    upload(broker.bootstrap, 100)
+    logs, settings = logs_of([broker], "orders"), own_settings(broker.bootstrap, "orders")
+    broker.stop()
+    go_back([broker])
+    broker.start()
+    delete_topic(broker.bootstrap, "plain")
+    report = remote("recover", tmp_path, brokers=broker.bootstrap)
+    assert "topic plain: deleted in this cluster" in json.dumps(report["notes"])
+    assert own_settings(broker.bootstrap, "orders") == settings
+    assert_equal(logs_of([broker], "orders"), logs)
+    assert_goes_on([broker], tmp_path)
+
+
+def test_a_topic_that_a_stopped_copy_has_deleted_keeps_its_objects_until_the_loss_is_accepted(started, tmp_path):
+    broker = started(tmp_path)
+    create_topic(broker.bootstrap, "orders", 1, KEPT)
+    upload(broker.bootstrap, 0)
+    broker.stop()
+    save([broker])
+    broker.start()
+    upload(broker.bootstrap, 100)
+    broker.stop()
+    before = objects(tmp_path)
+    go_back([broker])
+    broker.start()
+    wait_stopped(broker.bootstrap)
+    delete_topic(broker.bootstrap, "orders")
+    assert "will delete its objects" in refusal(2, "recover", tmp_path, brokers=broker.bootstrap)
+    assert objects(tmp_path) == before
+    remote("recover", tmp_path, "--accept-data-loss", brokers=broker.bootstrap)
+    wait_until("the deletion", PATIENCE_S, lambda: not any(tmp_path.glob("*/*/*/*")))
+
+
+def test_every_replica_of_a_cluster_that_went_back_gives_up_its_other_records(tmp_path):
+    bucket = tmp_path / "bucket"
+    cluster = Cluster(make_nodes(tmp_path, with_bucket(bucket)))
+    try:
+        cluster.start()
+        cluster.create_topic("orders", 1, KEPT)
+        upload(cluster.bootstrap, 0)
+        cluster.stop()
+        save(cluster.nodes)
+        cluster.start()
+        for first in (100, 200):
+            upload(cluster.bootstrap, first)
+        logs = logs_of(cluster.nodes, "orders")
+        cluster.stop()
+        go_back(cluster.nodes)
+        cluster.start()
+        wait_stopped(cluster.bootstrap)
+        produce(cluster.bootstrap, "orders", orders(1_000, 300))
+        cluster.wait_healed("orders")
+        away = cluster.others(cluster.leader("orders"))[0]
+        away.stop()
+        others = Cluster(cluster.others(away))
+        remote("recover", bucket, "--accept-data-loss", brokers=others.bootstrap)
+        assert_equal(logs_of(others.nodes, "orders"), logs)
+        cluster.start()
+        assert_goes_on(cluster.nodes, bucket)
+        cluster.wait_healed("orders")
+        cluster.stop()
+        for node in cluster.nodes:
+            stored = b"".join(node.stored_batches("orders", 0))
+            assert b"order 1000 " not in stored, node.node_id
+    finally:
+        cluster.kill9()
+
+
+def test_a_survivor_with_old_metadata_is_mended_after_cluster_recover(tmp_path):
+    bucket = tmp_path / "bucket"
+    cluster = Cluster(make_nodes(tmp_path, with_bucket(bucket)))
+    try:
+        cluster.start()
+        cluster.create_topic("orders", 3, TIERED)
+        upload(cluster.bootstrap, 0)
+        cluster.wait_healed("orders")
+        survivor, *lost = cluster.nodes
+        survivor.kill9()
+        for first in (100, 200):
+            upload(Cluster(lost).bootstrap, first)
+        logs = logs_of(lost, "orders")
+        cluster.kill9()
+        before = objects(bucket)
+        assert recover(survivor, "--accept-data-loss").returncode == 0
+        for node in lost:
+            shutil.rmtree(node.data_dir)
+        survivor.start()
+        wait_stopped(survivor.bootstrap)
+        assert objects(bucket) == before
+        assert remote("recover", bucket, brokers=survivor.bootstrap)["replaced"] == []
+        cluster.start()
+        assert_equal(logs_of(cluster.nodes, "orders"), logs)
+        cluster.wait_healed("orders")
+        assert_goes_on(cluster.nodes, bucket)
+        cluster.stop()
+    finally:
+        cluster.kill9()
+
+
+def test_a_deleted_group_does_not_come_back_from_an_old_object(started, tmp_path):
+    old = started(tmp_path)
+    create_topic(old.bootstrap, "orders", 1, TIERED)
+    upload(old.bootstrap, 0)
+    for group in ("billing", "obsolete"):
+        commit(old.bootstrap, group, [TopicPartition("orders", 0, 7)])
+    (path,) = wait_until("the groups", PATIENCE_S, lambda: groups_with(tmp_path, "obsolete"))
+    stale, client = path.read_bytes(), admin(old.bootstrap)
+    client.delete_consumer_groups(["obsolete"])["obsolete"].result(PATIENCE_S)
+    wait_until("the deletion", PATIENCE_S, lambda: not groups_with(tmp_path, "obsolete"))
+    wait_until("the other group", PATIENCE_S, lambda: groups_with(tmp_path, "billing"))
+    old.kill9()
+    # As a copy of the cluster with a higher leader epoch leaves it.
+    path.with_suffix(".0000000009").write_bytes(stale)
+    new = started(tmp_path)
+    assert remote("recover", tmp_path, brokers=new.bootstrap)["groups"] == 1
+    assert committed(new.bootstrap, "obsolete") == {}
+
+
+@pytest.mark.parametrize("is_tiered", [False, True])
+def test_schemas_come_back_if_their_topic_is_tiered_and_else_their_loss_is_told(new_broker, tmp_path, is_tiered):
+    old, new = (new_broker(properties=with_bucket(tmp_path)) for _ in range(2))
+    before, after, schema = Registry(old), Registry(new), {"schema": '"string"'}
+    old.start()
+    number = before.register("orders-value", schema)
+    if is_tiered:
+        configure(old.bootstrap, "--topic=_schemas", "remote.storage.enable=true")
+        wait_uploaded(old.bootstrap, "_schemas", is_evicted=False)
+    create_topic(old.bootstrap, "orders", 1, TIERED)
+    upload(old.bootstrap, 0)
+    old.kill9()
+    new.start()
+    notes = json.dumps(remote("recover", tmp_path, brokers=new.bootstrap)["notes"])
+    assert "no users" in notes and ("SCHEMAS ARE LOST" in notes) != is_tiered
+    if is_tiered:
+        assert after.get(f"GET /schemas/ids/{number}")["schema"] == schema["schema"]
+        assert after.register("other", {"schema": '"int"'}) > number
+
+
+def test_a_topic_with_more_partitions_than_one_step_takes_comes_back(started, tmp_path):
+    slower = {"remote.log.manager.task.interval.ms": "5000", "log.retention.check.interval.ms": "5000"}
+    old = started(tmp_path, slower)
+    create_topic(old.bootstrap, "orders", 1_100, KEPT)
+    produce(old.bootstrap, "orders", orders(0, 40))
+    status = wait_uploaded(old.bootstrap, "orders", is_evicted=False)
+    ends = [it["end"] for it in status["partitions"]]
+    assert any(ends[1_000:])
+    old.kill9()
+    new = started(tmp_path, slower)
+    remote("recover", tmp_path, brokers=new.bootstrap)
+    look = lambda: [it["end"] for it in remote("status", brokers=new.bootstrap)["topics"][0]["partitions"]]
+    watch("the ends", look, lambda seen: seen == ends)
