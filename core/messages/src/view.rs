@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use chronik_controller::{Endpoint, IncarnationId, MetadataDelta, MetadataImage, TopicImage};
 use chronik_coordinator::{TopicInfo, Topics};
-use chronik_model::config::{BrokerConfig, Layers, TopicConfig, max_request_bytes};
+use chronik_model::config::{BrokerConfig, Layers, TopicConfig, TopicTiering, max_request_bytes};
 use chronik_model::rights::Operation::Describe;
 use chronik_model::{BrokerEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use chronik_security::authorizer::{Authorizer, Resource};
@@ -253,7 +253,16 @@ impl ViewBuilder {
 }
 
 fn resolve(topic: &TopicImage, view: &ClusterView) -> Arc<TopicConfig> {
-    Arc::new(topic_settings(topic, &topic.configs, &view.layers()))
+    let mut config = topic_settings(topic, &topic.configs, &view.layers());
+    // A topic is tiered until it has left its bucket, and uploads nothing meanwhile.
+    if view.image.leaving(topic.id).is_some() {
+        let on = BTreeMap::from([(TopicTiering::KEY.to_owned(), "true".to_owned())]);
+        config.tiering = TopicTiering::resolve(&on, &view.layers()).map(|default| TopicTiering {
+            copies: false,
+            ..config.tiering.unwrap_or(default)
+        });
+    }
+    Arc::new(config)
 }
 
 /// The effective settings of a topic with these overrides. Retention and compaction wait for the end of a restore.

@@ -402,8 +402,8 @@ impl Shard {
                 self.advance(now, slot, out);
             }
         }
-        if self.has_uploads() {
-            self.hand_over_uploads(out);
+        if self.has_transfers() {
+            self.hand_over_transfers(now.mono, out);
         }
         self.report_damage(now, out);
         if !self.reports.is_empty() {

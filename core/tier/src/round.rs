@@ -68,7 +68,7 @@ pub struct Local {
     pub start: Offset,
     /// The last stable offset.
     pub stable_end: Offset,
-    /// Bytes behind the head's end.
+    /// At least so many bytes lie behind the head's end.
     pub waiting_bytes: u64,
     /// The closed segments that end behind the head's end, each with its bytes behind it.
     pub waiting: Vec<Piece>,
@@ -87,6 +87,8 @@ pub struct Settings {
     pub compaction: Option<Compaction>,
     /// The opposite of `remote.log.copy.disable`.
     pub copies: bool,
+    /// The topic leaves the bucket. Its head gets no new root, and only the log start moves.
+    pub is_leaving: bool,
     /// Records that fill no object wait at most so long, in ms.
     pub upload_ms: i64,
     /// `file.delete.delay.ms`, which spares readers a second try.
@@ -212,6 +214,21 @@ impl Round {
     pub fn deadline(&self) -> Option<Mono> {
         self.worker.deadline()
     }
+
+    /// Bytes of the objects that it uploads now. It may ask for the next one meanwhile, so the host decides how many run at once.
+    #[must_use]
+    pub fn uploading_bytes(&self) -> u64 {
+        self.worker.held_bytes()
+    }
+}
+
+impl Local {
+    /// The end of the closed segment in which the head ends, if `waiting_bytes` counts nothing of it. It may still have a gigabyte.
+    #[must_use]
+    pub fn uncounted_end(&self) -> Option<Offset> {
+        let first = self.waiting.first();
+        first.filter(|it| it.bytes == 0).map(|it| it.end)
+    }
 }
 
 impl Turn<'_> {
@@ -238,7 +255,7 @@ impl Turn<'_> {
         }
         let cleaned = self.clean(&heads).await;
         self.note(cleaned);
-        if !heads.is_published() {
+        if !heads.is_published() || self.facts.settings.is_leaving {
             return Ok(());
         }
         let result = self.advance(head).await;
@@ -354,6 +371,7 @@ impl Default for Settings {
             retention: Retention::default(),
             compaction: None,
             copies: true,
+            is_leaving: false,
             upload_ms: 3_600_000,
             delete_delay: Duration::from_secs(60),
             sweep_interval: Duration::from_secs(86_400),

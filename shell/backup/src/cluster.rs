@@ -4,6 +4,7 @@ mod groups;
 mod logs;
 mod remote;
 mod restoring;
+mod returning;
 mod rules;
 mod settings;
 mod survey;

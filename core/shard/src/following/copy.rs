@@ -34,7 +34,8 @@ impl Shard {
         );
         let is_out_of_range = found.error_code == ErrorCode::OffsetOutOfRange.code();
         let has_base = found.error_code == ErrorCode::OffsetMovedToTieredStorage.code()
-            && !found.records.is_empty();
+            && !found.records.is_empty()
+            && self.replicas.takes_base(slot);
         let has_failed =
             found.error_code != ErrorCode::None.code() && !is_out_of_range && !has_base;
         // The views of the two nodes differ, or one of them has trouble with its disk.

@@ -51,7 +51,9 @@ impl Shard {
         part: &FetchPart,
         fetched: &mut FetchedPart,
     ) {
-        let is_below = part.offset < log.local_start;
+        // What the bucket has compacted may be back on this disk. It lacks tombstones for the values in the follower's log.
+        let exclusive_end = heads.published.map(|it| it.exclusive_end);
+        let is_below = part.offset < log.local_start || Some(part.offset) < exclusive_end;
         if !(fetched.error.is_none() || (fetched.error == ErrorCode::OffsetOutOfRange && is_below))
         {
             return;
@@ -59,7 +61,9 @@ impl Shard {
         let published = heads.published.map(|it| it.all.end);
         let end = published.map_or(log.log_start, |end| end.max(log.log_start));
         let is_empty = part.last_fetched_epoch == LeaderEpoch::NONE && part.offset < end;
-        let skips = self.replicas.view().broker.remote.followers_skip_tiered && self.is_admitted();
+        let skips = self.replicas.view().broker.remote.followers_skip_tiered
+            && self.is_admitted()
+            && !self.replicas.is_leaving(log.partition);
         // Nobody can say how much of its log is right. The epochs of evicted records are lost with the checkpoints.
         let known_from = log.epochs.pairs().next().map_or(log.log_end, |it| it.1);
         let is_unknown = part.last_fetched_epoch.0 >= 0

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_messages::{Leadership, Message, TierNews};
 use chronik_model::config::{TopicConfig, TopicTiering};
 use chronik_model::tier::Piece;
-use chronik_model::{Now, Offset};
+use chronik_model::{Mono, Now, Offset};
 use chronik_storage::log::PartitionLog;
 use chronik_storage::store::{Transfer, TransferError};
 use chronik_tier::Token;
@@ -16,6 +16,7 @@ use chronik_tier::round::{Compaction, Facts, Local, Retention, Settings};
 use super::bases::base_below;
 use super::eviction::{closed_pieces, is_urgent};
 use super::log_start::start_of;
+use super::returns::is_download;
 use crate::mirror::LedMirror;
 use crate::{Shard, ShardOutputs};
 
@@ -57,7 +58,8 @@ impl Shard {
         let mut settings = settings(view.topic_config(partition.topic_id), &tiering);
         settings.compaction = settings
             .compaction
-            .filter(|_| view.broker.log_cleaner_enable);
+            .filter(|_| view.broker.log_cleaner_enable && !self.replicas.is_leaving(partition));
+        settings.is_leaving = self.replicas.is_leaving(partition);
         Some(Facts {
             heads,
             is_admitted: eviction.is_admitted,
@@ -83,7 +85,7 @@ impl Shard {
                 self.tiering.uploads.insert(token.0, leadership);
                 let store = &mut self.replicas.store;
                 store.read_upload(slot, offsets.clone(), *max_bytes, token.0);
-                return self.hand_over_uploads(out);
+                return;
             }
             (Some((_, log)), Ask::Base(end)) => base_below(log, *end).map_or_else(
                 || Reply::Failed(format!("the log ends before offset {end}")),
@@ -95,16 +97,20 @@ impl Shard {
         out.messages.push(Message::Tier(news));
     }
 
-    /// Whether reads of rounds are under way.
+    /// Whether reads of rounds or downloads are under way.
     #[inline]
-    pub(crate) fn has_uploads(&self) -> bool {
-        !self.tiering.uploads.is_empty()
+    pub(crate) fn has_transfers(&self) -> bool {
+        !self.tiering.uploads.is_empty() || self.tiering.returns.has_downloads()
     }
 
-    /// Sends the remote machine the reads that have ended. Damage counts as it does in a fetch.
+    /// Sends the remote machine the reads that have ended, and lets downloads go on. Damage counts as it does in a fetch.
     #[cold]
-    pub(crate) fn hand_over_uploads(&mut self, out: &mut ShardOutputs) {
+    pub(crate) fn hand_over_transfers(&mut self, now: Mono, out: &mut ShardOutputs) {
         for (ticket, result) in self.replicas.store.take_transfers() {
+            if is_download(ticket) {
+                self.download_written(now, ticket, result, out);
+                continue;
+            }
             let leadership = self.tiering.uploads.remove(&ticket);
             let (token, leadership) = (Token(ticket), leadership.expect("a read ends once"));
             let failed = |line: String| TierNews::Reply(token, Box::new(Reply::Failed(line)));
