@@ -1,6 +1,8 @@
-//! Work that is written as an `async fn`, and stepped as a machine. A job waits for one thing at a time, and never without a deadline.
+//! Work that is written as an `async fn`, and stepped as a machine. A job never waits without a deadline.
+//! It waits for one thing at a time, unless it has a [`Crew`](crate::crew::Crew).
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -86,10 +88,18 @@ pub(crate) enum Call {
 #[derive(Default)]
 struct Board {
     now: Now,
-    until: Mono,
-    call: Option<Call>,
-    awaited: Option<Token>,
+    /// By the order in which they began.
+    waits: BTreeMap<u64, Wait>,
+    waits_begun: u64,
     last_token: u64,
+    held_bytes: u64,
+}
+
+struct Wait {
+    until: Mono,
+    /// Until the end of the step, which gives it its token.
+    call: Option<Call>,
+    token: Option<Token>,
     arrived: Option<Input>,
 }
 
@@ -112,19 +122,24 @@ impl<T> Job<T> {
             self.work = None;
             return Some(result);
         }
-        let mut board = self.io.board.borrow_mut();
-        let token = match board.call.take()? {
-            Call::Object(op, timeout) => out.request(op, timeout),
-            Call::Ask(ask) => out.ask(*ask),
-        };
-        (board.awaited, board.last_token) = (Some(token), token.0);
+        let board = &mut *self.io.board.borrow_mut();
+        for wait in board.waits.values_mut() {
+            let token = match wait.call.take() {
+                Some(Call::Object(op, timeout)) => out.request(op, timeout),
+                Some(Call::Ask(ask)) => out.ask(*ask),
+                None => continue,
+            };
+            (wait.token, board.last_token) = (Some(token), token.0);
+        }
         None
     }
 
     /// When it wants [`Input::Time`]; `None` once it has ended.
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
-        self.work.as_ref().map(|_| self.io.board.borrow().until)
+        let board = self.io.board.borrow();
+        let first = board.waits.values().map(|it| it.until).min();
+        self.work.as_ref().map(|_| first.unwrap_or_default())
     }
 }
 
@@ -165,17 +180,22 @@ impl Io {
             .await;
     }
 
+    /// Counts so many bytes as held by the job while `work` runs.
+    pub(crate) async fn holding<T>(&self, bytes: u64, work: impl Future<Output = T>) -> T {
+        self.board.borrow_mut().held_bytes += bytes;
+        let result = work.await;
+        self.board.borrow_mut().held_bytes -= bytes;
+        result
+    }
+
     /// The answer to `call`, or `None` after `time`.
     pub(crate) async fn wait(&self, call: Option<Call>, time: Duration) -> Option<Input> {
-        {
-            let mut board = self.board.borrow_mut();
-            board.until = board.now.mono + time;
-            (board.call, board.awaited, board.arrived) = (call, None, None);
-        }
+        let number = self.board.borrow_mut().begin_wait(call, time);
         poll_fn(|_| {
-            let mut board = self.board.borrow_mut();
-            if board.arrived.is_some() || board.now.mono >= board.until {
-                return Poll::Ready(board.arrived.take());
+            let board = &mut *self.board.borrow_mut();
+            let is_over = |it: &Wait| it.arrived.is_some() || board.now.mono >= it.until;
+            if board.waits.get(&number).is_some_and(is_over) {
+                return Poll::Ready(board.waits.remove(&number).and_then(|it| it.arrived));
             }
             Poll::Pending
         })
@@ -214,6 +234,10 @@ impl<M: 'static, R: 'static> Worker<M, R> {
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.job.as_ref()?.deadline()
     }
+
+    pub(crate) fn held_bytes(&self) -> u64 {
+        (self.job.as_ref()).map_or(0, |it| it.io.board.borrow().held_bytes)
+    }
 }
 
 impl<M, R> fmt::Debug for Worker<M, R> {
@@ -230,8 +254,20 @@ impl Board {
             Input::Object(done) => done.token,
             Input::Reply(token, _) => *token,
         };
-        if self.awaited == Some(token) {
-            self.arrived = Some(input);
+        if let Some(wait) = self.waits.values_mut().find(|it| it.token == Some(token)) {
+            wait.arrived = Some(input);
         }
+    }
+
+    fn begin_wait(&mut self, call: Option<Call>, time: Duration) -> u64 {
+        let wait = Wait {
+            until: self.now.mono + time,
+            call,
+            token: None,
+            arrived: None,
+        };
+        self.waits_begun += 1;
+        self.waits.insert(self.waits_begun, wait);
+        self.waits_begun
     }
 }

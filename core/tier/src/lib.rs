@@ -8,6 +8,7 @@
 
 pub mod ask;
 pub mod catalog;
+mod crew;
 pub mod format;
 pub mod groups;
 pub mod inspect;
@@ -29,4 +30,3 @@ pub use job::{Failure, Input, Job, Outbox};
 pub use object::{
     Listed, ObjectData, ObjectDone, ObjectError, ObjectOp, ObjectRequest, Patience, Token,
 };
-pub use requests::READ_BACK_BYTES;

@@ -14,7 +14,7 @@ use crate::object::{Listed, ObjectData, ObjectError, ObjectOp};
 /// The time for work of the host that may wait for memory, a rate or a pool.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(600);
 /// An object is read back in parts of this size, so that it is not in memory twice.
-pub const READ_BACK_BYTES: usize = 8 << 20;
+const READ_BACK_BYTES: usize = 8 << 20;
 
 impl Io {
     /// One try.

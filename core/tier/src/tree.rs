@@ -10,8 +10,9 @@ use chronik_model::{Offset, TopicPartition, mutant};
 use crate::ask::Batches;
 use crate::format::{self, MAX_SEALED_BYTES, Sealed};
 use crate::job::{Failure, Io};
-use crate::manifest::{AbortedList, Branch, Entry, Node, Page, Root, Span};
+use crate::manifest::{AbortedList, Branch, Entry, Node, Page, Root, Span, Survey};
 use crate::name::{Kind, Name};
+use crate::object::ObjectOp;
 
 /// The manifest of one head. It keeps one page of each height, so a walk in the order of offsets reads each page once.
 pub(crate) struct Tree {
@@ -227,26 +228,70 @@ impl Tree {
 }
 
 impl Writer {
-    /// Writes an object and reads it back. Each try has a new name: a PUT that has failed may arrive later, and damaged.
-    pub(crate) async fn put(
+    /// Writes a `log` object, and the list of its aborted transactions if it has any.
+    ///
+    /// The batches are let go before they are read back, so that they are in memory once. Their checksums prove the copy.
+    pub(crate) async fn log(
+        &mut self,
+        io: &Io,
+        batches: Batches,
+        survey: Survey,
+    ) -> Result<Entry, Failure> {
+        let (Batches { bytes, aborted }, span) = (batches, survey.span);
+        let list = AbortedList::within(aborted, &bytes);
+        let put = async move |name| {
+            let bytes = bytes.clone();
+            io.send(ObjectOp::Put { name, bytes }).await.map(drop)
+        };
+        let mut entry = Entry {
+            id: self.write(io, Kind::Log, span.first, put).await?,
+            span,
+            blocks: survey.blocks,
+            aborted: None,
+        };
+        let name = Kind::Log.of(self.partition, entry.id).to_string();
+        let prove = |found: Bytes| match mutant!(UploadNotReadBack) {
+            true => Ok(()),
+            false => entry.verify(&found),
+        };
+        let mut result = io.get(&name, 0..span.bytes, prove).await;
+        if result.is_ok() && !list.0.0.is_empty() {
+            let link = self.seal(io, Kind::Aborted, span.first, &list).await;
+            result = link.map(|link| entry.aborted = Some(link));
+        }
+        self.has_littered |= result.is_err();
+        result.map(|()| entry)
+    }
+
+    /// A writer for one call of [`Self::log`] beside others. It has the names for all its tries.
+    pub(crate) fn split(&mut self, io: &Io) -> Self {
+        let next = self.next;
+        self.next.number += 2 * u64::from(io.patience.tries.max(1));
+        Self { next, ..*self }
+    }
+
+    /// Each try has a new name: a PUT that has failed may arrive later, and damaged.
+    async fn write(
         &mut self,
         io: &Io,
         kind: Kind,
         first: Offset,
-        bytes: &Bytes,
+        put: impl AsyncFn(String) -> Result<(), Failure>,
     ) -> Result<ObjectId, Failure> {
         let mut last = None;
         io.persist(async || {
             let again = last.filter(|_| mutant!(ObjectNameUsedTwice));
             let id = again.unwrap_or_else(|| self.name(first));
             self.has_littered |= last.replace(id).is_some();
-            let name = kind.of(self.partition, id).to_string();
-            io.put_and_compare(&name, bytes).await.map(|()| id)
+            put(kind.of(self.partition, id).to_string())
+                .await
+                .map(|()| id)
         })
         .await
         .inspect_err(|_| self.has_littered = true)
     }
 
+    /// Writes an object of the manifest, and reads it back.
     pub(crate) async fn seal(
         &mut self,
         io: &Io,
@@ -259,8 +304,9 @@ impl Writer {
         let bytes = bytes.filter(|it| *it <= MAX_SEALED_BYTES).ok_or_else(|| {
             Failure::Host(format!("the manifest has a part of {} bytes", sealed.len()))
         })?;
+        let put = async |name: String| io.put_and_compare(&name, &sealed).await;
         Ok(Link {
-            id: self.put(io, kind, first, &sealed).await?,
+            id: self.write(io, kind, first, put).await?,
             bytes,
             checksum: format::checksum(&sealed),
         })

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use chronik_messages::Leadership;
 use chronik_model::{Mono, TopicPartition};
+use chronik_tier::Token;
 use chronik_tier::ask::Ask;
-use chronik_tier::{READ_BACK_BYTES, Token};
 
 use super::context::Context;
 use super::rate::Rate;
@@ -14,6 +14,8 @@ use super::rate::Rate;
 pub(super) struct Budget {
     /// What each round may hold until its next question.
     held: BTreeMap<TopicPartition, u64>,
+    /// What each round has on its way to the store beside that.
+    uploading: BTreeMap<TopicPartition, u64>,
     line: VecDeque<Wish>,
     rate: Rate,
     /// When the rate allows the first in the line.
@@ -30,24 +32,25 @@ pub(super) struct Wish {
     pub(super) bytes: u64,
 }
 
-/// The memory for the upload of an object, which is read back in parts.
-pub(super) fn upload_bytes(object_bytes: u64) -> u64 {
-    object_bytes + object_bytes.min(READ_BACK_BYTES as u64)
-}
-
 impl Budget {
     pub(super) fn wait(&mut self, wish: Wish) {
         self.line.push_back(wish);
     }
 
-    /// The size of a round's object is known now.
-    pub(super) fn correct(&mut self, partition: TopicPartition, bytes: u64) {
-        if let Some(held) = self.held.get_mut(&partition) {
-            *held = bytes;
-        }
+    pub(super) fn set_uploading(&mut self, partition: TopicPartition, bytes: u64) {
+        match bytes {
+            0 => self.uploading.remove(&partition),
+            _ => self.uploading.insert(partition, bytes),
+        };
     }
 
-    /// A round holds no object and waits for none.
+    /// A round has ended.
+    pub(super) fn forget(&mut self, partition: TopicPartition) {
+        self.release(partition);
+        self.uploading.remove(&partition);
+    }
+
+    /// A round is done with its last question.
     pub(super) fn release(&mut self, partition: TopicPartition) {
         self.held.remove(&partition);
         self.line.retain(|it| it.leadership.partition != partition);
@@ -64,7 +67,10 @@ impl Budget {
         let blocked = self.rate.blocks_until(cx.now.mono, limit);
         self.resume_at = blocked.filter(|_| !self.line.is_empty());
         let (held, most) = (
-            self.held.values().sum::<u64>(),
+            self.held
+                .values()
+                .chain(self.uploading.values())
+                .sum::<u64>(),
             cx.shared.config.upload_bytes,
         );
         let fits = |wish: &mut Wish| blocked.is_none() && (held == 0 || held + wish.bytes <= most);

@@ -227,7 +227,7 @@ fn uploads_stay_within_their_memory_and_small_ones_share_it() {
         bench.most_put_bytes as u64
     };
     assert_eq!(most_at_once(48), MEMORY_BYTES / 2);
-    assert!((8 << 10..=MEMORY_BYTES / 2).contains(&most_at_once(1)));
+    assert!((4 << 10..=MEMORY_BYTES / 2).contains(&most_at_once(1)));
 }
 
 #[test]

@@ -214,7 +214,8 @@ impl Turn<'_> {
                 max_timestamp_ms: survey.span.max_timestamp_ms,
                 ..span
             };
-            let entry = self.write_object(batches, survey).await?;
+            let entry = self.memory.writer.log(&self.io, batches, survey).await?;
+            self.report.written_bytes += entry.span.bytes;
             draft.edit.entries.push(entry);
         }
         draft.head.exclusive_end = draft.head.exclusive_end.max(span.end);

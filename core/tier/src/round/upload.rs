@@ -1,19 +1,30 @@
 //! Copying the local log to the bucket, in objects that ignore segments. Each begins where the one before it ends.
 
-use bytes::Bytes;
+use chronik_model::batch::BatchHeader;
 use chronik_model::tier::Head;
 use chronik_model::{Offset, mutant};
 
 use super::{Draft, Turn};
 use crate::ask::{Ask, Batches, Reply};
+use crate::crew::Crew;
 use crate::job::Failure;
-use crate::manifest::{AbortedList, Entry, Survey};
-use crate::name::Kind;
+use crate::manifest::{Entry, Survey};
+
+/// Objects of one partition that are on their way at once, if the host has the memory.
+const MAX_WRITES: usize = 8;
+
+/// How the write of one object has ended.
+struct Written {
+    entry: Result<Entry, Failure>,
+    last: BatchHeader,
+    has_littered: bool,
+}
 
 impl Turn<'_> {
     pub(super) fn wants_upload(&self, head: &Head) -> bool {
         let (local, settings) = (&self.facts.local, &self.facts.settings);
-        let is_full = local.waiting_bytes >= settings.limits.object_bytes;
+        let is_full =
+            local.waiting_bytes >= settings.limits.object_bytes || local.uncounted_end().is_some();
         settings.copies && head.end() < local.stable_end && (is_full || self.uploads_all(head))
     }
 
@@ -37,44 +48,82 @@ impl Turn<'_> {
         result
     }
 
+    /// Objects are written side by side. The head takes them in order, up to the first that has failed.
     async fn upload_objects(&mut self, draft: &mut Draft) -> Result<(), Failure> {
+        let mut writes = Crew::new();
+        let has_more = self.begin_writes(draft, &mut writes).await;
+        let (count, mut failure) = (writes.count(), None);
+        for written in writes.finish().await {
+            self.memory.writer.has_littered |= written.has_littered || failure.is_some();
+            match written.entry {
+                Ok(entry) if failure.is_none() => {
+                    self.report.written_bytes += entry.span.bytes;
+                    draft.head.all.end = entry.span.end;
+                    draft.head.last_epoch = written.last.leader_epoch();
+                    draft.head.last_checksum = written.last.crc();
+                    draft.edit.entries.push(entry);
+                }
+                entry => failure = failure.or_else(|| entry.err()),
+            }
+        }
+        if failure.map_or(has_more, Err)? {
+            self.report.has_more = true;
+        } else if count > 0 {
+            draft.head.uploaded_ms = self.facts.wall_ms;
+        }
+        Ok(())
+    }
+
+    /// Reads one object after the other, and begins its write. True if it leaves some to the next round.
+    async fn begin_writes(
+        &mut self,
+        draft: &mut Draft,
+        writes: &mut Crew<Written>,
+    ) -> Result<bool, Failure> {
         let (limits, stable_end) = (self.facts.settings.limits, self.facts.local.stable_end);
-        let (is_unlimited, all) = (
-            self.is_first_of_compacted(&draft.head),
-            self.uploads_all(&draft.head),
-        );
+        // It ends where the head will if all writes succeed.
+        let mut head = draft.head;
+        let (is_unlimited, all) = (self.is_first_of_compacted(&head), self.uploads_all(&head));
         let mut waiting_bytes = self.facts.local.waiting_bytes;
-        let mut from = draft.head.end();
+        let mut from = head.end();
         if let Some(small) = self.small_last_object(draft).await? {
             from = small.span.first;
             waiting_bytes += small.span.bytes;
         }
-        let mut count = 0;
-        while from < stable_end && (all || waiting_bytes >= limits.object_bytes) {
-            if count == limits.objects && !is_unlimited {
-                self.report.has_more = true;
-                return Ok(());
+        let uncounted_end = self.facts.local.uncounted_end().unwrap_or(from);
+        while from < stable_end
+            && (all || from < uncounted_end || waiting_bytes >= limits.object_bytes)
+        {
+            if writes.count() == limits.objects && !is_unlimited {
+                return Ok(true);
             }
-            let Some((batches, survey)) = self.read_local(from, &draft.head).await? else {
+            writes.fall_below(MAX_WRITES).await;
+            let Some((batches, survey)) = writes.beside(self.read_local(from, &head)).await? else {
                 break;
             };
-            if survey.span.end <= draft.head.all.end {
+            if writes.done().any(|it| it.entry.is_err()) {
+                return Ok(true);
+            }
+            if survey.span.end <= head.all.end {
                 // The next batch does not fit beside the small object, which therefore stays.
-                from = draft.head.all.end;
+                from = head.all.end;
                 continue;
             }
-            let last = survey.last;
-            let entry = self.write_object(batches, survey).await?;
-            (from, count) = (entry.span.end, count + 1);
-            waiting_bytes = waiting_bytes.saturating_sub(entry.span.bytes);
-            draft.head.all.end = from;
-            (draft.head.last_epoch, draft.head.last_checksum) = (last.leader_epoch(), last.crc());
-            draft.edit.entries.push(entry);
+            (from, head.all.end) = (survey.span.end, survey.span.end);
+            if from > uncounted_end {
+                waiting_bytes = waiting_bytes.saturating_sub(survey.span.bytes);
+            }
+            let (io, mut writer) = (self.io.clone(), self.memory.writer.split(&self.io));
+            writes.add(async move {
+                let (bytes, last) = (survey.span.bytes, survey.last);
+                Written {
+                    entry: io.holding(bytes, writer.log(&io, batches, survey)).await,
+                    last,
+                    has_littered: writer.has_littered,
+                }
+            });
         }
-        if count > 0 {
-            draft.head.uploaded_ms = self.facts.wall_ms;
-        }
-        Ok(())
+        Ok(false)
     }
 
     /// The batches of the next object, checked.
@@ -121,29 +170,6 @@ impl Turn<'_> {
         };
         survey.span.first = survey.span.first.min(from).max(lowest);
         Ok(Some((batches, survey)))
-    }
-
-    /// Writes a `log` object, and the list of its aborted transactions if it has any.
-    pub(super) async fn write_object(
-        &mut self,
-        batches: Batches,
-        survey: Survey,
-    ) -> Result<Entry, Failure> {
-        let (io, writer, first) = (&self.io, &mut self.memory.writer, survey.span.first);
-        let bytes: &Bytes = &batches.bytes;
-        let id = writer.put(io, Kind::Log, first, bytes).await?;
-        self.report.written_bytes += survey.span.bytes;
-        let list = AbortedList::within(batches.aborted, bytes);
-        let mut aborted = None;
-        if !list.0.0.is_empty() {
-            aborted = Some(writer.seal(io, Kind::Aborted, first, &list).await?);
-        }
-        Ok(Entry {
-            id,
-            span: survey.span,
-            blocks: survey.blocks,
-            aborted,
-        })
     }
 
     /// The last object, if it is small and the local log has the same batches.

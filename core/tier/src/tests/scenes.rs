@@ -155,6 +155,34 @@ fn a_damaged_batch_stops_uploads_and_is_named() {
 }
 
 #[test]
+fn the_head_ends_before_the_first_write_that_fails_and_those_behind_it_are_swept() {
+    let mut world = filled(0);
+    add(&mut world, 30);
+    world.buckets[0].set_faults(Faults {
+        latency: Duration::from_millis(100),
+        ..Faults::default()
+    });
+    world.refresh(0, 0);
+    world.begin_round(0, 0);
+    while names(&world, "/log/").len() < 4 {
+        assert!(world.now.0 < 60_000_000_000, "nothing is written");
+        world.pass(Duration::from_millis(10));
+    }
+    // The store has them all, and none has been read back.
+    let third = names(&world, "/log/").swap_remove(2);
+    let first = name::Name::parse(PARTITION, &third).unwrap().id.first;
+    world.buckets[0].objects_mut().insert(third, Bytes::new());
+    world.pass(Duration::from_secs(5));
+    assert_eq!(world.heads().committed.end(), first);
+    assert!(last_failure(&world).contains("is damaged"));
+    assert!(world.orphans(&world.heads().committed).len() > 1);
+    world.buckets[0].set_faults(Faults::default());
+    world.work(0, 5);
+    assert_eq!(world.heads().committed.end(), world.leader_log(0).end);
+    assert_eq!(world.orphans(&world.heads().committed), [""; 0]);
+}
+
+#[test]
 fn retention_by_size_takes_whole_objects_and_leaves_no_less_than_the_size() {
     let mut world = filled(200);
     world.settings.retention.bytes = Some(3000);
