@@ -63,6 +63,10 @@ fn reading_needs_describe_on_the_cluster_and_writing_needs_alter() {
     let of_handover = |step: HandoverRequest| (ApiKey::Handover, step.encode());
     let change = MirrorRequest::Change(MirrorChange::default());
     let recovery = RemoteRequest::Recover(chronik_model::tier::Recovery::Begin);
+    let giving_up = RemoteRequest::Return {
+        topic_id: chronik_model::TopicId::ZERO,
+        step: chronik_model::tier::ReturnStep::Abandon,
+    };
     let attach = RemoteRequest::Attach(chronik_model::tier::Attach {
         name: "t".to_owned(),
         source: chronik_model::tier::Source::from_text("AAAAAAAAAAAAAAAAAAAAAQ t /b").unwrap(),
@@ -80,6 +84,7 @@ fn reading_needs_describe_on_the_cluster_and_writing_needs_alter() {
         (of_handover(producers()), false),
         ((ApiKey::Remote, RemoteRequest::Describe.encode()), true),
         ((ApiKey::Remote, recovery.encode()), false),
+        ((ApiKey::Remote, giving_up.encode()), false),
         ((ApiKey::Remote, attach.encode()), false),
     ] {
         let request = samples::raw(crate::api::find(key.code()).unwrap(), &body);
