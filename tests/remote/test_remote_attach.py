@@ -102,7 +102,7 @@ def test_a_cluster_without_a_bucket_reads_and_follows_and_only_reads(started, re
     reader.start()
     assert_follows([reader], source)
     assert segment_bytes(reader, "orders") == 0
-    assert [it["value"] for it in searching.search(reader.bootstrap, "orders", "key:key-477").records] == [
+    assert [it["value"] for it in searching.search(reader.bootstrap, "orders", "_key:key-477").records] == [
         orders(477, 1)[0][1]
     ]
     assert {it.operation for it in store.requests if it.user == "reader"} == {"GET", "LIST"}
@@ -127,8 +127,10 @@ def test_nothing_is_written_to_an_attached_topic_and_its_deletion_keeps_the_buck
     for _ in range(2):
         remote("attach", theirs, "--topic", "orders", "--as", "view", brokers=reader.bootstrap)
 
-    with pytest.raises(AssertionError, match="POLICY_VIOLATION"):
-        produce(reader.bootstrap, "view", orders(0, 1))
+    writer, errors = Producer({"bootstrap.servers": reader.bootstrap}), []
+    writer.produce("view", "x", on_delivery=lambda error, _: errors.append(error.code()))
+    assert (writer.flush(PATIENCE_S), errors) == (0, [KafkaError.POLICY_VIOLATION])
+    assert "send its records there" in command(reader.bootstrap, "produce", "view", "x").stderr
     writer = Producer({"bootstrap.servers": reader.bootstrap, "transactional.id": "t"})
     writer.init_transactions(PATIENCE_S)
     writer.begin_transaction()

@@ -50,6 +50,10 @@ def objects(bucket: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in bucket.glob("*/*/*/*")}
 
 
+def epoch_of(batch: bytes) -> bytes:
+    return batch[12:16]
+
+
 def groups_with(bucket: Path, group: str) -> list[Path]:
     return [path for path in bucket.glob("groups/*[0-9]") if group.encode() in path.read_bytes()]
 
@@ -70,7 +74,6 @@ def test_of_a_cluster_and_its_copy_one_stops_and_deletes_nothing(started, new_br
     upload(original.bootstrap, 100)
     copy.start()
     wait_trouble(copy.bootstrap, "is stopped")
-    # Both have the same leader epoch now, and write other records under the same offsets.
     produce(copy.bootstrap, "orders", orders(1_000, 300))
     commit(copy.bootstrap, "billing", [TopicPartition("orders", 0, 350)])
     commit(original.bootstrap, "billing", [TopicPartition("orders", 0, 150)])
@@ -78,6 +81,8 @@ def test_of_a_cluster_and_its_copy_one_stops_and_deletes_nothing(started, new_br
     upload(original.bootstrap, 200)
     assert remote("verify", tmp_path, "--compare", brokers=original.bootstrap)["faults"] == []
     logs = logs_of([original], "orders")
+    # The two have other records under the same offsets and leader epoch.
+    assert epoch_of(logs[0].batches[-1]) == epoch_of(logs_of([copy], "orders")[0].batches[-1])
 
     assert "orders [0]: the bucket replaces" in refusal(2, "recover", tmp_path, brokers=copy.bootstrap)
     assert logs_of([copy], "orders")[0].end == 400

@@ -72,9 +72,7 @@ impl<'a> TopicChecks<'a> {
             return Err(closed(self.topic));
         }
         if self.view.image.attachment(self.topic.id).is_some() {
-            return Err(PartResult::Closed(
-                &"the topic is attached to the bucket of another cluster, and is only read here",
-            ));
+            return Err(PartResult::ReadOnly);
         }
         let records = partition.records.unwrap_or_default();
         let (batch, header) =

@@ -144,6 +144,12 @@ fn write_part(
             error_message: Some(why),
             ..ProducePartitionResponse::failed(index, ErrorCode::NotEnoughReplicas)
         }),
+        PartResult::ReadOnly => writer.partition(&ProducePartitionResponse {
+            error_message: Some(
+                "the topic is attached to the bucket of another cluster: send its records there",
+            ),
+            ..ProducePartitionResponse::failed(index, ErrorCode::PolicyViolation)
+        }),
         PartResult::Unchecked => writer.partition(&ProducePartitionResponse {
             error_message: Some(
                 "the topic has schema validation, and the schema registry does not answer or the check takes too long",

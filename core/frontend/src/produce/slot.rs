@@ -203,6 +203,8 @@ pub(super) enum PartResult {
     Refused(Box<BatchError>),
     /// The topic is mirrored or fenced, for this reason. Producers try again.
     Closed(&'static &'static str),
+    /// The topic is attached. Producers give up.
+    ReadOnly,
     /// Schema validation has no verdict. Producers try again.
     Unchecked,
 }
@@ -256,6 +258,7 @@ impl PartResult {
             Self::Failed(error) => Some(*error),
             Self::Refused(error) => Some(error.error_code()),
             Self::Closed(_) => Some(ErrorCode::NotEnoughReplicas),
+            Self::ReadOnly => Some(ErrorCode::PolicyViolation),
             Self::Unchecked => Some(ErrorCode::RequestTimedOut),
         }
     }

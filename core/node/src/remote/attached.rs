@@ -209,3 +209,76 @@ pub fn unlisted_source(view: &ClusterView) -> Option<String> {
         source.unlisted()
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use chronik_controller::ControllerRequest;
+    use chronik_model::tier::{Attach, CatalogToken, CatalogTopic, Source};
+    use chronik_test_cluster::Cluster;
+    use chronik_tier::catalog::Contents;
+    use chronik_tier::format::Many;
+
+    use super::*;
+
+    const THEIRS: TopicId = TopicId([5; 16]);
+
+    /// With a partition for each of `ends`, and without the topic if there are none.
+    fn catalog(ends: &[i64]) -> Catalog {
+        let partition = |end: &i64| {
+            let mut head = Head::first(Offset::ZERO, LeaderEpoch(0), 0);
+            head.all.end = Offset(*end);
+            (LeaderEpoch(0), Some(head))
+        };
+        let topic = (!ends.is_empty()).then(|| CatalogTopic {
+            name: "theirs".to_owned(),
+            id: THEIRS,
+            replication_factor: 1,
+            configs: vec![(TopicTiering::KEY.to_owned(), "true".to_owned())],
+            partitions: ends.iter().map(partition).collect(),
+        });
+        Catalog {
+            token: CatalogToken([0; 16]),
+            number: 1,
+            written_ms: 0,
+            contents: Contents {
+                topics: Many(Vec::from_iter(topic)),
+                ..Contents::default()
+            },
+        }
+    }
+
+    #[test]
+    fn a_topic_follows_the_newest_catalog_and_an_older_one_takes_nothing_back() {
+        let mut cluster = Cluster::new(&[]);
+        cluster.ask(ControllerRequest::Tier(TierRequest::Attach(Attach {
+            name: "view".to_owned(),
+            source: Source::from_text(&format!("{THEIRS} theirs /bucket")).unwrap(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: Vec::new(),
+        })));
+        let id = cluster.view.image.topic_by_name("view").unwrap().id;
+        let own_name = format!("{id}/0/log/x");
+        let (_, name) = at_source(&cluster.view.image, &own_name).unwrap();
+        assert_eq!(name, format!("{THEIRS}/0/log/x"));
+        let mut check = |ends: &[i64], is_newest, expected: &[(i64, i64)], is_gone| {
+            let catalog = catalog(ends);
+            for request in changes(&cluster.view, id, &catalog, is_newest) {
+                cluster.ask(ControllerRequest::Tier(TierRequest::Follow(request)));
+            }
+            assert_eq!(changes(&cluster.view, id, &catalog, is_newest), []);
+            let image = &cluster.view.image;
+            let heads = image.topic(id).unwrap().identities();
+            let heads = heads.map(|it| image.attached_head(it).unwrap());
+            let found = Vec::from_iter(heads.map(|it| (it.start.0, it.end().0)));
+            assert_eq!(found, expected);
+            assert_eq!(image.attachment(id).unwrap().is_gone, is_gone);
+        };
+        check(&[3], false, &[(0, 3)], false);
+        check(&[9, 4], true, &[(0, 9), (0, 4)], false);
+        check(&[3], false, &[(0, 9), (0, 4)], false);
+        check(&[], false, &[(0, 9), (0, 4)], false);
+        check(&[], true, &[(9, 9), (4, 4)], true);
+        check(&[9; 1001], true, &[(0, 9); 1001], false);
+    }
+}
