@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from backups import commit, committed, fetch
 from confluent_kafka import TopicPartition
-from disks import broker_on, make_disk
+from disks import HARSH, broker_on, cut_power, make_disk
 from fake_s3 import URL, Answer, FakeS3, Fault, Request, Serve, away, error, flipped, full, sound
 from flows import Flow
 from nodes import PATIENCE_S
@@ -115,7 +115,7 @@ def test_no_record_leaves_the_disk_on_a_write_that_has_failed(started, store: Fa
         evicted, puts = flow.acked[0], store.count("PUT", part)
         store.fault = striking("PUT", part, fault)
         flow.write(MB // 10)
-        wait_trouble(broker.bootstrap, "node 1")
+        wait_trouble(broker.bootstrap, "node 1: ", part[1:])
         wait_until("further tries", PATIENCE_S, lambda puts=puts: store.count("PUT", part) >= puts + 3)
         assert edge(broker, "orders", LOCAL_START) == evicted, name
         assert_heals(broker, store, flow)
@@ -268,4 +268,25 @@ def test_a_disk_that_fills_during_an_outage_keeps_room_for_groups_and_other_topi
         flow.write(shutil.disk_usage(disk.path).total // 2)
         flow.check()
         plain.check()
+        broker.stop()
+
+
+@pytest.mark.root
+def test_power_cuts_between_uploads_and_evictions_lose_nothing(store: FakeS3, tmp_path: Path):
+    disk = make_disk(tmp_path, 256 << 20, HARSH)
+    with broker_on(disk, tmp_path / "broker", with_bucket(URL)) as broker:
+        broker.start()
+        flow = uploaded(broker)
+        for part in 2 * ("/log/", "/root/", "/catalog/", None):
+            puts, local_start = store.count("PUT", part or ""), edge(broker, "orders", LOCAL_START)
+            has_put = lambda part=part, puts=puts: store.count("PUT", part) > puts
+            has_evicted = lambda before=local_start: edge(broker, "orders", LOCAL_START) != before
+            is_due = has_put if part else has_evicted
+            flow.write_until(flow.acked_bytes + 2 * MB, is_due)
+            wait_until("the moment", PATIENCE_S, is_due)
+            cut_power(disk, broker)
+            broker.start()
+            flow.flush()
+            assert edge(broker, "orders", START) == 0
+        assert_heals(broker, store, flow)
         broker.stop()

@@ -1,12 +1,13 @@
 """What many readers, a long history and idleness cost. `CHRONIK_OBJECTS` sets the length of the history."""
 
 import os
+import random
 import re
 import time
 from pathlib import Path
 
 import pytest
-from backups import commit
+from backups import commit, produce
 from clusters import Cluster
 from confluent_kafka import TopicPartition
 from fake_s3 import URL, Answer, FakeS3, Request, Serve
@@ -28,7 +29,7 @@ from remotes import (
 from clients.deadline import Deadline, wait_until
 from clients.harness import Broker
 from clients.metrics import scrape
-from clients.reading import create_topic
+from clients.reading import assert_same, create_topic, read_partitions
 
 pytestmark = pytest.mark.chronik_only
 
@@ -93,6 +94,19 @@ def test_more_readers_than_the_cache_holds_all_advance(started, store: FakeS3, p
     ratio, seconds = sum(loaded) / flow.acked_bytes, time.monotonic() - began
     assert 1 <= ratio <= 1.2 and 0 < cache_bytes <= 4 << 20
     record_property(f"{partitions} cold partitions", f"{ratio:.2f} bytes loaded per byte, {seconds:.0f} s")
+
+
+def test_a_batch_may_be_larger_than_an_object_and_than_the_cache(started, store: FakeS3):
+    large, value = {"message.max.bytes": str(20 << 20)}, random.Random(1).randbytes(5_000_000).hex()
+    broker = started(URL, large | {"chronik.remote.memory.bytes": str(8 << 20)})
+    create_topic(broker.bootstrap, "orders", 2, TIERED)
+    records = [("a", "small"), ("a", value), ("a", "small"), ("d", value), ("d", value)]
+    produce(broker.bootstrap, "orders", records, message_max_bytes=20 << 20)
+    wait_uploaded(broker.bootstrap, "orders")
+    read = [
+        (it.key.decode(), it.value.decode()) for one in read_partitions(broker.bootstrap, "orders", 2) for it in one
+    ]
+    assert_same(sorted(read, key=lambda record: record[0]), records, "the records")
 
 
 def memory_kb(broker: Broker) -> int:

@@ -5,10 +5,10 @@ import struct
 from pathlib import Path
 
 import pytest
-from backups import segment_bytes
+from backups import orders, produce, segment_bytes
 from clusters import Cluster
-from confluent_kafka.admin import NewTopic
-from fake_s3 import URL, FakeS3, away, error, sound
+from confluent_kafka.admin import NewPartitions, NewTopic
+from fake_s3 import URL, FakeS3, away, error, flipped, sound
 from flows import Flow
 from nodes import PATIENCE_S, Node
 from remotes import (
@@ -31,11 +31,13 @@ from remotes import (
 
 from clients import raw, wire
 from clients.deadline import wait_until
+from clients.reading import admin, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 
 MB = 1_000_000
 KEY_ID, SECRET = "rsm.config.storage.aws.access.key.id", "rsm.config.storage.aws.secret.access.key"
+NOT_ADMITTED = ": this node uploads and evicts nothing"
 MISTAKES = {
     "another prefix": {"chronik.remote.url": "s3://bucket/other"},
     "a directory of its own": {"chronik.remote.url": "own"},
@@ -90,8 +92,9 @@ def test_a_node_with_wrong_settings_tiers_nothing_and_is_named(cluster: Cluster,
     cluster.wait_healed("orders")
 
     flow.write(MB)
-    found = wait_trouble(cluster.bootstrap, f"node {odd.node_id}")
-    assert all(it.startswith(f"node {odd.node_id}") for it in found), found
+    said = " has no bucket" if mistake == "no bucket" else NOT_ADMITTED
+    found = wait_trouble(cluster.bootstrap, f"node {odd.node_id}{said}")
+    assert not [it for it in found if it.startswith((f"node {other.node_id}:", f"node {third.node_id}:"))]
     look = lambda: status_of(cluster.bootstrap, "orders")["partitions"]
     first, _second = watch("the other leader's upload", look, lambda seen: seen[1]["local_start"] == flow.acked[1])
     assert (first["bucket_end"], first["local_start"]) == (evicted, evicted)
@@ -120,12 +123,12 @@ def test_a_directory_that_no_two_nodes_share_loses_nothing_with_its_node(cluster
     flow.write(MB)
     wait_uploaded(cluster.bootstrap, "orders")
     for node in others:
-        wait_trouble(cluster.bootstrap, f"node {node.node_id}")
+        wait_trouble(cluster.bootstrap, f"node {node.node_id}{NOT_ADMITTED}")
     owner.kill9()
     shutil.rmtree(owner.root / "bucket")
     flow.write(MB)
     flow.check()
-    wait_trouble(others[0].bootstrap, f"node {cluster.controller().node_id}")
+    wait_trouble(others[0].bootstrap, f"node {cluster.controller().node_id}{NOT_ADMITTED}")
     assert not any((node.root / "bucket").exists() for node in others)
 
 
@@ -141,7 +144,7 @@ def test_a_controller_with_wrong_settings_is_named_and_stops_nobody_for_good(clu
         cluster.wait_healed("orders")
         controller.restart()
     flow.write(MB)
-    wait_trouble(cluster.bootstrap, "node 3")
+    wait_trouble(cluster.bootstrap, f"node 3{NOT_ADMITTED}")
     assert not store.names("other/") and not any("stopped" in it for it in troubles(cluster.bootstrap))
     odd.stop()
     wait_uploaded(cluster.nodes[0].bootstrap, "orders")
@@ -218,3 +221,46 @@ def test_an_unclean_election_loses_nothing_that_was_uploaded(cluster: Cluster, t
     cluster.wait_healed("orders")
     wait_uploaded(three.bootstrap, "orders")
     flow.check()
+
+
+def test_a_leader_with_a_damaged_batch_makes_way_and_the_bucket_gets_the_sound_one(cluster: Cluster, store: FakeS3):
+    cluster.start(with_bucket(URL))
+    flow, rotten = create(cluster, [[1, 2, 3]], TIERED), cluster.nodes[0]
+    flow.write(MB)
+    wait_uploaded(cluster.bootstrap, "orders")
+    store.fault = away
+    flow.write(3 * MB)
+    rotten.stop()
+    oldest = min(path for path in rotten.data_dir.glob("topics/orders-0.*/*.log") if path.stat().st_size)
+    oldest.write_bytes(flipped(oldest.read_bytes()))
+    rotten.start()
+    cluster.wait_healed("orders")
+    store.fault = sound
+    wait_uploaded(cluster.bootstrap, "orders")
+    assert "damaged" in rotten.stderr()
+    cluster.wait_healed("orders")
+    flow.write(MB)
+    flow.check()
+    wait_no_trouble(cluster.bootstrap)
+
+
+def test_a_topic_grows_is_deleted_and_comes_back_under_its_name(cluster: Cluster, store: FakeS3):
+    cluster.start(with_bucket(URL))
+    create(cluster, [[1, 2, 3]], TIERED).write(MB)
+    client = admin(cluster.bootstrap)
+    client.create_partitions([NewPartitions("orders", 2)])["orders"].result(PATIENCE_S)
+    cluster.wait_for("orders", "leaders", lambda it: it.leader > 0)
+    produce(cluster.bootstrap, "orders", orders(0, 100))
+    old = wait_uploaded(cluster.bootstrap, "orders")
+    assert all(store.names(f"{old['id']}/{partition}/log/") for partition in (0, 1))
+    store.fault = away
+    delete_topic(cluster.bootstrap, "orders")
+    flow = create(cluster, [[2, 3, 1]], TIERED, 5_000)
+    flow.write(MB)
+    cluster.controller().kill9()
+    cluster.start()
+    store.fault = sound
+    cluster.wait_healed("orders")
+    wait_uploaded(cluster.bootstrap, "orders")
+    flow.check()
+    watch("the end of the old objects", lambda: store.names(old["id"]), lambda names: not names)

@@ -19,6 +19,7 @@ from remotes import (
     remote,
     status_of,
     wait_edge,
+    wait_trouble,
     wait_uploaded,
     watch,
     with_bucket,
@@ -117,6 +118,7 @@ def test_a_transaction_that_hangs_holds_the_uploads_of_its_partition_back(starte
         wait_uploaded(broker.bootstrap, "other")
         status = status_of(broker.bootstrap, "orders")
         assert status["waiting"] == 301 and edge(broker, "orders", LOCAL_START) <= 100
+        wait_trouble(broker.bootstrap, "transaction forgotten", "orders-0", "offset 100")
         broker.kill9()
         broker.start()
 
