@@ -9,7 +9,7 @@ use crate::bench::Bench;
 use crate::names::{Product, System};
 use crate::node::{Address, Node};
 use crate::plan::Life;
-use crate::process::{Process, Undo, run_on, split};
+use crate::process::{Process, Undo, run, run_on, split};
 use crate::programs::Programs;
 use crate::three::Network;
 use crate::wire::Connection;
@@ -83,7 +83,7 @@ impl<'a> Cluster<'a> {
                 node.command
                     .extend([split("strace -D --seccomp-bpf"), held].concat());
             }
-            let server = node.prepare(layout.programs, &all, layout.race)?;
+            let server = node.prepare(layout.programs, &all, layout.race, &life.settings)?;
             node.command.extend(server);
             cluster.nodes.push(node);
         }
@@ -164,6 +164,16 @@ impl<'a> Cluster<'a> {
     /// SIGKILL.
     pub(crate) fn kill(&mut self, id: u32) {
         self.nodes[id as usize - 1].process = None;
+    }
+
+    /// SIGTERM, and waits for the end.
+    pub(crate) fn stop(&mut self, id: u32) -> Result<(), String> {
+        if let Some(mut process) = self.nodes[id as usize - 1].process.take() {
+            run(&format!("kill {}", process.pid()))?;
+            // The status of a JVM names the signal.
+            drop(process.wait(READY_DEADLINE));
+        }
+        Ok(())
     }
 
     /// The name of the next topic.

@@ -25,9 +25,11 @@ mod plan;
 mod process;
 mod programs;
 mod report;
+mod requests;
 mod stats;
 mod terminal;
 mod three;
+mod tiered;
 mod track;
 mod wire;
 
@@ -57,6 +59,9 @@ fn run(options: &Options) -> Result<(), String> {
     options.check()?;
     if options.mirror {
         return mirror::run(options).map(|table| println!("{table}"));
+    }
+    if options.tiered {
+        return tiered::run(options);
     }
     let reports = match &options.from {
         Some(path) => report::read_all(path)?,

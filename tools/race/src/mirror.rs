@@ -1,16 +1,14 @@
 //! A mirror beside MirrorMaker 2. Each copies the same node of Kafka to a new node of Chronik.
 
 mod copier;
-mod requests;
 mod traffic;
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{io, thread};
 
 use self::copier::{Copier, Kind};
-use self::requests::Topic;
 use self::traffic::{Traffic, VALUE_BYTES};
 use crate::cluster::{Cluster, Layout};
 use crate::names::Product;
@@ -19,6 +17,7 @@ use crate::options::Options;
 use crate::plan::Life;
 use crate::process::{Counters, memory_mb};
 use crate::programs::{Programs, mirror_maker, target_folder};
+use crate::requests::{Topic, at_least, wait_for};
 use crate::stats::Spread;
 use crate::track::{DataFolder, FOLDER};
 use crate::wire::Connection;
@@ -29,8 +28,6 @@ const BULK_RECORDS: u32 = 6_000_000;
 /// The group that has stopped in the middle of [`BULK`].
 const GROUP: &str = "stopped";
 const KILLS: u32 = 20;
-/// For anything that a copier has to do.
-const DEADLINE: Duration = Duration::from_secs(300);
 
 /// One race on its way.
 struct Race<'a> {
@@ -249,29 +246,6 @@ impl Race<'_> {
             self.figures.push((title, kind, *value));
         }
     }
-}
-
-/// Asks until there is an answer.
-fn wait_for<T>(
-    address: SocketAddr,
-    what: &str,
-    ask: impl Fn(&mut Connection) -> io::Result<T>,
-) -> Result<T, String> {
-    let began = Instant::now();
-    loop {
-        match Connection::open(address).and_then(|mut it| ask(&mut it)) {
-            Ok(found) => return Ok(found),
-            Err(error) if began.elapsed() > DEADLINE => {
-                return Err(format!("{what}: not within {DEADLINE:?}: {error}"));
-            }
-            Err(_early) => thread::sleep(Duration::from_millis(20)),
-        }
-    }
-}
-
-fn at_least(value: f64, least: f64) -> io::Result<f64> {
-    let short = || io::Error::other(format!("{value} of {least}"));
-    (value >= least).then_some(value).ok_or_else(short)
 }
 
 fn table(figures: &[(&'static str, Kind, f64)]) -> String {

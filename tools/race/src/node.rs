@@ -114,13 +114,17 @@ impl Node {
         programs: &Programs,
         all: &[Address],
         race: &Path,
+        settings: &[(String, String)],
     ) -> Result<Vec<String>, String> {
-        match self.product {
-            Product::Chronik if all.len() == 1 => self.standalone(programs),
-            Product::Chronik => self.chronik(programs, all),
-            Product::Reference => Ok(self.reference(programs, all)),
-            Product::Kafka => self.kafka(programs, all, race),
-        }
+        let line = match self.product {
+            Product::Chronik if all.len() == 1 => self.standalone(programs)?,
+            Product::Chronik => self.chronik(programs, all)?,
+            Product::Reference => return Ok(self.reference(programs, all)),
+            Product::Kafka => return self.kafka(programs, all, race, settings),
+        };
+        let variables = (settings.iter())
+            .map(|(key, value)| format!("KAFKA_{}={value}", key.to_uppercase().replace('.', "_")));
+        Ok([split("env"), variables.collect(), line].concat())
     }
 
     fn standalone(&self, programs: &Programs) -> Result<Vec<String>, String> {
@@ -168,6 +172,7 @@ impl Node {
         programs: &Programs,
         all: &[Address],
         race: &Path,
+        settings: &[(String, String)],
     ) -> Result<Vec<String>, String> {
         let (Address { id, quorum, .. }, data) = (self.address, self.data());
         let voters: Vec<_> = all
@@ -181,8 +186,14 @@ impl Node {
                 voters.join(",")
             ),
         };
+        let settings = Vec::from_iter(
+            settings
+                .iter()
+                .map(|(key, value)| format!("{key}={value}\n")),
+        )
+        .concat();
         let text = format!(
-            "process.roles=broker,controller\nnode.id={id}\ncontroller.listener.names=CONTROLLER\nlog.dirs={}\n{}{others}\n",
+            "process.roles=broker,controller\nnode.id={id}\ncontroller.listener.names=CONTROLLER\nlog.dirs={}\n{}{others}\n{settings}",
             data.display(),
             self.listeners(&format!(",CONTROLLER://{quorum}"))?,
         );

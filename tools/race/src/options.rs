@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Parser;
+use clap::{Parser, value_parser};
 
 const ROUNDS: usize = 5;
 const SECONDS: f64 = 1.2;
@@ -21,6 +21,21 @@ pub(crate) struct Options {
     /// With --mirror: only the mirror.
     #[arg(long, requires = "mirror")]
     pub(crate) without_mirror_maker: bool,
+    /// Measure tiered storage beside Kafka's, and print a table. --only takes upload, first, replay, produce, delay, replica and start.
+    #[arg(long, conflicts_with_all = ["nodes", "mirror", "json", "from", "write"])]
+    pub(crate) tiered: bool,
+    /// With --tiered: where the buckets are; beside the servers' data without it.
+    #[arg(long, requires = "tiered", value_name = "DIR")]
+    pub(crate) bucket_dir: Option<PathBuf>,
+    /// With --tiered: the size of the partition that is uploaded and replayed. 100 others have half of it together.
+    #[arg(long, requires = "tiered", default_value_t = 2_000, value_parser = value_parser!(u32).range(200..=1_000_000))]
+    pub(crate) backlog_mb: u32,
+    /// With --tiered: the size of the partition that gets a new replica.
+    #[arg(long, requires = "tiered", default_value_t = 5_000, value_parser = value_parser!(u32).range(200..=1_000_000))]
+    pub(crate) replica_mb: u32,
+    /// With --tiered: the objects in the bucket of the node that starts.
+    #[arg(long, requires = "tiered", default_value_t = 20_000, value_parser = value_parser!(u32).range(200..=1_000_000))]
+    pub(crate) objects: u32,
     /// Only these groups or workloads of tools/race/plan.toml: P1, or "P2 8 x 64".
     #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
     pub(crate) only: Vec<String>,

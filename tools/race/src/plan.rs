@@ -33,6 +33,8 @@ pub(crate) struct Life {
     pub(crate) flush_delay_ms: u64,
     /// The native driver connects with TLS. For one node only.
     pub(crate) has_tls: bool,
+    /// Further keys of the servers.
+    pub(crate) settings: Vec<(String, String)>,
     /// Loads that a JVM needs to compile paths which the usual warm-up leaves out.
     pub(crate) warm_up: Vec<String>,
     /// The topic `old`, which is filled before the workloads. For one node only.

@@ -57,13 +57,18 @@ impl Programs {
             ));
         }
         if !options.without_kafka {
-            programs.fetch_kafka()?;
+            programs.fetch_kafka(options.tiered)?;
         }
         Ok(programs)
     }
 
-    fn fetch_kafka(&self) -> Result<(), String> {
-        if has_kafka(&self.kafka_jars) {
+    /// The folder with Kafka's `LocalTieredStorage`.
+    pub(crate) fn tiered_jars(&self) -> PathBuf {
+        self.kafka_jars.with_file_name("tiered")
+    }
+
+    fn fetch_kafka(&self, is_tiered: bool) -> Result<(), String> {
+        if has_kafka(&self.kafka_jars) && (!is_tiered || fs::metadata(self.tiered_jars()).is_ok()) {
             return Ok(());
         }
         eprintln!("fetching Kafka {KAFKA_VERSION} from Maven Central");

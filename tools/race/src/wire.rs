@@ -17,7 +17,7 @@ use chronik_protocol::{ApiKey, RequestHeader};
 
 /// For each step of a connection, and for the server.
 const TIMEOUT_MS: i32 = 120_000;
-const LONGEST_REPLY_BYTES: usize = 16 << 20;
+const LONGEST_REPLY_BYTES: usize = 64 << 20;
 
 /// One connection to a node.
 #[derive(Debug)]

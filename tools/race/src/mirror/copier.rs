@@ -3,12 +3,11 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use super::DEADLINE;
-use super::requests::Topic;
 use crate::cluster::{Cluster, Layout};
 use crate::plan::Life;
 use crate::process::{Process, command};
 use crate::programs::mirror_maker;
+use crate::requests::{DEADLINE, Topic};
 
 /// Those of Kafka's own start script.
 const JVM_FLAGS: &str = "-Xms256M -Xmx2G -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \

@@ -12,8 +12,7 @@ use chronik_model::batch::{BatchBuilder, BatchSpec, batches, records};
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 use chronik_model::rng::Rng;
 
-use super::DEADLINE;
-use super::requests::Topic;
+use crate::requests::{DEADLINE, Topic};
 use crate::stats::quantile;
 use crate::wire::Connection;
 

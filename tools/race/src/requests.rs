@@ -1,10 +1,18 @@
-//! Requests about all partitions of a topic, to a cluster of one node. Each fails with the first error code.
+//! Requests about all partitions of a topic, to the node that leads them. Each fails with the first error code.
 
-use std::io;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use bytes::Bytes;
 use chronik_protocol::ApiKey;
+use chronik_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use chronik_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use chronik_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -12,20 +20,27 @@ use chronik_protocol::messages::offset_commit_request::{
 use chronik_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use chronik_protocol::messages::{
-    BrokerId, FetchRequest, FetchResponse, FindCoordinatorRequest, FindCoordinatorResponse,
-    GroupId, ListOffsetsRequest, ListOffsetsResponse, OffsetCommitRequest, OffsetCommitResponse,
-    OffsetFetchRequest, OffsetFetchResponse, ProduceRequest, ProduceResponse, TopicName,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, BrokerId,
+    FetchRequest, FetchResponse, FindCoordinatorRequest, FindCoordinatorResponse, GroupId,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, ListOffsetsRequest,
+    ListOffsetsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
+    OffsetFetchResponse, ProduceRequest, ProduceResponse, TopicName,
 };
 
 use crate::wire::{Connection, succeeded, text};
 
+/// For anything that a server has to do.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(300);
+/// The type of a topic in requests about settings.
+const TOPIC_RESOURCE: i8 = 2;
+
 /// Its name, and the number of its partitions.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Topic(pub(super) &'static str, pub(super) i32);
+pub(crate) struct Topic(pub(crate) &'static str, pub(crate) i32);
 
 impl Topic {
     /// Returns the batch's offset.
-    pub(super) fn produce(
+    pub(crate) fn produce(
         self,
         to: &mut Connection,
         partition: i32,
@@ -50,7 +65,7 @@ impl Topic {
     }
 
     /// Waits a little for batches at these offsets. Returns them by partition.
-    pub(super) fn fetch(
+    pub(crate) fn fetch(
         self,
         from: &mut Connection,
         offsets: &[i64],
@@ -67,7 +82,7 @@ impl Topic {
         let request = FetchRequest::default()
             .with_max_wait_ms(100)
             .with_min_bytes(1)
-            .with_max_bytes(8 << 20)
+            .with_max_bytes(50 << 20)
             .with_topics(vec![topic]);
         let answer: FetchResponse = from.call(ApiKey::Fetch, 12, &request)?;
         let found = answer.responses.into_iter().flat_map(|it| it.partitions);
@@ -82,25 +97,30 @@ impl Topic {
     }
 
     /// The sum of the high watermarks.
-    pub(super) fn records(self, of: &mut Connection) -> io::Result<f64> {
-        let latest = |index| {
+    pub(crate) fn records(self, of: &mut Connection) -> io::Result<f64> {
+        self.offsets(of, -1)
+    }
+
+    /// The sum of what ListOffsets gives for a time. A partition without such an offset is an error.
+    pub(crate) fn offsets(self, of: &mut Connection, time: i64) -> io::Result<f64> {
+        let partition = |index| {
             ListOffsetsPartition::default()
                 .with_partition_index(index)
-                .with_timestamp(-1)
+                .with_timestamp(time)
         };
         let topic = ListOffsetsTopic::default()
             .with_name(self.name())
-            .with_partitions((0..self.1).map(latest).collect());
+            .with_partitions((0..self.1).map(partition).collect());
         let request = ListOffsetsRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_topics(vec![topic]);
-        let answer: ListOffsetsResponse = of.call(ApiKey::ListOffsets, 5, &request)?;
+        let answer: ListOffsetsResponse = of.call(ApiKey::ListOffsets, 9, &request)?;
         let found = answer.topics.iter().flat_map(|it| &it.partitions);
         sum(found.map(|it| (it.error_code, it.offset)))
     }
 
     /// Commits one offset for all partitions.
-    pub(super) fn commit(self, to: &mut Connection, group: &str, offset: i64) -> io::Result<()> {
+    pub(crate) fn commit(self, to: &mut Connection, group: &str, offset: i64) -> io::Result<()> {
         // This creates the topic of the offsets.
         let find = FindCoordinatorRequest::default().with_key(text(group));
         to.call::<FindCoordinatorResponse>(ApiKey::FindCoordinator, 2, &find)?;
@@ -121,7 +141,7 @@ impl Topic {
     }
 
     /// The sum of a group's offsets. Fails unless it has one for each partition.
-    pub(super) fn committed(self, of: &mut Connection, group: &str) -> io::Result<f64> {
+    pub(crate) fn committed(self, of: &mut Connection, group: &str) -> io::Result<f64> {
         let topic = OffsetFetchRequestTopic::default()
             .with_name(self.name())
             .with_partition_indexes((0..self.1).collect());
@@ -134,9 +154,78 @@ impl Topic {
         sum(found.map(|it| (it.error_code, it.committed_offset)))
     }
 
+    /// Changes settings.
+    pub(crate) fn set(self, to: &mut Connection, config: &[(&str, &str)]) -> io::Result<()> {
+        let entry = |(key, value): &(&str, &str)| {
+            AlterableConfig::default()
+                .with_name(text(key))
+                .with_value(Some(text(value)))
+        };
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(TOPIC_RESOURCE)
+            .with_resource_name(text(self.0))
+            .with_configs(config.iter().map(entry).collect());
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let answer: IncrementalAlterConfigsResponse =
+            to.call(ApiKey::IncrementalAlterConfigs, 1, &request)?;
+        succeeded(answer.responses.first().map(|it| it.error_code))
+    }
+
+    /// Begins to move the first partition to these nodes.
+    pub(crate) fn reassign(self, to: &mut Connection, nodes: &[i32]) -> io::Result<()> {
+        let replicas = nodes.iter().copied().map(BrokerId).collect();
+        let topic = ReassignableTopic::default()
+            .with_name(self.name())
+            .with_partitions(vec![
+                ReassignablePartition::default().with_replicas(Some(replicas)),
+            ]);
+        let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+        let answer: AlterPartitionReassignmentsResponse =
+            to.call(ApiKey::AlterPartitionReassignments, 1, &request)?;
+        let found = answer.responses.iter().find_map(|it| it.partitions.first());
+        succeeded(found.map(|it| it.error_code))
+    }
+
+    /// The replicas of the first partition that are in sync.
+    pub(crate) fn in_sync(self, of: &mut Connection) -> io::Result<Vec<i32>> {
+        let topics = of.metadata(Some(self.0))?.topics;
+        let found = topics.iter().find_map(|it| it.partitions.first());
+        succeeded(found.map(|it| it.error_code))?;
+        Ok(found
+            .iter()
+            .flat_map(|it| &it.isr_nodes)
+            .map(|it| it.0)
+            .collect())
+    }
+
     fn name(self) -> TopicName {
         TopicName(text(self.0))
     }
+}
+
+/// Asks until there is an answer.
+pub(crate) fn wait_for<T>(
+    address: SocketAddr,
+    what: &str,
+    ask: impl Fn(&mut Connection) -> io::Result<T>,
+) -> Result<T, String> {
+    let began = Instant::now();
+    loop {
+        match Connection::open(address).and_then(|mut it| ask(&mut it)) {
+            Ok(found) => return Ok(found),
+            Err(error) if began.elapsed() > DEADLINE => {
+                return Err(format!("{what}: not within {DEADLINE:?}: {error}"));
+            }
+            // How long it takes may be a figure.
+            Err(_early) => thread::sleep((began.elapsed() / 20).min(Duration::from_millis(20))),
+        }
+    }
+}
+
+/// Fails on a smaller value.
+pub(crate) fn at_least(value: f64, least: f64) -> io::Result<f64> {
+    let short = || io::Error::other(format!("{value} of {least}"));
+    (value >= least).then_some(value).ok_or_else(short)
 }
 
 /// Of offsets, each with its error code.

@@ -1,0 +1,145 @@
+"""One node on a real S3 server, behind a proxy that delays each request by 50 ms. Times count for a release build."""
+
+import contextlib
+import http.client
+import http.server
+import os
+import statistics
+import threading
+import time
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import pytest
+import seaweed
+from backups import fetch, next_offset
+from flows import Flow
+from nodes import PATIENCE_S
+from remotes import LAST_UPLOADED, LOCAL_START, configure, edge
+from seaweed import HOST, Seaweed
+
+from clients import wire
+from clients.deadline import Deadline, wait_until
+from clients.harness import Broker
+from clients.reading import create_topic
+from clients.tools import require_tool
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
+
+DELAY_S = 0.05
+SIZE = int(os.environ.get("CHRONIK_BACKLOG_MIB", "256")) << 20
+RECORD_BYTES = 1 << 14
+RECORDS = SIZE // RECORD_BYTES
+
+
+class Passed(NamedTuple):
+    method: str
+    size: int
+
+
+class Proxy(http.server.ThreadingHTTPServer):
+    request_queue_size = 256
+
+    def __init__(self, port: int):
+        super().__init__((HOST, 0), Handler)
+        self.port = port
+        # A listing counts as a PUT, which is its price.
+        self.passed: list[Passed] = []
+
+    def count(self, method: str, since: int) -> int:
+        return sum(it.method == method for it in self.passed[since:])
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    server: Proxy
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def handle(self) -> None:
+        self.store = http.client.HTTPConnection(HOST, self.server.port, timeout=PATIENCE_S)
+        with contextlib.closing(self.store), contextlib.suppress(ConnectionError):
+            super().handle()
+
+    def relay(self) -> None:
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        time.sleep(DELAY_S)
+        self.store.request(self.command, self.path, body or None, dict(self.headers))
+        answer = self.store.getresponse()
+        content = answer.read()
+        self.server.passed.append(Passed("PUT" if "?" in self.path else self.command, len(content)))
+        self.send_response_only(answer.status)
+        for name, value in answer.getheaders():
+            if name.lower() not in ("content-length", "transfer-encoding"):
+                self.send_header(name, value)
+        self.send_header("Content-Length", str(len(content)))
+        self.end_headers()
+        self.wfile.write(content)
+
+    do_GET = do_PUT = do_DELETE = relay
+
+
+@pytest.fixture
+def proxy(_no_settings_of_this_machine, tmp_path, monkeypatch) -> Iterator[Proxy]:
+    for tool in (str(seaweed.PROGRAM), "curl", "openssl"):
+        require_tool(tool)
+    (tmp_path / "s3").mkdir()
+    store = Seaweed(tmp_path / "s3", max(4 * SIZE, 3_200 << 20))
+    with Proxy(store.port) as made:
+        threading.Thread(target=made.serve_forever, args=(0.05,), daemon=True).start()
+        for name, value in (store.environment() | {"AWS_ENDPOINT_URL_S3": f"http://{HOST}:{made.server_port}"}).items():
+            monkeypatch.setenv(name, value)
+        try:
+            store.start("speed")
+            yield made
+        finally:
+            made.shutdown()
+            store.kill9()
+
+
+def read(broker: Broker, offset: int, end: int) -> float:
+    """The seconds that a new consumer takes."""
+    deadline = Deadline(2 * PATIENCE_S)
+    with wire.Connection(broker.port, PATIENCE_S) as connection:
+        began = time.monotonic()
+        while offset < end:
+            deadline.check(f"offset {offset}")
+            error, batches = fetch(connection, "long", 0, offset)
+            assert error == 0
+            offset = next_offset(batches[-1]) if batches else offset
+        return time.monotonic() - began
+
+
+def test_the_requests_and_the_speed_of_a_distant_store(new_broker, proxy):
+    intervals = {"remote.log.manager.task.interval.ms": "500", "log.retention.check.interval.ms": "500"}
+    broker = new_broker(properties=intervals | {"chronik.remote.url": "s3://speed/cluster"})
+    broker.start()
+    create_topic(broker.bootstrap, "long", 1, {"remote.storage.enable": "true", "remote.log.copy.disable": "true"})
+    Flow(broker.bootstrap, "long", 1, RECORD_BYTES, batch_size=1 << 17).write(SIZE)
+
+    written_at, began = len(proxy.passed), time.monotonic()
+    configure(broker.bootstrap, "--topic", "long", "remote.log.copy.disable=false")
+    least = RECORDS - (17 << 20) // RECORD_BYTES
+    wait_until("the upload", 2 * PATIENCE_S, lambda: (edge(broker, "long", LAST_UPLOADED) or 0) >= least)
+    upload = edge(broker, "long", LAST_UPLOADED) * RECORD_BYTES / (time.monotonic() - began)
+    configure(broker.bootstrap, "--topic", "long", "local.retention.ms=1")
+    wait_until("the eviction", PATIENCE_S, lambda: edge(broker, "long", LOCAL_START) == RECORDS)
+    puts, proofs = (proxy.count(it, written_at) * (1 << 30) / SIZE for it in ("PUT", "GET"))
+
+    firsts = []
+    for offset in range(RECORDS // 20, RECORDS, RECORDS // 10):
+        before = len(proxy.passed)
+        firsts.append((read(broker, offset, offset + 1), proxy.count("GET", before)))
+    times, rows = zip(*firsts)
+
+    read_at = len(proxy.passed)
+    replay = SIZE / read(broker, 0, RECORDS)
+    gets = proxy.count("GET", read_at) * (1 << 30) / SIZE
+    loaded = sum(it.size for it in proxy.passed[read_at:]) / SIZE
+
+    print(f"\nfirst record of a partition: {times[0] * 1e3:.0f} ms, {rows[0]} GETs")
+    print(f"first record at a further offset, p50: {statistics.median(times[1:]) * 1e3:.0f} ms, {min(rows)} GET")
+    print(f"upload of a backlog: {upload / 1e6:.0f} MB/s; for each GiB {puts:.0f} PUTs and {proofs:.0f} GETs")
+    print(f"replay: {replay / 1e6:.0f} MB/s; for each GiB {gets:.0f} GETs; {loaded:.2f} bytes loaded for each byte")
+    # A GET that is late is sent a second time.
+    assert (rows[0] <= 3, statistics.median(rows)) == (True, 1)
+    assert (puts < 128, proofs < 128, gets < 300, loaded < 1.3) == (True,) * 4

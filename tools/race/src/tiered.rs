@@ -1,0 +1,223 @@
+//! Tiered storage beside Kafka with its `LocalTieredStorage`. Each has a directory as its bucket, and the same client.
+
+mod clients;
+mod scenes;
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use self::scenes::Race;
+use crate::cluster::{Cluster, Layout};
+use crate::goals::Bound::{self, AtLeast, AtMost};
+use crate::names::Product;
+use crate::numbers::{short, spread};
+use crate::options::Options;
+use crate::plan::Life;
+use crate::programs::{Programs, target_folder};
+use crate::stats::Spread;
+use crate::track::{DataFolder, FOLDER};
+
+/// The rows that share the processes of a server, with the number of its nodes, and their work.
+const LIVES: [(&[&str], u16, Scene); 3] = [
+    (
+        &["upload", "first", "replay", "produce", "delay"],
+        1,
+        |it| it.serve(),
+    ),
+    (&["replica"], 3, |it| it.add_replica()),
+    (&["start"], 1, |it| it.restart()),
+];
+/// Rounds and looks at retention are so far apart, in ms. Kafka's 30 s and 5 minutes would be all that is measured.
+const INTERVAL_MS: &str = "500";
+
+type Scene = fn(&mut Race<'_>) -> Result<(), String>;
+
+/// A line of the table.
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct Figure(&'static str, Goal);
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Goal {
+    None,
+    /// For Chronik's value divided by Kafka's.
+    Ratio(Bound, f64),
+    /// For Chronik's value.
+    Own(Bound, f64),
+}
+
+/// All rounds. Prints the table in Markdown, and fails if it lacks something.
+pub(crate) fn run(options: &Options) -> Result<(), String> {
+    let known = Vec::from_iter(LIVES.iter().flat_map(|it| it.0).copied());
+    if let Some(row) = options.only.iter().find(|it| !known.contains(&it.as_str())) {
+        return Err(format!(
+            "there is no row {row:?}: choose from {}",
+            known.join(", ")
+        ));
+    }
+    let programs = Programs::prepare(options)?;
+    crate::process::allow_open_files()?;
+    let dir = options.dir.clone().unwrap_or_else(target_folder);
+    let folder = DataFolder::new(dir.join(FOLDER))?;
+    let mut products = vec![Product::Chronik];
+    products.extend(Some(Product::Kafka).filter(|_| !options.without_kafka));
+    let (mut figures, mut problems) = (Vec::new(), Vec::new());
+    for round in 1..=options.rounds() {
+        let chosen = LIVES
+            .iter()
+            .filter(|it| it.0.iter().any(|row| wants(options, row)));
+        for (&(rows, nodes, scene), &product) in
+            chosen.flat_map(|it| products.iter().map(move |of| (it, of)))
+        {
+            let what = format!("round {round}, {product:?}, {}", rows.join(" "));
+            eprintln!("{what}");
+            let layout = Layout {
+                product,
+                nodes,
+                programs: &programs,
+                race: &folder.0,
+                network: None,
+                own_disk: None,
+            };
+            if let Err(problem) = live(options, layout, scene, &mut figures) {
+                eprintln!("  NOT MEASURED: {problem}");
+                problems.push(format!("{what}: {problem}"));
+            }
+        }
+        products.reverse();
+    }
+    println!("{}", table(&figures));
+    let missing = || format!("not measured:\n{}", problems.join("\n"));
+    problems.is_empty().then_some(()).ok_or_else(missing)
+}
+
+fn wants(options: &Options, row: &str) -> bool {
+    options.only.is_empty() || options.only.iter().any(|it| it == row)
+}
+
+/// New servers with an empty bucket. What they have measured is kept, also if they fail.
+fn live(
+    options: &Options,
+    layout: Layout<'_>,
+    scene: Scene,
+    figures: &mut Vec<(Figure, Product, f64)>,
+) -> Result<(), String> {
+    let began = std::time::Instant::now();
+    let dir = options.bucket_dir.as_deref().unwrap_or(layout.race);
+    let bucket = DataFolder::new(dir.join("chronik-race-bucket"))?;
+    let life = Life {
+        settings: settings(layout, &bucket.0),
+        ..Life::default()
+    };
+    let mut race = Race {
+        options,
+        cluster: Cluster::start(layout, &life)?,
+        bucket: &bucket.0,
+        began,
+        figures: Vec::new(),
+    };
+    let result = scene(&mut race);
+    figures.extend(race.figures.iter().map(|it| (it.0, layout.product, it.1)));
+    race.cluster.check().and(result)
+}
+
+fn settings(layout: Layout<'_>, bucket: &Path) -> Vec<(String, String)> {
+    let (bucket, jars) = (bucket.display(), layout.programs.tiered_jars());
+    let own = if layout.product == Product::Kafka {
+        format!(
+            "remote.log.storage.manager.class.name=org.apache.kafka.server.log.remote.storage.LocalTieredStorage
+             remote.log.storage.manager.class.path={}/*
+             rsm.config.dir={bucket}
+             remote.log.metadata.manager.listener.name=PLAINTEXT
+             rlmm.config.remote.log.metadata.topic.replication.factor={}
+             rlmm.config.remote.log.metadata.topic.min.isr=1
+             remote.log.manager.copier.thread.pool.size=32",
+            jars.display(),
+            layout.nodes
+        )
+    } else {
+        format!("chronik.remote.url={bucket}")
+    };
+    let all = format!(
+        "{own}
+         remote.log.storage.system.enable=true
+         follower.fetch.last.tiered.offset.enable=true
+         remote.log.manager.task.interval.ms={INTERVAL_MS}
+         log.retention.check.interval.ms={INTERVAL_MS}
+         log.initial.task.delay.ms=0"
+    );
+    let pairs = all.lines().filter_map(|it| it.trim().split_once('='));
+    pairs
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .collect()
+}
+
+fn table(figures: &[(Figure, Product, f64)]) -> String {
+    let mut out =
+        "| Figure | Chronik | Kafka | Ratio | Goal |\n| --- | ---: | ---: | ---: | --- |\n"
+            .to_owned();
+    for (index, &(figure, ..)) in figures.iter().enumerate() {
+        if figures[..index].iter().any(|it| it.0 == figure) {
+            continue;
+        }
+        let both = [Product::Chronik, Product::Kafka].map(|product| {
+            let own = figures
+                .iter()
+                .filter(|it| (it.0, it.1) == (figure, product));
+            Spread::of(own.map(|it| it.2))
+        });
+        let [own, peer] = both.map(|it| it.map(|it| it.median));
+        let ratio = own.zip(peer).map(|(own, peer)| own / peer);
+        let goal = match figure.1 {
+            Goal::None => String::new(),
+            Goal::Ratio(bound, limit) => verdict(ratio, bound, limit),
+            Goal::Own(bound, limit) => format!("Chronik's {}", verdict(own, bound, limit)),
+        };
+        let (title, [own, peer]) = (figure.0, both.map(spread));
+        let ratio = ratio.map(short).unwrap_or_default();
+        let _infallible = writeln!(out, "| {title} | {own} | {peer} | {ratio} | {goal} |");
+    }
+    out
+}
+
+fn verdict(value: Option<f64>, bound: Bound, limit: f64) -> String {
+    let (words, is_met) = match bound {
+        AtLeast => ("at least", value.map(|it| it >= limit)),
+        AtMost => ("at most", value.map(|it| it <= limit)),
+    };
+    let verdict = is_met.map_or("not measured", |it| if it { "met" } else { "**missed**" });
+    format!("{words} {limit}: {verdict}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AtLeast, AtMost, Figure, Goal, Product, table};
+
+    #[test]
+    fn a_goal_is_judged_by_the_ratio_or_by_our_own_value() {
+        let check = |goal, values: &[f64], line: &str| {
+            let pairs = [Product::Chronik, Product::Kafka].into_iter().zip(values);
+            let figures = Vec::from_iter(pairs.map(|(of, it)| (Figure("x", goal), of, *it)));
+            assert_eq!(Vec::from_iter(table(&figures).lines().skip(2)), [line]);
+        };
+        check(
+            Goal::Ratio(AtMost, 0.5),
+            &[1.0, 4.0],
+            "| x | 1.00 | 4.00 | 0.250 | at most 0.5: met |",
+        );
+        check(
+            Goal::Ratio(AtLeast, 0.5),
+            &[1.0, 4.0],
+            "| x | 1.00 | 4.00 | 0.250 | at least 0.5: **missed** |",
+        );
+        check(
+            Goal::Own(AtMost, 0.5),
+            &[1.0, 4.0],
+            "| x | 1.00 | 4.00 | 0.250 | Chronik's at most 0.5: **missed** |",
+        );
+        check(
+            Goal::Ratio(AtMost, 2.0),
+            &[1.0],
+            "| x | 1.00 |  |  | at most 2: not measured |",
+        );
+    }
+}
