@@ -13,6 +13,7 @@ class Subject(StrEnum):
     RECORDS = "Producing and consuming"
     TOPICS = "Topics and groups"
     TRANSACTIONS = "Transactions"
+    TIERS = "Tiered storage"
     CLUSTER = "Cluster"
     MOVES = "Moving partitions"
     SECURITY = "TLS, logins and ACLs"
@@ -91,7 +92,7 @@ OTHERS = (
     Row(
         Subject.MISSING,
         "`log.dirs`",
-        "A node has one data directory. Join several disks with RAID or LVM.",
+        "A node has one data directory. Tier topics, join the disks with RAID or LVM, or run a node on each.",
     ),
     Row(
         Subject.MISSING,
@@ -178,6 +179,69 @@ OTHERS = (
         Subject.CLUSTER,
         "Metadata, DescribeCluster",
         "The node that you ask names itself as the controller. Kafka names any broker.",
+    ),
+    Row(
+        Subject.TIERS,
+        "`cleanup.policy`",
+        "A compacted topic can be tiered. Kafka refuses that.",
+    ),
+    Row(
+        Subject.TIERS,
+        "`cleanup.policy`",
+        "With an empty policy the bucket keeps all records. Kafka applies `retention.ms` to it.",
+    ),
+    Row(
+        Subject.TIERS,
+        "`follower.fetch.last.tiered.offset.enable`",
+        "The default is true. Kafka's is false.",
+        "A new replica copies only what the bucket lacks.",
+    ),
+    Row(
+        Subject.TIERS,
+        "`rsm.config.*`, `rlmm.config.*`",
+        "A change at run time is refused, and DescribeConfigs gives them the type PASSWORD. Kafka accepts the "
+        "change, without effect.",
+    ),
+    Row(
+        Subject.TIERS,
+        "`segment.bytes`, `segment.ms`",
+        "They do not say when records are uploaded. The leader uploads 16 MiB at a time, or after "
+        "`chronik.remote.upload.ms`, or when local retention wants a segment gone. Retention deletes whole objects.",
+        "Replicas close their segments at different offsets.",
+    ),
+    Row(
+        Subject.TIERS,
+        "`remote.storage.enable`",
+        "After a switch-off, `true` is refused until the old objects are deleted. Kafka accepts it at once.",
+    ),
+    Row(
+        Subject.TIERS,
+        "`__remote_log_metadata`",
+        "There is no such topic. `chronik remote status` and `verify` tell what the bucket has.",
+    ),
+    Row(
+        Subject.TIERS,
+        "ListOffsets",
+        "The largest timestamp is sought in both tiers. Kafka looks only at the disk.",
+        "Kafka names a wrong record, or none.",
+    ),
+    Row(
+        Subject.TIERS,
+        "Fetch",
+        "Each partition that is read from the bucket may get one batch beyond its own limit, even if that is 0. In "
+        "Kafka only the first does, and none with a limit of 0.",
+    ),
+    Row(
+        Subject.TIERS,
+        "Fetch",
+        "A last fetched epoch that the leader never had gets OFFSET_OUT_OF_RANGE in both tiers. Kafka serves such a "
+        "request from its bucket.",
+    ),
+    Row(
+        Subject.TIERS,
+        "Fetch",
+        "A response from the bucket names only the aborted transactions of its own records. Kafka may name later "
+        "ones too.",
     ),
     Row(
         Subject.MOVES,

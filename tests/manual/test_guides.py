@@ -61,6 +61,31 @@ def test_the_rest_port_answers_what_the_page_shows(terminal: Terminal) -> None:
     terminal.follow(DOCS / "use/rest.md")
 
 
+def test_a_topic_is_tiered_returned_recovered_and_attached(terminal: Terminal) -> None:
+    def new_cluster(variable: str) -> None:
+        terminal.run("kill -9 $! && wait; rm -rf chronik-data; unset CHRONIK_REMOTE_URL")
+        terminal.run(f"export {variable}=$BUCKET")
+        start_broker(terminal)
+
+    uploaded = Step("the upload", "chronik remote status | grep -E '^orders .* 0 +20'", retry=True)
+    quick = "CHRONIK_REMOTE_UPLOAD_MS=0 KAFKA_REMOTE_LOG_MANAGER_TASK_INTERVAL_MS=200"
+    terminal.run(f"BUCKET=$PWD/bucket; export {quick} CHRONIK_REMOTE_URL=$BUCKET")
+    start_broker(terminal)
+    terminal.check(Step("a topic", "seq 3 | chronik produce orders"))
+    tier, *others = steps(DOCS / "operate/tiered-storage.md")
+    terminal.check(tier)
+    for step in others:
+        if "remote recover" in step.command:
+            terminal.check(Step(tier.place, tier.command, retry=True))
+            terminal.check(uploaded)
+            new_cluster("CHRONIK_REMOTE_URL")
+        elif "remote attach" in step.command:
+            new_cluster("CHRONIK_REMOTE_ATTACH_URLS")
+        terminal.check(step)
+        read = "chronik consume orders --from-beginning -n 3 -f value"
+        terminal.check(Step(f"the records after {step.place}", read, shown="1\n2\n3"))
+
+
 @pytest.mark.kafka_tools
 def test_the_programs_for_clients_print_their_record(terminal: Terminal) -> None:
     require_kafka()
