@@ -22,6 +22,8 @@ config:
   # registry.listener: ":8081"
   # rest.listener: ":8082"
   # search.listener: ":6080"
+  # A bucket for tiered storage. Its keys belong into `extraEnv`.
+  # chronik.remote.url: s3://records/cluster-1
 
 # One volume for each node. It outlives its pod, a scale and `helm uninstall`.
 storage:
@@ -112,6 +114,7 @@ priorityClassName: ""
 serviceAccountName: ""
 podLabels: {}
 podAnnotations: {}
+# Such as the keys of a bucket: {name: AWS_SECRET_ACCESS_KEY, valueFrom: {secretKeyRef: {name: bucket, key: secret}}}.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

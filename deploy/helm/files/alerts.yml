@@ -224,3 +224,36 @@ groups:
         annotations:
           summary: "{{ $value }} records reached the source of mirror {{ $labels.mirror }} after the promotion"
           description: A producer still writes there. "chronik mirror status" names the topics in which the records were set aside.
+
+      # A cluster without a bucket has none of these series, and counts as 0.
+      - alert: ChronikRemoteFails
+        expr: (chronik_remote_failing or on () vector(0)) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can not use its bucket"
+          description: Its disk keeps all new records, and old ones may be unreadable. "chronik remote status" says why.
+
+      - alert: ChronikRemoteUploadsLag
+        expr: (chronik_remote_overdue_partitions + chronik_remote_held_back_partitions or on () vector(0)) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The uploads of {{ $value }} partitions of {{ $labels.instance }} are behind"
+          description: The bucket lacks their newest records. "chronik remote status" names an open transaction that holds them back.
+
+      - alert: ChronikRemoteDiskFills
+        expr: (chronik_remote_disk_full_seconds or on () vector(86400)) < 7200
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses records for tiered topics in {{ $value | humanizeDuration }}"
+          description: Its uploads do not keep up. Mend the store, or enlarge the disk.
+
+      - alert: ChronikRemoteGap
+        expr: (chronik_remote_gaps or on () vector(0)) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.instance }} have offsets that are neither in the bucket nor on its disk"
+          description: Run "chronik doctor", which names them and says what to do.

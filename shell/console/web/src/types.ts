@@ -38,7 +38,21 @@ export interface NodeStatus {
   ready: Verdict;
   healed: Verdict;
   safe_to_stop: Verdict;
-  report: { version: string; uptime_ms: number } | null;
+  report: { version: string; uptime_ms: number; remote?: Remote } | null;
+}
+
+export interface Remote {
+  has_bucket: boolean;
+  is_stopped: boolean;
+  catalog: number | null;
+  bucket_bytes: number;
+  local_bytes: number;
+  waiting_bytes: number;
+  lag_ms: number;
+  full_in_ms: number | null;
+  failure: string | null;
+  gaps: unknown[];
+  held_back: unknown[];
 }
 
 export interface Status {
@@ -107,6 +121,11 @@ export interface Mirror {
   state: "copying" | "paused" | "held" | "sealed" | "orphaned";
   lag_offsets: number | null;
   lag_seconds: number | null;
+}
+
+export interface Bucket {
+  bytes: number;
+  uploaded_ms: number | null;
 }
 
 export interface Partition {

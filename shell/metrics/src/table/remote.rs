@@ -23,6 +23,21 @@ pub(super) const REMOTE: &[Family] = &[
         },
     ),
     gauges(
+        "chronik_remote_failing",
+        "1 if this node has no bucket, is stopped, or has a failure of uploads, catalogs or reads",
+        &[],
+        |s, out| {
+            put(s, out, |it| {
+                u64::from(
+                    !it.has_bucket
+                        || it.is_stopped
+                        || it.failure.is_some()
+                        || !it.unserved.is_empty(),
+                )
+            })
+        },
+    ),
+    gauges(
         "chronik_remote_partitions",
         "Tiered partitions that this node leads",
         &[],

@@ -2,9 +2,9 @@ import { useState } from "preact/hooks";
 import { call, url, usePoll } from "../api";
 import { TrafficCharts } from "../chart";
 import { DeleteDialog } from "../dialog";
-import { count, duration, NONE, number, size } from "../format";
+import { count, duration, moment, NONE, number, size } from "../format";
 import { Action, Badge, Check, Loaded, Missing, Pager, Table, Title } from "../parts";
-import type { Done, Figures, Mirror, Page, Partition, Topic, Traffic } from "../types";
+import type { Bucket, Done, Figures, Mirror, Page, Partition, Topic, Traffic } from "../types";
 import { Records } from "./records";
 import { Settings } from "./settings";
 import { Sync } from "./topics";
@@ -17,10 +17,10 @@ const TABS = [
 ] as const;
 
 export function TopicPage({ name, tab }: { name: string; tab: string }) {
-  const topic = usePoll<Topic & Figures<Traffic> & { mirror: Mirror | null }>(url`topics/${name}`);
+  const topic = usePoll<Topic & Figures<Traffic> & { mirror: Mirror | null; bucket: Bucket | null }>(url`topics/${name}`);
   const [isWriting, setWriting] = useState(false);
   // The topic as it was when the dialog opened. Another one may get its name meanwhile.
-  const [doomed, setDoomed] = useState<Topic>();
+  const [doomed, setDoomed] = useState<Topic & { bucket: Bucket | null }>();
 
   async function remove(id: string) {
     const done = await call<Done>("DELETE", url`topics/${name}?id=${id}`);
@@ -47,6 +47,12 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
               <Sync topic={data} /> {count(data.partitions, "partition")} with {count(data.replicas, "replica")}
             </p>
             {data.mirror && <Mirrored by={data.mirror} />}
+            {data.bucket && (
+              <p class="row dim">
+                <Badge tone="plain">tiered</Badge> {size(data.bucket.bytes)} in the bucket, and {size(data.now?.bytes)} on the disks.
+                {data.bucket.uploaded_ms !== null && ` Last upload: ${moment(data.bucket.uploaded_ms)}.`}
+              </p>
+            )}
             <Missing nodes={data.not_answered} />
             <TrafficCharts of={data} />
             <nav class="tabs" aria-label="Topic">
@@ -65,7 +71,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
         <DeleteDialog
           kind="topic"
           name={name}
-          warning={`Its ${count(doomed.partitions, "partition")} with ${size(doomed.now?.bytes)} of records go, and do not come back.`}
+          warning={`Its ${count(doomed.partitions, "partition")} with ${size(doomed.now?.bytes)} of records${doomed.bucket ? ` and ${size(doomed.bucket.bytes)} in the bucket` : ""} go, and do not come back.`}
           submit={() => remove(doomed.id)}
           onClose={() => setDoomed(undefined)}
         />
