@@ -147,7 +147,7 @@ def test_a_failure_that_lasts_leaves_no_snapshot(bucket, source):
 
 def test_a_page_that_is_no_listing_is_no_empty_bucket(bucket):
     bucket.always = [Fault("GET", "list-type", 200, "<html><body>Welcome</body></html>")]
-    assert "does not answer as S3 does" in refusal(1, "list", PLACE, "--timeout", "1s")
+    assert "does not answer as a bucket does" in refusal(1, "list", PLACE, "--timeout", "1s")
 
 
 def test_the_timeout_counts_for_a_server_that_is_silent(bucket, source):

@@ -87,7 +87,7 @@ OTHERS = (
     Row(
         Subject.MISSING,
         "Tiered storage",
-        "There are no plug-ins, and the buckets of Kafka's plug-ins are not read. The store is S3 or a directory.",
+        "There are no plug-ins, and the buckets of Kafka's plug-ins are not read.",
     ),
     Row(
         Subject.MISSING,

@@ -97,7 +97,7 @@ NEEDS: dict[str, Callable[[Shell], None]] = {
     "floor": tools.dist_servers,
     "hostile": lambda shell: tools.dev_programs(shell, "chronik-hostile"),
     "kubernetes": tools.kubernetes,
-    "remote": tools.s3_server,
+    "remote": tools.stores,
     "schemas": tools.schema_peers,
     "upgrade": tools.released_server,
 }

@@ -65,6 +65,14 @@ def s3_server(shell: Shell) -> None:
     from_conda_forge(shell, "s3", "seaweedfs=4.18", "weed")
 
 
+def stores(shell: Shell) -> None:
+    """SeaweedFS, and Microsoft's emulator of Azure with the Node that it needs."""
+    s3_server(shell)
+    from_conda_forge(shell, "node", "nodejs=22", "node")
+    if not (TARGET / "azurite/node_modules/.bin/azurite-blob").exists():
+        shell.run("npm", "--prefix", TARGET / "azurite", "install", "--ignore-scripts", "--silent", "azurite@3.37.0")
+
+
 def kubernetes(shell: Shell) -> None:
     """Helm, and the servers of a control plane."""
     from_conda_forge(shell, "helm", "kubernetes-helm=4.2", "helm")
