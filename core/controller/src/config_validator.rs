@@ -7,11 +7,11 @@ use chronik_model::config::{
     broker_key, check_dynamic_update, check_live_values, check_topic_update, group_key,
     is_one_for_a_cluster, max_request_bytes, topic_key, validate_group, validate_topic,
 };
-use chronik_model::{Level, NodeId};
+use chronik_model::{ErrorCode, Level, NodeId};
 
 use crate::{
     ConfigMap, ConfigScope, ConfigValidator, ControllerSettings, FailoverSettings, MetadataImage,
-    SnapshotPolicy,
+    RequestError, SnapshotPolicy,
 };
 
 /// Knows every key of [`chronik_model::config`].
@@ -106,6 +106,28 @@ impl RegistryValidator {
 /// The keys that bound a request.
 const REQUEST_LIMITS: [&str; 2] = ["socket.request.max.bytes", "chronik.memory.bytes"];
 
+/// Refuses defaults with which no topic could be tiered, as Kafka does. The way back to the values of the start stays open.
+fn check_local_retention(layers: &Layers<'_>, changed: &[&str]) -> Result<(), String> {
+    const KEYS: [&str; 6] = [
+        "log.local.retention.bytes",
+        "log.local.retention.ms",
+        "log.retention.bytes",
+        "log.retention.hours",
+        "log.retention.minutes",
+        "log.retention.ms",
+    ];
+    let counts = KEYS.iter().any(|key| changed.contains(key))
+        && KEYS.iter().any(|key| layers.is_live(key))
+        && BrokerConfig::resolve(layers).remote.has_bucket;
+    let tiered = ConfigMap::from([(TopicTiering::KEY.to_owned(), "true".to_owned())]);
+    match counts.then(|| validate_topic(&tiered, layers)) {
+        Some(Err(error)) => Err(format!(
+            "no topic could be tiered with these defaults. {error}"
+        )),
+        Some(Ok(())) | None => Ok(()),
+    }
+}
+
 fn key_of(scope: ConfigScope, key: &str) -> Option<&'static ConfigKey> {
     match scope {
         ConfigScope::Topic => topic_key(key),
@@ -148,7 +170,8 @@ impl ConfigValidator for RegistryValidator {
         image: &MetadataImage,
         node: Option<NodeId>,
         altered: &ConfigMap,
-    ) -> Result<(), String> {
+    ) -> Result<(), RequestError> {
+        let invalid = |message| RequestError::new(ErrorCode::InvalidConfig, message);
         let none = ConfigMap::new();
         let of = |node| image.broker_configs(node).unwrap_or(&none);
         let (current, keys) = (of(node), of(node).keys().chain(altered.keys()));
@@ -159,9 +182,9 @@ impl ConfigValidator for RegistryValidator {
             && image.members().is_some()
             && let Some(key) = changed.iter().find(is_shared)
         {
-            return Err(format!(
+            return Err(invalid(format!(
                 "{key} can not be set for one broker of a cluster: set it for all brokers"
-            ));
+            )));
         }
         let check = |dynamic_broker, dynamic_default| {
             let layers = Layers {
@@ -169,12 +192,15 @@ impl ConfigValidator for RegistryValidator {
                 dynamic_default,
                 static_broker: &self.static_broker,
             };
-            check_live_values(&layers, &changed).map_err(|error| error.to_string())?;
+            check_live_values(&layers, &changed).map_err(|error| invalid(error.to_string()))?;
+            // Kafka has this rule too, with this code.
+            check_local_retention(&layers, &changed)
+                .map_err(|message| RequestError::new(ErrorCode::InvalidRequest, message))?;
             if REQUEST_LIMITS
                 .iter()
                 .any(|key| changed.contains(key) && layers.is_live(key))
             {
-                self.check_requests(image, &layers)?;
+                self.check_requests(image, &layers).map_err(invalid)?;
             }
             Ok(())
         };
@@ -302,6 +328,26 @@ mod tests {
         let keeps = |ms| map(&[(TopicTiering::KEY, "true"), ("local.retention.ms", ms)]);
         assert_eq!(validator.topic_as_a_whole(&keeps("5")), Ok(()));
         assert!(validator.topic_as_a_whole(&keeps("6")).is_err());
+    }
+
+    #[test]
+    fn a_broker_with_a_bucket_keeps_its_local_retention_within_the_whole() {
+        let check = |has_bucket: bool, key: &str, value: &str, allowed: bool| {
+            let enable = "remote.log.storage.system.enable".to_owned();
+            let file = ConfigMap::from([(enable, has_bucket.to_string())]);
+            let live = ConfigMap::from([(key.to_owned(), value.to_owned())]);
+            let layers = Layers {
+                dynamic_default: &live,
+                ..Layers::of_static(&file)
+            };
+            let checked = check_local_retention(&layers, &[key]);
+            assert_eq!(checked.is_ok(), allowed, "{key}={value}");
+        };
+        check(true, "log.local.retention.ms", "604800000", true);
+        check(true, "log.local.retention.ms", "604800001", false);
+        check(true, "log.local.retention.ms", "-1", false);
+        check(false, "log.local.retention.ms", "-1", true);
+        check(true, "log.local.retention.bytes", "-1", true);
     }
 
     #[test]

@@ -68,17 +68,16 @@ fn alter(
     for change in &request.changes {
         apply(context, &target, change, current, &mut altered)?;
     }
-    let together = match target {
-        ConfigTarget::Topic(_) => context.validator.topic_as_a_whole(&altered),
-        ConfigTarget::Broker(node_id) => keep_min_isr_shared(context, node_id, &mut altered)
-            .and_then(|()| {
-                context
-                    .validator
-                    .broker_as_a_whole(context.image, node_id, &altered)
-            }),
-        ConfigTarget::Group(_) => context.validator.group(&altered),
-    };
-    together.map_err(|message| RequestError::new(ErrorCode::InvalidConfig, message))?;
+    let invalid = |message| RequestError::new(ErrorCode::InvalidConfig, message);
+    let validator = &context.validator;
+    match target {
+        ConfigTarget::Topic(_) => validator.topic_as_a_whole(&altered).map_err(invalid)?,
+        ConfigTarget::Broker(node_id) => {
+            keep_min_isr_shared(context, node_id, &mut altered).map_err(invalid)?;
+            validator.broker_as_a_whole(context.image, node_id, &altered)?;
+        }
+        ConfigTarget::Group(_) => validator.group(&altered).map_err(invalid)?,
+    }
     let of_tiering = match target {
         ConfigTarget::Topic(topic_id) => {
             let topic = context.image.topic(topic_id).expect("it was found");

@@ -378,7 +378,7 @@ pub trait ConfigValidator: fmt::Debug + Send {
         _image: &MetadataImage,
         _node: Option<NodeId>,
         _altered: &ConfigMap,
-    ) -> Result<(), String> {
+    ) -> Result<(), RequestError> {
         Ok(())
     }
 
