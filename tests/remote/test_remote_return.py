@@ -1,5 +1,6 @@
 """A topic leaves its bucket: `remote return`, and `remote.storage.enable=false`."""
 
+import contextlib
 import os
 import shutil
 import struct
@@ -24,6 +25,7 @@ from remotes import (
     refusal,
     remote,
     wait_edge,
+    wait_trouble,
     wait_uploaded,
     watch,
     with_bucket,
@@ -140,6 +142,7 @@ def test_a_return_is_cancelled_and_a_lost_bucket_is_given_up(started, tmp_path):
     bucket.rename(moved)
     said = refusal(3, "return", "orders", "--timeout", "2s", brokers=broker.bootstrap)
     assert "stands still" in said and "partition 0 on node" in said and "--accept-data-loss" in said
+    wait_trouble(broker.bootstrap, "can not leave the bucket", "orders-0: the bucket can not be read")
     moved.rename(bucket)
     assert remote("return", "orders", "--cancel", brokers=broker.bootstrap)["state"] == "cancelled"
     flow.write(MB)
@@ -246,6 +249,7 @@ def test_three_nodes_return_under_a_kill_and_wait_for_a_replica_that_is_away(clu
     flow.write(MB)
     said = refusal(3, "return", "orders", "--timeout", "3s", brokers=cluster.running()[0].bootstrap)
     assert "4 of 6 replicas done" in said and f"on node {leader.node_id}: it is not in sync" in said
+    wait_trouble(cluster.running()[0].bootstrap, f"the replica on node {leader.node_id} is not in sync")
     cluster.start()
     cluster.wait_in_sync("orders")
     finish_return(cluster.bootstrap, tmp_path)
@@ -267,6 +271,36 @@ def test_a_replica_that_moves_during_a_return_gets_all_records(cluster: Cluster,
     cluster.stop()
     assert cluster.node(3).stored_batches("orders", 0) == cluster.node(2).stored_batches("orders", 0)
     assert first_offset(cluster.node(3)) == 0
+
+
+def test_a_cluster_that_is_lost_during_a_switch_off_comes_back_tiered(cluster: Cluster, tmp_path):
+    cluster.start(with_bucket(tmp_path))
+    cluster.create_topic("orders", 1, TIERED)
+    cluster.nodes[2].stop()
+    flow, bootstrap = Flow(cluster.bootstrap, "orders"), cluster.nodes[0].bootstrap
+    flow.write(MB)
+    wait_uploaded(bootstrap, "orders")
+    configure(bootstrap, "--topic", "orders", "local.retention.ms=-2")
+    given_up = list(flow.acked)
+    flow.write(MB)
+    wait_uploaded(bootstrap, "orders", is_evicted=False)
+    configure(bootstrap, *OFF)
+
+    def is_published() -> bool:
+        with contextlib.suppress(FileNotFoundError):
+            whole = (it for it in tmp_path.glob("catalog/*") if ".part" not in it.name)
+            return any(b"remote.log.delete.on.disable" in it.read_bytes() for it in whole)
+        return False
+
+    wait_until("a catalog with the switch-off", PATIENCE_S, is_published)
+    cluster.kill9()
+    for node in cluster.nodes:
+        shutil.rmtree(node.data_dir)
+    cluster.start()
+    remote("recover", tmp_path, brokers=cluster.bootstrap)
+    assert own_settings(cluster.bootstrap, "orders")[KEY] == "true"
+    finish_return(cluster.bootstrap, tmp_path)
+    flow.check(given_up)
 
 
 def test_switching_off_under_a_new_leader_keeps_what_the_others_have(cluster: Cluster, tmp_path):

@@ -106,6 +106,8 @@ pub struct Stock {
     pub held_back: Vec<HeldBack>,
     /// The partitions that wait for [`TierInput::Base`].
     pub unserved: Vec<String>,
+    /// See [`chronik_status::RemoteStatus::stuck_returns`].
+    pub stuck_returns: Vec<String>,
 }
 
 /// Some groups of one coordinator.

@@ -57,6 +57,8 @@ pub struct RemoteStatus {
     pub held_back: Vec<HeldBack>,
     /// Partitions for which it was elected, and which it can not serve before the bucket has answered.
     pub unserved: Vec<String>,
+    /// What keeps a topic from leaving the bucket: its own downloads, and followers that it misses. One line for a partition.
+    pub stuck_returns: Vec<String>,
     /// Folders and files at the top of the bucket that belong to no topic. Only the controller's node looks for them.
     pub unclaimed: Vec<String>,
     /// The figures by topic. They are for the metrics, and no part of a report.

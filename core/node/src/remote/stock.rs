@@ -100,6 +100,7 @@ impl Stocks {
         }
         status.gaps = named(stocks().flat_map(|it| &it.gaps));
         status.held_back = named(stocks().flat_map(|it| &it.held_back));
+        status.stuck_returns = named(stocks().flat_map(|it| &it.stuck_returns));
         status.unserved = named(stocks().flat_map(|it| &it.unserved));
         // While the uploads keep up, the pinned bytes rise and fall with each round.
         if status.failure.is_some() || stocks().any(|it| it.falls_behind) {

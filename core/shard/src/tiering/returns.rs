@@ -40,6 +40,7 @@ const PART_BYTES: u64 = 1 << 30;
 const LOOK_MS: i64 = 1_000;
 /// Characters of a failure that the controller is told.
 const TROUBLE_CHARS: usize = 500;
+const STORE_FAILS: &str = "the bucket can not be read";
 
 /// The leaving replicas of a shard.
 #[derive(Debug, Default)]
@@ -187,6 +188,20 @@ impl Shard {
         }
     }
 
+    /// The leaving replicas that can not download, and the led partitions that wait for a follower, each with the reason.
+    pub(super) fn stuck_returns(&self) -> impl Iterator<Item = (TopicPartition, String)> {
+        let leavers = self.tiering.returns.replicas.iter();
+        leavers.filter_map(|(partition, leaver)| {
+            let absent = || {
+                self.replicas.led_slot(*partition)?;
+                let state = self.replicas.view().image.partition(*partition)?;
+                let node = state.replicas.iter().find(|it| !state.isr.contains(it))?;
+                Some(format!("the replica on node {} is not in sync", node.0))
+            };
+            Some((*partition, leaver.trouble.clone().or_else(absent)?))
+        })
+    }
+
     /// What a download has waited for is loaded.
     pub(super) fn wake_download(&mut self, now: Mono, number: u64, out: &mut ShardOutputs) {
         if let Some((partition, _)) = self.tiering.returns.downloads.get(&number) {
@@ -228,7 +243,12 @@ impl Shard {
                 return store.return_batches(slot, &bytes, &aborted, next_offset, number);
             }
             Some(Outcome::Loading | Outcome::Batches { .. }) => return *stage = Stage::Loading,
-            Some(Outcome::Failed(failure)) => failure.to_string(),
+            Some(Outcome::Failed(failure)) => {
+                // Each try may fail with other words, and each new line is an entry of the metadata log.
+                let known = returns.leaver(partition).trouble.clone();
+                let known = known.filter(|it| it.starts_with(STORE_FAILS));
+                known.unwrap_or_else(|| format!("{STORE_FAILS}: {failure}"))
+            }
             // No download skips records.
             Some(Outcome::Nothing | Outcome::Record { .. }) | None => {
                 format!("offset {at} is neither in the bucket nor on this disk")

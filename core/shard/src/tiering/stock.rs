@@ -35,7 +35,7 @@ impl Shard {
                 continue;
             };
             let (eviction, tiering) = self.eviction(now, partition, out);
-            if eviction.space == Space::Short {
+            if eviction.space == Space::Short && !self.replicas.is_leaving(partition) {
                 self.add_evictable(slot, &heads, &eviction, &mut stock);
             }
             stock.local_bytes += eviction.local_bytes;
@@ -59,6 +59,10 @@ impl Shard {
         let unserved = replicas.filter(|it| it.1.taking.is_some_and(Taking::has_failed));
         let named = unserved.map(|(it, _)| format!("{}-{}", self.topic_of(*it), it.partition.0));
         stock.unserved = named.take(MOST_NAMED).collect();
+        let stuck = self
+            .stuck_returns()
+            .map(|(it, why)| format!("{}-{}: {why}", self.topic_of(it), it.partition.0));
+        stock.stuck_returns = stuck.take(MOST_NAMED).collect();
         stock.gaps.truncate(MOST_NAMED);
         stock.held_back.truncate(MOST_NAMED);
         let news = TierNews::Stock(self.config.id, Box::new(stock));

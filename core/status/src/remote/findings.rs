@@ -30,6 +30,13 @@ fn of_reports(reports: &[(Node, &RemoteStatus)]) -> Vec<Finding> {
         findings.extend(status.gaps.iter().map(|it| of_gap(*id, it)));
         findings.extend(status.held_back.iter().map(of_transaction));
         findings.extend(of_backlog(*id, status));
+        findings.extend(status.stuck_returns.first().map(|first| {
+            Finding::warning(
+                CHECK,
+                format!("node {id}: a topic can not leave the bucket because of {first}"),
+                "It uploads and evicts nothing meanwhile. Mend that, or see `chronik remote return --help` for how to give up.",
+            )
+        }));
         findings.extend((!status.unclaimed.is_empty()).then(|| {
             Finding::warning(
                 CHECK,
@@ -196,6 +203,11 @@ mod tests {
             |it| it.unclaimed.push("old/".into()),
             Warning,
             "claims old/",
+        );
+        check(
+            |it| it.stuck_returns.push("t-0: x".into()),
+            Warning,
+            "leave the bucket because of t-0: x",
         );
         check(|it| it.full_in_ms = Some(SOON_MS), Level::Ok, "4 tiered");
         check(

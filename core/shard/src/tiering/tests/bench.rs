@@ -286,9 +286,16 @@ impl Bench {
         self.show_view();
     }
 
+    /// The leader evicts, whatever the rules say.
+    pub(super) fn evict_below(&mut self, end: i64) {
+        let replicas = &mut self.nodes[LEADER].shard.replicas;
+        let slot = replicas.slot_of(self.partition).unwrap();
+        replicas.store.evict(slot, Offset(end));
+    }
+
     /// Smaller than a topic may have them, until its settings change.
     pub(super) fn set_segment_bytes(&mut self, node: usize, bytes: u64) {
-        let mut config = self.log(node).config;
+        let mut config = self.log(node).config.clone();
         config.segment_bytes = bytes;
         let replicas = &mut self.nodes[node].shard.replicas;
         let slot = replicas.slot_of(self.partition).unwrap();

@@ -161,23 +161,22 @@ fn a_switch_off_needs_no_store_if_the_replicas_start_alike() {
 #[test]
 fn a_long_log_comes_back_in_parts_while_its_start_moves() {
     let mut bench = Bench::new(&[1], &[ALL_GOES]);
-    for _ in 0..10 {
+    for _ in 0..5 {
         bench.produce_at(&[10; 4]);
         bench.tier();
     }
-    bench.is_controller_away = true;
     bench.is_store_paused = true;
+    // The first part waits for the small segments.
     bench.tell_all(|| TierInput::Space(Space::Short));
     bench.step_return(ReturnStep::Begin);
     bench.set_segment_bytes(LEADER, 100);
     bench.tell_all(|| TierInput::Space(Space::Enough));
     bench.pass(1_000);
-    bench.is_controller_away = false;
     assert_eq!(bench.delete_records(3), Ok(3));
     bench.is_store_paused = false;
     bench.run();
-    assert!(bench.log(LEADER).segments.len() > 30);
-    bench.assert_left(3..40);
+    assert!(bench.log(LEADER).segments.len() > 15);
+    bench.assert_left(3..20);
 }
 
 #[test]
@@ -202,7 +201,7 @@ fn a_short_disk_and_a_failing_store_are_reported_and_outlasted() {
     bench.step_return(ReturnStep::Begin);
     bench.is_controller_away = false;
     bench.pass(1_000);
-    assert!(bench.trouble().unwrap().contains("missing"));
+    assert!(bench.trouble().unwrap().contains("can not be read"));
     assert_eq!(bench.warned("does not get its records back"), 1);
     *bench.bucket.objects_mut() = objects;
     bench.tell_all(|| TierInput::Space(Space::Short));
@@ -231,7 +230,9 @@ fn a_lost_bucket_is_given_up_on_request_only() {
 #[test]
 fn offsets_in_neither_tier_hold_a_return_up() {
     let mut bench = evicted(&[1]);
-    bench.lose_local_records_before(5);
+    bench.pass(1_000);
+    bench.produce_at(&[70]);
+    bench.lose_local_records_before(6);
     bench.step_return(ReturnStep::Begin);
     assert!(bench.trouble().unwrap().contains("offset 4 is neither"));
 }
@@ -276,6 +277,7 @@ fn a_new_replica_gets_no_base_from_a_leader_that_has_all() {
         (bench.starts(FOLLOWER), bench.log(FOLLOWER).log_end.0),
         ((0, 0), 6)
     );
+    assert!(bench.is_still_tiered());
     let replicas = &bench.shard(FOLLOWER).replicas;
     assert!(!replicas.takes_base(replicas.slot_of(bench.partition).unwrap()));
 }
@@ -291,8 +293,32 @@ fn no_follower_copies_what_the_bucket_has_compacted() {
         (bench.head().exclusive_end.0, bench.starts(LEADER)),
         (2, (0, 0))
     );
-    let found = bench.fetch_as_follower(1, 0);
-    assert_eq!(found.error, ErrorCode::OffsetMovedToTieredStorage);
+    assert!(bench.is_still_tiered());
+    let found = bench.fetch_as_follower(1, bench.head().last_epoch.0);
+    let moved = ErrorCode::OffsetMovedToTieredStorage;
+    assert_eq!((found.diverging, found.error), (None, moved));
+}
+
+#[test]
+fn a_replica_drops_its_own_copy_of_what_the_bucket_has_compacted_before_it_downloads() {
+    let configs = [("cleanup.policy", "compact"), ("local.retention.ms", "1")];
+    let mut bench = Bench::new(&[1], &configs);
+    for _ in 0..2 {
+        bench.produce_at(&[10, 20]);
+        bench.pass(1_000);
+    }
+    bench.round();
+    bench.evict_below(2);
+    bench.is_store_paused = true;
+    bench.step_return(ReturnStep::Begin);
+    assert!(bench.trouble().unwrap().contains("catalog"));
+    assert_eq!(bench.starts(LEADER), (0, 2));
+    bench.publish();
+    bench.pass(1_000);
+    assert_eq!(bench.starts(LEADER), (0, 4));
+    bench.is_store_paused = false;
+    bench.run();
+    bench.assert_left(0..4);
 }
 
 #[test]
