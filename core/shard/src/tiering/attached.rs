@@ -5,7 +5,7 @@
 use chronik_controller::MetadataDelta;
 use chronik_messages::{Asker, FetchPart, FetchedPart, PartitionAnswer, PartitionOp};
 use chronik_model::tier::Head;
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, TopicPartition};
 use chronik_protocol::own::registry::End;
 use chronik_storage::LogSlot;
 use chronik_tier::Failure;
@@ -92,7 +92,7 @@ impl Shard {
         }
     }
 
-    /// Takes what is asked of a partition of an attached topic. False for what the empty log answers well.
+    /// Takes what is asked of a partition of an attached topic. False for what is answered as for any other topic.
     #[inline(never)]
     pub(crate) fn operate_attached(
         &mut self,
@@ -103,9 +103,10 @@ impl Shard {
     ) -> bool {
         let served = |stated| self.replicas.served(partition, stated);
         let answer = match *op {
-            PartitionOp::Size | PartitionOp::Producers | PartitionOp::PreviewRetention(_) => {
-                return false;
-            }
+            PartitionOp::Size
+            | PartitionOp::Producers
+            | PartitionOp::PreviewRetention(_)
+            | PartitionOp::WriteMarker(_) => return false,
             PartitionOp::ListOffset {
                 timestamp,
                 is_committed,
@@ -134,12 +135,7 @@ impl Shard {
                     offset: it.head.end(),
                 })))
             }),
-            // A transaction may have added the partition. It has written nothing there, and its coordinator has to go on.
-            PartitionOp::WriteMarker(ref sent) if sent.dispatch.is_some() => {
-                Ok(Some(PartitionAnswer::LogEnd(Offset::ZERO)))
-            }
-            PartitionOp::WriteMarker(_)
-            | PartitionOp::DeleteRecords { .. }
+            PartitionOp::DeleteRecords { .. }
             | PartitionOp::Restore(_)
             | PartitionOp::Mirror(_)
             | PartitionOp::Ends

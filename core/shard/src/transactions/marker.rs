@@ -97,7 +97,7 @@ impl Shard {
 }
 
 impl Replicas {
-    /// A mirrored log has the source's markers only. A coordinator is done with it, as with a deleted one (rule C2).
+    /// A mirrored log has the source's markers only, and an attached one has none. A coordinator is done with it, as with a deleted one (rule C2).
     fn marker_at_copy(
         &self,
         partition: TopicPartition,
@@ -105,6 +105,7 @@ impl Replicas {
     ) -> Option<PartitionAnswer> {
         let led = self.led(self.led_slot(partition)?);
         let is_copy = led.has_mirror(LedMirror::is_copy) && !mutant!(MirroredTakesMarkers);
+        let is_copy = is_copy || self.is_attached(partition);
         (is_copy && led.is_open()).then(|| match sent.dispatch {
             Some(_) => PartitionAnswer::LogEnd(led.replica.high_watermark()),
             None => PartitionAnswer::Failed(ErrorCode::PolicyViolation),
