@@ -175,11 +175,18 @@ pub(crate) async fn headers(
     line: &mut Line,
     mut wants: Vec<Want>,
 ) -> Result<Answers<Option<BatchHeader>>, Failure> {
-    let mut found = Answers::new();
+    let (mut found, mut empty_answers) = (Answers::new(), 0);
     while !wants.is_empty() {
         let (answers, known) = (fetch(line, &wants).await?, found.len());
         // Only the first batch of an answer may exceed the limits, so a partition can be empty for want of room.
         let has_room = answers.values().flatten().all(|it| it.records.is_empty());
+        // Records may be on their way from the source's bucket.
+        let lacks =
+            |it: &Want| matches!(answers.get(&it.key), Some(Ok(answer)) if it.offset < answer.end);
+        empty_answers = if has_room { empty_answers + 1 } else { 0 };
+        if has_room && empty_answers < EMPTY_TRIES && wants.iter().any(lacks) {
+            continue;
+        }
         for (key, answer) in answers {
             match answer.map(|it| (it.records.is_empty(), BatchHeader::parse(&it.records))) {
                 Ok((_, Ok(header))) => found.insert(key, Ok(Some(header))),
@@ -354,6 +361,8 @@ const FIRST_WITH_SESSIONS: i16 = 7;
 const SINGLE_FETCH_BYTES: i32 = 2 << 20;
 /// A broker answers without partitions while a quota is used up.
 const THROTTLED_TRIES: usize = 10;
+/// After so many answers without records below the high watermark, compaction has left none there.
+const EMPTY_TRIES: usize = 20;
 const SESSION_ERRORS: [ErrorCode; 3] = [
     ErrorCode::FetchSessionIdNotFound,
     ErrorCode::InvalidFetchSessionEpoch,

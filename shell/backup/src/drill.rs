@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_client::{BrokerAddress, EARLIEST, LATEST};
 use chronik_model::batch::batches;
+use chronik_model::config::TopicTiering;
 use serde_json::json;
 
 use crate::args::{DrillArgs, RestoreOptions};
@@ -64,10 +65,16 @@ pub(crate) fn run(
         chronik_client::Login::default(),
         timeout,
     );
+    // The broker has no bucket.
+    let unset = args
+        .unset
+        .iter()
+        .cloned()
+        .chain([TopicTiering::KEY.to_owned()]);
     let options = RestoreOptions {
         topics: args.topics.clone(),
         replicas: Some(1),
-        unset: args.unset.clone(),
+        unset: unset.collect(),
         keeps_defaults: true,
         rules: Some(crate::args::Rules::None),
         ..RestoreOptions::default()

@@ -312,6 +312,7 @@ fn every_refused_or_idle_setting_of_a_topic_is_named() {
         &[
             ("Problem settings", "confluent.tier.enable", &["a", "b"]),
             ("Problem settings", "a conflict", &["b"]),
+            ("Warning disk", "in a bucket", &[]),
             ("Warning settings", "schema validation", &["a", "b"]),
             ("Warning settings", "flush.messages", &["a", "b"]),
             ("Warning settings", "preallocate", &["a", "b"]),

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::config::TopicTiering;
+
 use super::{Findings, Level, Survey, Topic, Trial, Unseen, size};
 
 /// The types of groups that Chronik has.
@@ -96,6 +98,13 @@ pub(super) fn disk(survey: &Survey, found: &mut Findings) -> String {
         found.problem(&message, advice);
     } else if needed > least / 100 * TIGHT_PERCENT {
         found.warning(&message, advice);
+    } else if (survey.source.topics.iter())
+        .any(|it| it.settings.as_ref().is_ok_and(TopicTiering::is_on))
+    {
+        found.warning(
+            &format!("{message}, but these sizes lack what the source has in a bucket"),
+            "Add that yourself: it is the metric RemoteLogSizeBytes, or in `chronik remote status`.",
+        );
     }
     message
 }

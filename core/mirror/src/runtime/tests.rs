@@ -106,6 +106,18 @@ fn a_quota_delays_a_comparison_and_does_not_end_it() {
 }
 
 #[test]
+fn a_comparison_waits_for_records_from_the_sources_bucket() {
+    let partition = PartitionData::default().with_high_watermark(1);
+    let topic = FetchableTopicResponse::default()
+        .with_topic(wire_name(&topic()))
+        .with_partitions(vec![partition]);
+    let loading = FetchResponse::default().with_responses(vec![topic]);
+    let loading = encode_body(VERSION, &loading).unwrap();
+    let answers = [loading.clone(), loading, answer(&[&batch(1), &batch(1)])];
+    check(&answers, "Ok([Ok(true), Ok(true)])");
+}
+
+#[test]
 fn an_old_batch_holds_up_no_other_partition() {
     let mut old = batch(1);
     old[16] = 1;

@@ -119,7 +119,8 @@ impl Cluster {
         })
     }
 
-    /// Reads from an offset that lies below the stable end. An answer without batches is repeated, unless `may_be_empty`.
+    /// Reads from an offset that lies below the stable end. An answer without batches is repeated, unless `may_be_empty`
+    /// and the server is not Chronik.
     pub(crate) fn fetch(
         &mut self,
         named: Named<'_>,
@@ -158,8 +159,9 @@ impl Cluster {
                 Some(Fetched::Batches { bytes, aborted, .. }) if !bytes.is_empty() => {
                     Ok(Read::Batches(bytes, aborted))
                 }
+                // Chronik's logs end with a batch. There the records are on their way from the bucket.
                 Some(Fetched::Batches { stable_end, .. })
-                    if may_be_empty && from.1 < stable_end =>
+                    if may_be_empty && from.1 < stable_end && !it.can_restore()? =>
                 {
                     Ok(Read::Nothing)
                 }

@@ -319,7 +319,7 @@ impl Logs for Partition<'_> {
 
     fn read(&mut self, side: Side, from: i64) -> Result<Vec<Batch>, BackupError> {
         let named = (&self.job.topic, self.job.partition.1);
-        let read = self.clusters[side as usize].fetch(named, from, true);
+        let read = self.clusters[side as usize].fetch(named, from, self.job.wish.is_compacted);
         let Read::Batches(log, mut aborted) = read.map_err(|it| failure(side, it))? else {
             return Ok(Vec::new());
         };
