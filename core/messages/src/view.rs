@@ -166,6 +166,8 @@ pub struct ViewBuilder {
     incarnation: IncarnationId,
     authorizer: Option<Arc<Authorizer>>,
     static_broker: Arc<BTreeMap<String, String>>,
+    /// The settings of the last view. Most changes of the metadata leave them as they are.
+    broker: Option<BrokerConfig>,
     topics: OrdMap<TopicId, Arc<TopicConfig>>,
     topics_version: i64,
     /// For [`ClusterView::voters`].
@@ -186,6 +188,7 @@ impl ViewBuilder {
             node_id,
             incarnation,
             authorizer: Authorizer::of(&static_broker).map(Arc::new),
+            broker: None,
             static_broker,
             topics: OrdMap::new(),
             topics_version: 0,
@@ -209,6 +212,9 @@ impl ViewBuilder {
         }
         let own = image.broker(self.node_id);
         let is_current = own.is_some_and(|broker| broker.incarnation == self.incarnation);
+        let everything = delta.reset || !delta.broker_configs_changed.is_empty();
+        self.broker.take_if(|_| everything);
+        let of_static = || BrokerConfig::resolve(&Layers::of_static(&self.static_broker));
         let mut view = ClusterView {
             image,
             is_current,
@@ -216,14 +222,16 @@ impl ViewBuilder {
             controller: self.controller,
             heirs: Arc::default(),
             topics_version: self.topics_version,
-            broker: BrokerConfig::resolve(&Layers::of_static(&self.static_broker)),
+            broker: self.broker.clone().unwrap_or_else(of_static),
             static_broker: Arc::clone(&self.static_broker),
             authorizer: self.authorizer.clone(),
             topics: OrdMap::new(),
             node_id: self.node_id,
         };
-        view.broker = BrokerConfig::resolve(&view.layers());
-        let everything = delta.reset || !delta.broker_configs_changed.is_empty();
+        if self.broker.is_none() {
+            view.broker = BrokerConfig::resolve(&view.layers());
+            self.broker = Some(view.broker.clone());
+        }
         for topic_id in delta.topics_deleted.keys() {
             self.topics.remove(topic_id);
         }
