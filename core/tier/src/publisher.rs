@@ -192,7 +192,7 @@ impl Memory {
             } else {
                 self.empty_since.insert(*topic, io.now().mono);
             }
-            for object in listed {
+            for object in listed.into_iter().filter(|_| !mutant!(DeletedFolderStays)) {
                 io.delete(object.name).await?;
             }
         }

@@ -73,6 +73,7 @@ pub fn takeover(head: &Head, log: &Log<impl Fn(Offset) -> Option<LeaderEpoch>>) 
     let end = head.end();
     let has_diverged = head.has_records()
         && log.end >= end
+        && !mutant!(DivergedLeaderKeepsLog)
         && (log.epoch_of)(end - 1).is_some_and(|epoch| epoch != head.last_epoch);
     if (log.end < end || has_diverged) && !mutant!(LeaderIgnoresBucket) {
         Takeover::BeginAnew(end)

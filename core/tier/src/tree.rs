@@ -238,6 +238,11 @@ impl Writer {
         survey: Survey,
     ) -> Result<Entry, Failure> {
         let (Batches { bytes, aborted }, span) = (batches, survey.span);
+        let aborted = if mutant!(AbortedListLeftOut) {
+            Vec::new()
+        } else {
+            aborted
+        };
         let list = AbortedList::within(aborted, &bytes);
         let put = async move |name| {
             let bytes = bytes.clone();

@@ -3,7 +3,7 @@
 use chronik_messages::{Leadership, Message, TierNews};
 use chronik_model::config::TopicTiering;
 use chronik_model::tier::{Heads, Piece};
-use chronik_model::{Mono, Now, Offset, TopicPartition};
+use chronik_model::{Mono, Now, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::PartitionLog;
 use chronik_tier::replica::{Eviction, Space};
@@ -95,6 +95,11 @@ impl Shard {
         };
         let closed = closed_pieces(log, eviction.wall_ms);
         let start = eviction.local_start(heads, &outline(log, end), closed);
+        let start = if mutant!(EvictsWithoutHead) {
+            end
+        } else {
+            start
+        };
         self.replicas.store.evict(slot, start.min(end));
     }
 

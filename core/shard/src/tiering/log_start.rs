@@ -3,7 +3,7 @@
 use chronik_controller::{ControllerRequest, TierRequest};
 use chronik_messages::{Asker, Message, PartitionAnswer, QuorumInput};
 use chronik_model::tier::{Commit, Head, HeadChange};
-use chronik_model::{ErrorCode, Mono, Offset, TopicPartition};
+use chronik_model::{ErrorCode, Mono, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::PartitionLog;
 
@@ -61,7 +61,8 @@ impl Shard {
             return;
         };
         let start = start_of(&head, log).min(self.replicas.settled_end(slot).max(log.local_start));
-        if start != log.log_start && !self.maintenance.is_stopping() {
+        let is_kept = start < log.log_start && mutant!(RecoveredStartKept);
+        if start != log.log_start && !is_kept && !self.maintenance.is_stopping() {
             self.replicas.store.set_log_start(slot, start);
             self.maintenance.remove_emptied(&mut self.replicas, slot);
             self.wake_followers_if_led(slot, out);
@@ -124,6 +125,7 @@ impl Shard {
         wish.deletions.retain(|it| {
             let answer = match reached.filter(|start| Some(*start) == own && *start >= it.start) {
                 Some(start) => PartitionAnswer::LogStart(start),
+                None if mutant!(TieredDeletionAnsweredEarly) => PartitionAnswer::LogStart(it.start),
                 None if it.deadline <= now => PartitionAnswer::Failed(ErrorCode::RequestTimedOut),
                 None => return true,
             };
