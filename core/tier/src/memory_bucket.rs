@@ -149,6 +149,15 @@ impl<C: Copy + Ord> MemoryBucket<C> {
         self.events.first_key_value().map(|((at, _), _)| *at)
     }
 
+    /// The request that takes effect in the next [`Self::step`], if one does.
+    #[must_use]
+    pub fn next_effect(&self, now: Mono) -> Option<&ObjectOp> {
+        match self.events.first_key_value()? {
+            ((at, _), (_, Event::Effect(op, _))) => Some(op).filter(|_| *at <= now),
+            (_, (_, Event::Answer(_))) => None,
+        }
+    }
+
     /// Lets one thing happen that is due: a request takes effect, or an answer arrives. A checker may look after each.
     pub fn step(&mut self, now: Mono) -> Option<(C, ObjectDone)> {
         let due = self.events.first_entry().filter(|it| it.key().0 <= now)?;

@@ -1,14 +1,20 @@
 //! The bucket of a run with tiered topics. It lies outside the hosts, and outlives them.
 
 mod checks;
+mod disks;
+mod rest;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use chronik_model::Mono;
+use chronik_model::tier::CatalogToken;
+use chronik_tier::catalog::Catalog;
+use chronik_tier::format::Sealed;
 use chronik_tier::memory_bucket::{Faults, MemoryBucket};
-use chronik_tier::{ObjectDone, ObjectRequest};
+use chronik_tier::{ObjectDone, ObjectOp, ObjectRequest, name};
 
 use self::checks::Checks;
+use self::disks::Logs;
 use crate::actor::BrokerId;
 use crate::checker::Violation;
 use crate::random::{Purpose, Seed};
@@ -17,7 +23,7 @@ use crate::schedule::Schedule;
 use crate::world::{Counters, Event};
 
 /// What is counted in runs with a bucket, so that what never happened shows as zero.
-const COUNTERS: [&str; 8] = [
+const COUNTERS: [&str; 15] = [
     "bucket-bases",
     "bucket-catalogs",
     "bucket-compactions",
@@ -25,7 +31,14 @@ const COUNTERS: [&str; 8] = [
     "bucket-evictions",
     "bucket-failures",
     "bucket-fetches",
+    "bucket-foreign-catalogs",
+    "bucket-orphans-swept",
+    "bucket-purges",
     "bucket-requests",
+    "bucket-starts-lowered",
+    "bucket-starts-raised",
+    "bucket-takeovers",
+    "bucket-uploads",
 ];
 
 /// A broker in one of its lives.
@@ -41,7 +54,14 @@ pub(crate) struct Bucket {
     refused: Option<BrokerId>,
     /// The earliest time for which there is an event.
     armed: Option<Mono>,
+    /// See [`TierSetup::copy`].
+    copy: Option<(Mono, u64)>,
+    /// The newest catalog when that copy wrote its own.
+    last_own: Option<u64>,
+    /// The folders that a listing has found empty.
+    emptied: BTreeSet<String>,
     checks: Checks,
+    logs: Logs,
 }
 
 impl Bucket {
@@ -55,7 +75,11 @@ impl Bucket {
             weather: setup.weather.iter().copied().collect(),
             refused: None,
             armed: None,
+            copy: setup.copy,
+            last_own: None,
+            emptied: BTreeSet::new(),
             checks: Checks::default(),
+            logs: Logs::default(),
         }
     }
 
@@ -76,9 +100,44 @@ impl Bucket {
         counters: &mut Counters,
     ) -> Result<Option<(Sender, ObjectDone)>, Violation> {
         self.armed.take_if(|armed| *armed <= now);
+        if let Some(name) = self.let_copy_write(now) {
+            counters.add("bucket-foreign-catalogs", 1);
+            self.check_change(now, &name, counters)?;
+        }
+        let objects = self.store.objects();
+        let changed = match self.store.next_effect(now) {
+            Some(ObjectOp::List { prefix, .. }) => {
+                let first = objects.range::<String, _>(prefix..).next();
+                if first.is_none_or(|(name, _)| !name.starts_with(prefix)) {
+                    self.emptied.insert(prefix.clone());
+                }
+                None
+            }
+            Some(ObjectOp::Put { name, .. }) => {
+                self.check_name(now, &name.clone())?;
+                None
+            }
+            Some(ObjectOp::Delete { name }) => objects.contains_key(name).then(|| name.clone()),
+            Some(ObjectOp::PutNew { name, .. }) => Some(name.clone()),
+            Some(ObjectOp::Get { .. }) | None => None,
+        };
         let answer = self.store.step(now);
-        self.check_objects(now, counters)?;
+        changed.map_or(Ok(()), |name| self.check_change(now, &name, counters))?;
         Ok(answer)
+    }
+
+    /// A copy of the cluster writes the newest catalog again, under a later number and with a token of its own.
+    fn let_copy_write(&mut self, now: Mono) -> Option<String> {
+        let (_, ahead) = self.copy.filter(|it| it.0 <= now)?;
+        let objects = self.store.objects_mut();
+        let (_, newest) = objects.range(name::CATALOGS.to_owned()..).next()?;
+        let mut catalog = Catalog::open(newest).ok()?;
+        (self.copy, self.last_own) = (None, Some(catalog.number));
+        catalog.number += ahead;
+        catalog.token = CatalogToken(catalog.token.0.map(|byte| !byte));
+        let name = name::of_catalog(catalog.number);
+        objects.insert(name.clone(), catalog.seal());
+        Some(name)
     }
 
     /// Sees to it that there is an event for the next thing that is due.
@@ -93,7 +152,7 @@ impl Bucket {
     /// Ends its faults. Writes that are late still arrive.
     pub(crate) fn heal(&mut self) {
         self.weather.clear();
-        self.refused = None;
+        (self.refused, self.copy) = (None, None);
         self.store.set_faults(self.calm);
     }
 }

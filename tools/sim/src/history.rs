@@ -70,6 +70,8 @@ pub enum Safety {
     Durable,
     /// `flush.messages` above 1: a power cut may take what was acknowledged, never a process crash.
     Lazy,
+    /// One replica is enough, and any may be elected: a new leader may lack any suffix.
+    Unclean,
 }
 
 /// What takes records from a topic without being asked.

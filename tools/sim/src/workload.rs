@@ -47,6 +47,10 @@ impl Workload {
         } else {
             topics
         };
+        let topics = match setup.tiering.as_ref().filter(|it| it.has_unclean_topic) {
+            Some(_) => topics.with_unclean(&mut dice),
+            None => topics,
+        };
         let topics = topics.tiered(setup.tier_configs());
         let mut parts = Parts::draw(&mut dice);
         let mut operations = setup.operations * SURPLUS_PERCENT / 100;

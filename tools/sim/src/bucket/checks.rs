@@ -1,4 +1,7 @@
 //! What must hold of a bucket, whatever has happened. What readers get from it is judged with all other records.
+//!
+//! Objects do not change, so each is read once, when a head first reaches it. A head is read again only if one of its objects
+//! is deleted.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,18 +10,17 @@ use std::sync::Arc;
 
 use chronik_model::batch::batches;
 use chronik_model::tier::Head;
-use chronik_model::{LeaderEpoch, LogId, Mono, Offset, PartitionIndex, TopicPartition};
+use chronik_model::{LeaderEpoch, Mono, Offset, PartitionIndex, TopicPartition};
 use chronik_node::ClusterView;
-use chronik_storage::log::PartitionLog;
 use chronik_tier::format::Sealed;
 use chronik_tier::manifest::{Node, Page, Root};
-use chronik_tier::name::{self, Kind};
+use chronik_tier::name::{self, Kind, Name};
 use chronik_tier::{Patience, inspect};
 
-use super::{Bucket, Sender};
+use super::Bucket;
 use crate::checker::{Rule, Violation};
 use crate::history::Place;
-use crate::world::{Counters, ShardStep};
+use crate::world::Counters;
 
 /// A batch: its end, its leader epoch and its checksum.
 type Stored = (Offset, LeaderEpoch, u32);
@@ -27,179 +29,169 @@ type Stored = (Offset, LeaderEpoch, u32);
 #[derive(Debug, Default)]
 pub(super) struct Checks {
     /// The newest metadata of any broker.
-    view: Option<Arc<ClusterView>>,
-    /// Writes and deletions when the objects were last judged.
-    judged: (u64, u64),
-    /// The number of the newest whole catalog.
-    catalog: u64,
+    pub(super) view: Option<Arc<ClusterView>>,
     /// Its heads.
-    heads: BTreeMap<TopicPartition, Head>,
-    /// Every batch that a catalog has had before any compaction, by its first offset.
-    ledger: BTreeMap<(TopicPartition, Offset), Stored>,
-    /// Local start and end of each log, as they were after its last step.
-    logs: BTreeMap<(Sender, LogId), (Offset, Offset)>,
+    committed: BTreeMap<TopicPartition, Reach>,
+    /// The number of the newest whole catalog.
+    pub(super) catalog: u64,
+    /// Its heads.
+    pub(super) published: BTreeMap<TopicPartition, Reach>,
+    /// Each partition that has ever had a head, by its folder.
+    folders: BTreeMap<String, TopicPartition>,
+    written: BTreeSet<Name>,
+    /// The objects that were found whole, and are still there.
+    read: BTreeSet<Name>,
+    /// What lies under each page.
+    pages: BTreeMap<Name, Vec<Name>>,
+    /// Every batch that a head has had before any compaction, by its first offset.
+    pub(super) ledger: BTreeMap<(TopicPartition, Offset), Stored>,
+}
+
+/// A head with all its objects.
+#[derive(Debug, Clone)]
+pub(super) struct Reach {
+    pub(super) head: Head,
+    pub(super) names: Rc<[Name]>,
 }
 
 impl Bucket {
-    /// A broker hands metadata to its shards.
-    pub(crate) fn see_view(&mut self, view: &Arc<ClusterView>) {
-        let known = self.checks.view.as_ref();
-        if known.is_none_or(|it| it.image.offset() < view.image.offset()) {
-            self.checks.view = Some(Arc::clone(view));
-        }
-    }
-
-    /// After each deletion and each catalog: the newest catalog gives back all that it names, and so do the committed heads.
-    pub(super) fn check_objects(
+    /// A broker hands metadata to its shards. Each committed head gives back all that it names.
+    pub(crate) fn see_view(
         &mut self,
         now: Mono,
+        view: &Arc<ClusterView>,
         counters: &mut Counters,
     ) -> Result<(), Violation> {
-        let counts = self.store.counts();
-        let (written, deleted) =
-            std::mem::replace(&mut self.checks.judged, (counts.written, counts.deleted));
-        counters.add("bucket-deletions", counts.deleted - deleted);
-        let newest = self
-            .store
-            .objects()
-            .range(name::CATALOGS.to_owned()..)
-            .next();
-        let newest = newest.and_then(|(it, _)| name::catalog_number(it));
-        let has_catalog = counts.written > written && newest > Some(self.checks.catalog);
-        if counts.deleted == deleted && !has_catalog {
+        let known = self.checks.view.as_ref();
+        if known.is_some_and(|it| it.image.offset() >= view.image.offset()) {
             return Ok(());
         }
-        let before = self
-            .read_catalog(counters)
-            .map_err(|what| broken(now, what))?;
-        for (partition, head) in self.checks.heads.clone() {
-            let old = before.get(&partition);
-            let is_cleaned = old.is_some_and(|it| it.clean_end < head.clean_end);
-            counters.add("bucket-compactions", is_cleaned.into());
-            if counts.deleted > deleted || old != Some(&head) {
-                self.check_head(partition, &head)
-                    .map_err(|what| broken(now, what))?;
-            }
+        let last = self.checks.view.replace(Arc::clone(view));
+        let published = view.image.catalogs().published.map(|it| it.0);
+        if self.last_own.is_some_and(|last| published > Some(last)) {
+            let what = format!("catalog {published:?} is published, after a copy has written one");
+            return Err(broken(now, what));
         }
-        for (partition, head) in self.committed() {
-            if self.checks.heads.get(&partition) != Some(&head) && self.is_newest(partition, &head)
-            {
-                self.contents(partition, &head)
-                    .map_err(|what| broken(now, what))?;
+        let mut before = std::mem::take(&mut self.checks.committed);
+        for (partition, heads) in view.image.all_heads() {
+            let (head, old) = (heads.committed, before.remove(&partition));
+            if let Some(Reach { head: old, .. }) = old.as_ref().filter(|it| it.head != head) {
+                let is_cleaned = old.clean_end < head.clean_end;
+                counters.add("bucket-compactions", is_cleaned.into());
+                counters.add("bucket-starts-raised", (old.start < head.start).into());
+                let state = last.as_ref().and_then(|it| it.image.partition(partition));
+                let epoch = state.map_or(LeaderEpoch::NONE, |it| it.leader_epoch);
+                check_turn(old, &head, epoch).map_err(|what| broken(now, what))?;
+            } else if old.is_none() {
+                let folder = name::of_partition(partition);
+                self.checks.folders.insert(folder, partition);
             }
+            let reach = self.reach(partition, head, old.as_ref(), counters);
+            let reach = reach.map_err(|what| broken(now, what))?;
+            self.checks.committed.insert(partition, reach);
         }
         Ok(())
     }
 
-    /// What a replica has just evicted is deleted, or the newest catalog has the same records.
-    pub(crate) fn check_evictions(
+    /// An object is about to be written. No name in the folder of a partition is used twice.
+    pub(super) fn check_name(&mut self, now: Mono, text: &str) -> Result<(), Violation> {
+        match self.parse(text) {
+            Some(name) if !self.checks.written.insert(name) => {
+                Err(broken(now, format!("{text} is written twice")))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// A catalog was written, or an object deleted. The newest catalog and the committed heads still give back all that they name.
+    pub(super) fn check_change(
         &mut self,
-        step: &ShardStep<'_>,
+        now: Mono,
+        text: &str,
         counters: &mut Counters,
     ) -> Result<(), Violation> {
-        let store = step.machine.store();
-        let logs = store.slots().filter_map(|slot| store.log(slot));
-        for log in logs.filter(|log| log.config.is_tiered && log.failed.is_none()) {
-            let key = ((step.broker, step.life), log.log_id);
-            let before = self.checks.logs.insert(key, (log.local_start, log.log_end));
-            match before.filter(|(start, _)| *start < log.local_start) {
-                Some((_, end)) if end < log.local_start || end > log.log_end => {
-                    counters.add("bucket-bases", 1)
-                }
-                Some(_) if log.local_start > log.log_start => {
-                    counters.add("bucket-evictions", 1);
-                    let what = |why| {
-                        format!(
-                            "broker {} has evicted {} below {}: {why}",
-                            step.broker.0,
-                            Place::from(log.partition),
-                            log.local_start
-                        )
-                    };
-                    self.check_eviction(log)
-                        .map_err(|why| Violation::new(Rule::Evicted, step.now, what(why)))?;
-                }
-                Some(_) | None => {}
+        if let Some(number) = name::catalog_number(text) {
+            let is_newest = number >= self.checks.catalog;
+            let read = is_newest.then(|| self.read_catalog(counters));
+            return read.unwrap_or(Ok(())).map_err(|what| broken(now, what));
+        }
+        let Some(name) = self.parse(text) else {
+            return Ok(());
+        };
+        let was_reached = self.checks.read.remove(&name);
+        let is_left = self.checks.committed.contains_key(&name.partition);
+        counters.add("bucket-deletions", (is_left && was_reached).into());
+        counters.add("bucket-orphans-swept", (is_left && !was_reached).into());
+        counters.add("bucket-purges", (!is_left).into());
+        let heads = [&self.checks.published, &self.checks.committed];
+        let heads = heads.into_iter().filter_map(|it| it.get(&name.partition));
+        for Reach { head, .. } in heads.filter(|it| was_reached && it.names.contains(&name)) {
+            let found = self.contents(name.partition, head, head.start);
+            found.map_err(|what| broken(now, what))?;
+        }
+        Ok(())
+    }
+
+    /// The name of an object of a partition that has had a head.
+    pub(super) fn parse(&self, text: &str) -> Option<Name> {
+        let (slash, _) = text.match_indices('/').nth(1)?;
+        Name::parse(*self.checks.folders.get(text.get(..=slash)?)?, text)
+    }
+
+    fn read_catalog(&mut self, counters: &mut Counters) -> Result<(), String> {
+        let (newest, known) = (
+            inspect::newest_catalog(Patience::default()),
+            self.checks.catalog,
+        );
+        let catalog = match self.store.inspect(newest) {
+            Ok((catalog, _)) if catalog.number >= known => catalog,
+            Err(_) if known == 0 => return Ok(()),
+            Ok(_) | Err(_) => return Err(format!("catalog {known} is gone, and was the newest")),
+        };
+        counters.add("bucket-catalogs", (catalog.number > known).into());
+        self.checks.catalog = catalog.number;
+        let mut before = std::mem::take(&mut self.checks.published);
+        for topic in &catalog.contents.topics.0 {
+            let heads = (0..).zip(&topic.partitions);
+            for (index, head) in heads.filter_map(|(index, (_, head))| Some((index, (*head)?))) {
+                let partition = TopicPartition {
+                    topic_id: topic.id,
+                    partition: PartitionIndex(index),
+                };
+                let committed = self.checks.committed.get(&partition);
+                let committed = committed.filter(|it| it.head.root == head.root).cloned();
+                let guarded = committed.or_else(|| before.remove(&partition));
+                let reach = self.reach(partition, head, guarded.as_ref(), counters)?;
+                self.checks.published.insert(partition, reach);
             }
         }
         Ok(())
     }
 
-    /// What keeps the bucket from having each of these logs up to its end, and nothing else.
-    pub(crate) fn lacks(&self, ends: &BTreeMap<Place, i64>) -> Option<String> {
-        let view = self.checks.view.as_ref()?;
-        if view.image.catalogs().is_stopped {
-            return Some("the cluster takes a catalog for foreign".to_owned());
-        }
-        let mut tiered = view
-            .partitions()
-            .filter(|(topic, _)| topic.configs.contains_key("remote.storage.enable"));
-        tiered.find_map(|(topic, partition)| {
-            let (name, index) = (&topic.name, partition.partition.0);
-            let (head, end) = (
-                self.checks.heads.get(&partition),
-                ends.get(&Place::from(partition)),
-            );
-            let Some(head) = head.filter(|it| Some(&it.end().0) == end) else {
-                return Some(format!(
-                    "{name}-{index} ends at {end:?}, and the catalog has {head:?}"
-                ));
-            };
-            let orphans = self.orphans(partition, head);
-            (!orphans.is_empty())
-                .then(|| format!("{name}-{index} has the orphans {orphans:?} beside {head:?}"))
-        })
-    }
-
-    /// Returns the heads of the catalog before.
-    fn read_catalog(
+    /// Reads what is new in a head. Each offset keeps its batch for ever, unless compaction has come there.
+    fn reach(
         &mut self,
+        partition: TopicPartition,
+        head: Head,
+        guarded: Option<&Reach>,
         counters: &mut Counters,
-    ) -> Result<BTreeMap<TopicPartition, Head>, String> {
-        let catalog = match self
-            .store
-            .inspect(inspect::newest_catalog(Patience::default()))
-        {
-            Ok((catalog, _)) if catalog.number >= self.checks.catalog => catalog,
-            Err(_) if self.checks.catalog == 0 => return Ok(BTreeMap::new()),
-            Ok(_) | Err(_) => {
-                return Err(format!(
-                    "catalog {} is gone, and was the newest",
-                    self.checks.catalog
-                ));
-            }
-        };
-        counters.add(
-            "bucket-catalogs",
-            (catalog.number > self.checks.catalog).into(),
-        );
-        self.checks.catalog = catalog.number;
-        let heads = catalog.contents.topics.0.iter().flat_map(|topic| {
-            (0..)
-                .zip(&topic.partitions)
-                .filter_map(move |(index, (_, head))| {
-                    let (topic_id, partition) = (topic.id, PartitionIndex(index));
-                    Some((
-                        TopicPartition {
-                            topic_id,
-                            partition,
-                        },
-                        (*head)?,
-                    ))
-                })
-        });
-        Ok(std::mem::replace(&mut self.checks.heads, heads.collect()))
-    }
-
-    /// Each offset keeps its batch for ever, unless compaction has come there.
-    fn check_head(&mut self, partition: TopicPartition, head: &Head) -> Result<(), String> {
-        let found = self.contents(partition, head)?.into_iter();
-        for (offset, batch) in found.filter(|(offset, _)| *offset >= head.exclusive_end) {
-            let known = *self
-                .checks
-                .ledger
-                .entry((partition, offset))
-                .or_insert(batch);
+    ) -> Result<Reach, String> {
+        if let Some(same) = guarded.filter(|it| it.head.root == head.root) {
+            let names = Rc::clone(&same.names);
+            return Ok(Reach { head, names });
+        }
+        let mut names = Vec::from_iter(head.root.map(|it| Kind::Root.of(partition, it.id)));
+        let root = names.first().and_then(|it| self.open::<Root>(it));
+        self.add_names(partition, &root.unwrap_or_default().nodes, &mut names);
+        let mut from = head.all.end;
+        for name in names.iter().filter(|it| self.checks.read.insert(**it)) {
+            counters.add("bucket-uploads", (name.kind == Kind::Log).into());
+            from = from.min(name.id.first);
+        }
+        let found = self.contents(partition, &head, from.max(head.start))?;
+        for (offset, batch) in found.into_iter().filter(|it| it.0 >= head.exclusive_end) {
+            let known = self.checks.ledger.entry((partition, offset));
+            let known = *known.or_insert(batch);
             if known != batch {
                 let place = Place::from(partition);
                 return Err(format!(
@@ -207,65 +199,47 @@ impl Bucket {
                 ));
             }
         }
-        Ok(())
+        let names = names.into();
+        Ok(Reach { head, names })
     }
 
-    fn check_eviction(&self, log: &PartitionLog) -> Result<(), String> {
-        let committed = self
-            .checks
-            .view
-            .as_ref()
-            .and_then(|it| it.image.heads(log.partition));
-        // Its topic is deleted, or the records are.
-        if committed.is_none_or(|it| it.committed.start >= log.local_start) {
-            return Ok(());
-        }
-        let head = self.checks.heads.get(&log.partition);
-        if head.is_none_or(|it| it.all.end < log.local_start) {
-            return Err(format!("the newest catalog has {head:?}"));
-        }
-        let last = self
-            .checks
-            .ledger
-            .range(..(log.partition, log.local_start))
-            .next_back();
-        let last = last.filter(|((partition, _), batch)| {
-            *partition == log.partition && batch.0 == log.local_start
-        });
-        match (last, log.epochs.of_offset(log.local_start - 1)) {
-            (Some((_, batch)), Some(own)) if batch.1 != own => Err(format!(
-                "it had epoch {own:?} there, and the bucket has {batch:?}"
-            )),
-            _ => Ok(()),
+    /// Adds the objects of these nodes. A page that can not be read is left to the walk that follows.
+    fn add_names(&mut self, partition: TopicPartition, nodes: &[Node], names: &mut Vec<Name>) {
+        for node in nodes {
+            match node {
+                Node::Object(it) => {
+                    names.push(Kind::Log.of(partition, it.id));
+                    names.extend(it.aborted.map(|it| Kind::Aborted.of(partition, it.id)));
+                }
+                Node::Page(it) => {
+                    let name = Kind::Page.of(partition, it.link.id);
+                    if !self.checks.pages.contains_key(&name) {
+                        let (page, mut under) = (self.open::<Page>(&name), vec![name]);
+                        self.add_names(partition, &page.map_or(Vec::new(), |it| it.0), &mut under);
+                        self.checks.pages.insert(name, under);
+                    }
+                    names.extend(&self.checks.pages[&name]);
+                }
+            }
         }
     }
 
-    /// The committed heads of the newest metadata.
-    fn committed(&self) -> Vec<(TopicPartition, Head)> {
-        let heads = self.checks.view.iter().flat_map(|view| {
-            let partitions = view.partitions().map(|(_, partition)| partition);
-            partitions.filter_map(move |it| Some((it, view.image.heads(it)?.committed)))
-        });
-        heads.collect()
+    fn open<T: Sealed>(&self, name: &Name) -> Option<T> {
+        T::open(self.store.objects().get(&name.to_string())?).ok()
     }
 
-    /// Whether the catalog has no later head, and still has the partition or never had it.
-    fn is_newest(&self, partition: TopicPartition, head: &Head) -> bool {
-        let published = self.checks.heads.get(&partition);
-        published.is_none_or(|it| it.revision < head.revision)
-    }
-
-    /// All batches that a head gives back from its log start on.
+    /// All batches of the objects of a head that end behind `from`.
     fn contents(
         &self,
         partition: TopicPartition,
         head: &Head,
+        from: Offset,
     ) -> Result<Vec<(Offset, Stored)>, String> {
         let found = Rc::new(RefCell::new(Vec::new()));
         let noted = Rc::clone(&found);
         let job = inspect::walk(
             (partition, *head),
-            head.start,
+            from,
             Patience::default(),
             move |_, object| {
                 for batch in batches(&object.bytes) {
@@ -279,35 +253,15 @@ impl Bucket {
         let walked = self.store.inspect(job).map(|()| found.take());
         walked.map_err(|failure| format!("the bucket does not give back {head:?}: {failure}"))
     }
+}
 
-    /// The objects in a partition's folder that its head does not reach. The head was found whole before.
-    fn orphans(&self, partition: TopicPartition, head: &Head) -> Vec<&String> {
-        let (objects, mut reached) = (self.store.objects(), BTreeSet::new());
-        let mut reach = |kind: Kind, id| {
-            let name = kind.of(partition, id).to_string();
-            reached.insert(name.clone());
-            objects.get(&name)
-        };
-        let root = head
-            .root
-            .and_then(|link| Root::open(reach(Kind::Root, link.id)?).ok());
-        let mut nodes = root.unwrap_or_default().nodes;
-        while let Some(node) = nodes.pop() {
-            match node {
-                Node::Page(it) => {
-                    let page = reach(Kind::Page, it.link.id).map(Page::open);
-                    nodes.extend(page.and_then(Result::ok).into_iter().flat_map(|it| it.0));
-                }
-                Node::Object(it) => {
-                    reach(Kind::Log, it.id);
-                    it.aborted.map(|link| reach(Kind::Aborted, link.id));
-                }
-            }
-        }
-        let folder = name::of_partition(partition);
-        let all = objects.keys().filter(|it| it.starts_with(&folder));
-        all.filter(|it| !reached.contains(*it)).collect()
+/// A new root follows the last one, and its leader was not deposed. The partition had `epoch` before the commit.
+fn check_turn(old: &Head, new: &Head, epoch: LeaderEpoch) -> Result<(), String> {
+    let is_in_turn = new.revision > old.revision && new.floor.epoch >= epoch;
+    if is_in_turn || new.root.is_none() || new.root == old.root {
+        return Ok(());
     }
+    Err(format!("{new:?} follows {old:?} in epoch {epoch:?}"))
 }
 
 fn broken(now: Mono, what: String) -> Violation {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_model::{LogId, Mono, NodeId};
-use chronik_node::{ClusterView, PartitionImage};
+use chronik_node::{Cause, ClusterView, PartitionImage};
 use chronik_storage::log::{Mode, PartitionLog};
 use rustc_hash::FxHashMap;
 
@@ -253,6 +253,12 @@ impl ClusterChecker {
             if let Some(cut) = before.and_then(|it| topic.cut_after(id.partition, it.leader_epoch))
             {
                 partition.cut(cut.leader_epoch.0, cut.end.0);
+            }
+            if state.cause == Cause::Unclean
+                && before.is_some_and(|it| it.leader_epoch != state.leader_epoch)
+                && topic.configs.contains_key("unclean.leader.election.enable")
+            {
+                partition.shorten(state.leader_epoch.0);
             }
             partition
                 .check_members()

@@ -32,6 +32,8 @@ excuses! {
         "With `flush.messages` above 1, a power cut of the only broker takes any suffix that was not synced.",
     UnsyncedOnTwoReplicas "unsynced-on-two-replicas":
         "With `flush.messages` above 1, a new leader may lack committed records of a partition if two of its replicas have died, one with its power.",
+    UncleanElection "unclean-election":
+        "An unclean election loses what the new leader lacks, but nothing that a committed head has.",
     DamagedBatch "damaged-batch":
         "A damaged batch on the only disk is answered with an error. If its header is hit, so may be the rest of its segment.",
     CutAtDamage "cut-at-damage":

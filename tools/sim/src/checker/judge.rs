@@ -152,6 +152,10 @@ impl Watch for Judge {
         view: &Arc<ClusterView>,
     ) -> Result<(), Violation> {
         self.checker.access.published(view.image.offset().0);
+        for (partition, heads) in view.image.all_heads() {
+            let uploaded = heads.committed.all.end;
+            self.checker.synced(partition.into(), uploaded.0);
+        }
         if let Some(calm) = &self.calm {
             calm.borrow_mut().published(at, view)?;
         }

@@ -189,14 +189,18 @@ impl Partition {
             return verdict;
         }
         self.excuses.grant(Excuse::UnsyncedOnTwoReplicas, true);
-        // The leader's own log counts again once its high watermark has passed it.
+        self.shorten(epoch);
+        Ok(())
+    }
+
+    /// The leader of this epoch may lack anything. Its own log counts again once its high watermark has passed it.
+    pub(super) fn shorten(&mut self, epoch: i32) {
         self.committed = Committed {
             by_epoch: epoch,
             ..Committed::default()
         };
         self.shortened_in = epoch;
         self.is_shortened = true;
-        Ok(())
     }
 
     fn commit(&mut self, leader: BrokerId, by_epoch: i32, end: i64) {

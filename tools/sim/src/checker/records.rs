@@ -69,7 +69,7 @@ pub(super) struct Records {
     /// Batches that the newest leader has acknowledged with `acks=1`, and their offsets. They may vanish with that
     /// leader, until it shows an end behind them.
     uncommitted: FxHashMap<Place, Vec<(BatchId, i64)>>,
-    /// What the world says is synced of partitions flushed now and then.
+    /// What the world says is synced or in the bucket, of partitions that may lose their end.
     synced: FxHashMap<Place, i64>,
 }
 
@@ -138,12 +138,15 @@ impl Records {
         }
     }
 
-    /// The new leader of this partition lacks committed records, as power cuts allow.
+    /// The new leader of this partition lacks committed records, as power cuts and unclean elections allow.
     pub(super) fn shortened(&mut self, place: Place) {
         let cut = Cut {
             at: self.now,
-            firm: 0,
-            excuse: Excuse::UnsyncedOnTwoReplicas,
+            firm: self.synced.get(&place).copied().unwrap_or(0),
+            excuse: match self.topics.get(&place.topic).map(|it| it.safety) {
+                Some(Safety::Unclean) => Excuse::UncleanElection,
+                Some(Safety::Durable | Safety::Lazy) | None => Excuse::UnsyncedOnTwoReplicas,
+            },
         };
         self.log(place).cut(cut);
     }
@@ -505,7 +508,7 @@ impl Records {
         let topics = &self.topics;
         self.logs.entry(place).or_insert_with(|| {
             let topic = topics.get(&place.topic);
-            Log::new(topic.is_none_or(|topic| topic.safety == Safety::Lazy))
+            Log::new(topic.is_none_or(|topic| topic.safety != Safety::Durable))
         })
     }
 

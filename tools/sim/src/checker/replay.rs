@@ -12,6 +12,8 @@ pub(crate) struct Replay {
     open: BTreeMap<i64, i64>,
     /// Producer id and offsets of each aborted transaction.
     aborted: Vec<(i64, Range<i64>)>,
+    /// The offset of the last marker, by producer id.
+    markers: BTreeMap<i64, i64>,
 }
 
 impl Replay {
@@ -24,7 +26,10 @@ impl Replay {
             // A follower may copy a batch that compaction has emptied. As in Kafka, its transaction is open up to the marker.
             if !header.is_control() {
                 replay.open.entry(producer).or_insert(offset);
-            } else if let Some(marker) = EndTxnMarker::of_batch(&batch)
+                continue;
+            }
+            replay.markers.insert(producer, offset);
+            if let Some(marker) = EndTxnMarker::of_batch(&batch)
                 && let Some(first) = replay.open.remove(&producer)
                 && marker.kind == ControlKind::Abort
             {
@@ -40,6 +45,16 @@ impl Replay {
         let (producer, offset) = (header.producer_id().0, header.base_offset().0);
         let mut aborted = self.aborted.iter();
         !header.is_control() && !aborted.any(|(id, span)| *id == producer && span.contains(&offset))
+    }
+
+    /// No transaction of a replica is open behind its marker, even if its records have left the disk.
+    pub(crate) fn compare_ended(&self, own: &BTreeMap<i64, i64>) -> Result<(), String> {
+        let has_ended = |(id, first): &(&i64, &i64)| self.markers.get(id) > Some(first);
+        own.iter().find(has_ended).map_or(Ok(()), |(id, first)| {
+            Err(format!(
+                "has the transaction of {id} from {first} on open, behind its marker"
+            ))
+        })
     }
 
     /// Compares a replica's open transactions, each a producer id and a first offset, with those of the replay.
@@ -112,5 +127,7 @@ mod tests {
         assert!(!agrees(0, &[(8, 3)]));
         assert!(!agrees(0, &[(7, 0), (8, 1)]));
         assert!(agrees(1, &[(8, 1), (9, 0)]));
+        assert!(replay.compare_ended(&[(7, 3), (9, 0)].into()).is_ok());
+        assert!(replay.compare_ended(&[(7, 0)].into()).is_err());
     }
 }

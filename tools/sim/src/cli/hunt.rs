@@ -1,6 +1,6 @@
 //! `mutant`: the deliberate bugs of this build, and which seed finds one.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use chronik_model::mutant::{self, Mutant};
 use chronik_sim::launch::Launch;
@@ -57,6 +57,9 @@ const FIRST_OF_ACCESS: Mutant = Mutant::ServedAfterFailedLogin;
 /// Among those, these need two clusters.
 const OF_MIRRORS: Range<Mutant> = Mutant::RefusalOrphans..Mutant::RestoreAnsweredEarly;
 
+/// These need a bucket.
+const OF_TIERS: Range<Mutant> = Mutant::UploadsUnstable..FIRST_OF_REGISTRY;
+
 /// The mutants from this one on need the schema registry.
 const FIRST_OF_REGISTRY: Mutant = Mutant::SchemaAppendedAnywhere;
 
@@ -107,9 +110,13 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
             )
         }));
     }
-    if chosen.is_none() || !(has_mirrors || has_registry) {
-        let launch =
-            |options: Options| Box::new(move |seed| Launch::draw(seed, &options).run()) as World;
+    let has_bucket = chosen.is_none_or(|it| OF_TIERS.contains(&it));
+    let launch =
+        |options: Options| Box::new(move |seed| Launch::draw(seed, &options).run()) as World;
+    if has_bucket {
+        worlds.extend([1..=1, 3..=3].map(tiered).map(launch));
+    }
+    if chosen.is_none() || !(has_mirrors || has_registry || has_bucket) {
         worlds.extend(options(chosen).into_iter().map(launch));
     }
     let seeds = args.seeds.clone().unwrap_or(0..1);
@@ -127,6 +134,16 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
     }
     println!("survived\t{count}\t{reached}");
     Ok(true)
+}
+
+/// Short runs with a bucket.
+fn tiered(brokers: RangeInclusive<u16>) -> Options {
+    Options {
+        tiering: Share::Always,
+        access: Share::Never,
+        operations: 250,
+        ..Options::of_brokers(brokers)
+    }
 }
 
 /// The runs of one cluster that may find a mutant.

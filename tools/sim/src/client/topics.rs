@@ -24,6 +24,8 @@ pub struct TopicPlan {
     pub role: Role,
     /// Partitions that it is made with.
     pub partitions: i32,
+    /// Replicas that it is made with; `None` for what the brokers are set up with.
+    pub replicas: Option<i16>,
     /// How it keeps records.
     pub safety: Safety,
     /// Whether `flush.messages` is switched on it.
@@ -75,6 +77,19 @@ impl Topics {
             ..plan
         });
         Self(plans.collect())
+    }
+
+    /// The first three topics, and one of two replicas that elects whichever is there.
+    #[must_use]
+    pub fn with_unclean(&self, dice: &mut Dice) -> Self {
+        let mut plan = plain(("unclean".to_owned(), Role::Lasting), 2, 1 << 10, dice);
+        (plan.replicas, plan.safety) = (Some(2), Safety::Unclean);
+        plan.cut = dice.chance(30);
+        plan.configs.extend([
+            ("min.insync.replicas", "1".to_owned()),
+            ("unclean.leader.election.enable", "true".to_owned()),
+        ]);
+        Self(self.0.iter().take(3).cloned().chain([plan]).collect())
     }
 
     /// The same topics with these settings of tiering, all but the second.
@@ -142,6 +157,7 @@ fn plain(
         name,
         role,
         partitions,
+        replicas: None,
         safety: Safety::Durable,
         switches: false,
         cleanup: Cleanup::Never,

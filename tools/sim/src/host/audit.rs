@@ -33,25 +33,30 @@ impl Host {
         has_transactions.iter().any(|it| log.directory.contains(it))
             && log.failed.is_none()
             && log.knows_transactions()
-            && log.local_start <= log.log_start
             && log.cuts.is_empty()
             // Batches on their way to the journal can not be read.
             && log.tail_end() == log.log_end
     }
 
     fn audit(&self, log: &PartitionLog) -> Result<(), String> {
-        let stored = self.stored(&format!("{}/", log.directory), log.log_start.0);
+        // Each transaction in the bucket is decided, though its marker may lie behind it.
+        let start = log.log_start.max(log.local_start);
+        let stored = self.stored(&format!("{}/", log.directory), start.0);
         let on_disk = batches(&stored).map_while(Result::ok);
         let on_disk = on_disk.filter(|it| it.header().base_offset() < log.tail_start());
         let in_memory = log.in_memory().flat_map(|run| run.batches());
         // While compaction replaces segments, two files may have the same batch.
         let all: BTreeMap<_, _> = on_disk
             .chain(in_memory.map(|(_, batch)| batch))
-            .filter(|batch| batch.header().last_offset() >= log.log_start)
+            .filter(|batch| batch.header().last_offset() >= start)
             .map(|batch| (batch.header().base_offset(), batch))
             .collect();
         let own = log.open_transactions();
         let own = own.map(|it| (it.producer_id.0, it.first_offset.0));
-        Replay::of(all.into_values()).compare(log.log_start.0, &own.collect())
+        let (replay, own) = (Replay::of(all.into_values()), own.collect());
+        if log.config.is_tiered {
+            replay.compare_ended(&own)?;
+        }
+        replay.compare(start.0, &own)
     }
 }

@@ -6,6 +6,7 @@ use chronik_node::ShardInput;
 use chronik_sim_disk::{Action, Crash, Failure, Fault as DiskFault, Faults, SimDisk};
 use chronik_storage::checkpoint::CHECKPOINT_PATHS;
 use chronik_storage::disk::DiskErrorKind;
+use chronik_tier::replica::Space;
 
 use super::node::From;
 use super::process::Ending;
@@ -292,6 +293,8 @@ impl Host {
         }
         if kinds & 2 > 0 {
             self.tell_of_space(stage, true);
+        } else {
+            self.tell_remote_of_space(stage, Space::Short);
         }
         self.ends(stage, until, number);
     }
@@ -302,6 +305,7 @@ impl Host {
             let input = || ShardInput::DiskFull(full);
             node.tell_shards(stage, &moment, From::Journal, input);
         }
+        self.tell_remote_of_space(stage, if full { Space::Full } else { Space::Enough });
     }
 
     /// Asks for a stop in good order.
@@ -316,6 +320,12 @@ impl Host {
         node.begin_stop(stage, &moment);
         true
     }
+}
+
+/// Whether a `checkpoint` fault with this chance damages both checkpoints.
+pub(crate) fn harms_both_checkpoints(chance: u64) -> bool {
+    let mut rng = Rng::new(chance);
+    rng.below(2) > 0 && draw(&mut rng, 3) == 2
 }
 
 fn failure(rng: &mut Rng) -> Failure {

@@ -109,6 +109,9 @@ impl Host {
         let (mut node, wanted) = Node::new(started, &self.setup, delays);
         node.marks.durable = level;
         node.remote = self.new_remote();
+        if let Some(bucket) = &mut stage.bucket {
+            bucket.see_recovered((self.id, self.life), &node.shards);
+        }
         self.state = State::Up(Box::new(node));
         self.audit_transactions(stage);
         let moment = self.moment(stage);
@@ -122,6 +125,8 @@ impl Host {
         }
         if self.sickness.is_full(stage.now) {
             self.tell_of_space(stage, true);
+        } else {
+            self.tell_remote_of_space(stage, chronik_tier::replica::Space::Enough);
         }
     }
 

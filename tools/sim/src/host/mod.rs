@@ -27,6 +27,7 @@ mod tests;
 mod tunnels;
 
 pub use event::{HostEvent, Machine};
+pub(crate) use faults::harms_both_checkpoints;
 pub use logs::Span;
 pub use rot::Rot;
 pub(crate) use start::{client_address, cluster_id, resolve};

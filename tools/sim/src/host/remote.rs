@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chronik_node::{Remote, RemoteConfig, RemoteInput, RemoteOutput, TierNews};
+use chronik_tier::replica::Space;
 use chronik_tier::{ObjectDone, ObjectError};
 
 use super::mail::Class;
@@ -28,6 +29,19 @@ impl Host {
             patience: tiering.reads.patience,
             sweep_interval: SWEEP_INTERVAL,
         }))
+    }
+
+    /// Tells the machine how full the disk is. A disk that is short stays so.
+    pub(super) fn tell_remote_of_space(&mut self, stage: &mut Stage, space: Space) {
+        let moment = self.moment(stage);
+        if let (State::Up(node), Some(tiering)) = (&mut self.state, &self.setup.tiering) {
+            let is_short = tiering.short_disk == Some(self.id);
+            let space = space.max(if is_short { Space::Short } else { space });
+            stage
+                .counters
+                .add("bucket-short-disks", (space > Space::Enough).into());
+            node.tell_remote(stage, &moment, From::Journal, RemoteInput::Space(space));
+        }
     }
 
     /// The bucket answers one of its lives.

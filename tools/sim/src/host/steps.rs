@@ -77,7 +77,7 @@ impl Node {
                     if let (0, ShardInput::View(view, _)) = (shard.0, &input) {
                         let verdict = stage.watch.published(stage.now, moment.broker, view);
                         stage.judge(verdict);
-                        stage.bucket.iter_mut().for_each(|it| it.see_view(view));
+                        stage.show_bucket(view);
                     }
                     self.tell_shard(stage, moment, from, shard.0, input);
                 }
@@ -92,7 +92,7 @@ impl Node {
                     }
                 }
                 Message::Published(view) => {
-                    stage.bucket.iter_mut().for_each(|it| it.see_view(&view));
+                    stage.show_bucket(&view);
                     for frontend in 0..self.frontend_count {
                         let input = FrontendInput::View(Arc::clone(&view));
                         self.tell_frontend(stage, moment, (from, frontend), input);

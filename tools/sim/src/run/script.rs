@@ -147,6 +147,7 @@ impl Script {
             brokers: setup.brokers,
         };
         let mut plan = Plan::draw(&mut rng, &odds);
+        super::tiering::aim(seed, &options.kinds, &odds, &setup, &mut plan);
         if setup.has_sickness {
             let mut rng = seed.stream(Purpose::Sickness, 2);
             let (kinds, count) = (lasting, 1 + rng.below(2));

@@ -11,12 +11,16 @@ use super::Setup;
 use super::setup::pick;
 use crate::actor::BrokerId;
 use crate::checker::{Rule, Violation};
+use crate::host::harms_both_checkpoints;
+use crate::plan::{Fault, FaultKind, Odds, Plan};
 use crate::random::{Purpose, Seed};
 use crate::world::World;
 
 /// Without faults everything is uploaded, and all garbage is gone, within this time.
 const SETTLE_NS: u64 = 60_000_000_000;
 const LOOK_EVERY_NS: u64 = 500_000_000;
+/// The clients of a single broker have at most this time for each operation, so that a run with few of them is dense.
+const OPERATION_NS: u64 = 25_000_000;
 const PATIENCE: Patience = Patience {
     timeout: Duration::from_millis(1_500),
     tries: 4,
@@ -36,11 +40,20 @@ pub struct TierSetup {
     pub calm: Faults,
     /// What the bucket does from each time on, and the broker that it refuses.
     pub weather: Vec<(Mono, Faults, Option<BrokerId>)>,
+    /// When a copy of the cluster writes a catalog, and by how many numbers it is ahead then.
+    pub copy: Option<(Mono, u64)>,
+    /// The broker whose disk is always short.
+    pub short_disk: Option<BrokerId>,
+    /// Whether a topic has two replicas and unclean elections.
+    pub has_unclean_topic: bool,
 }
 
 /// Gives the brokers a bucket.
 pub(super) fn draw(seed: Seed, setup: &mut Setup, has_faults: bool) {
     let mut rng = seed.stream(Purpose::Tiering, 1);
+    if setup.brokers == 1 {
+        setup.duration_ns = (setup.duration_ns).min(setup.operations.max(200) * OPERATION_NS);
+    }
     setup.set("remote.log.storage.system.enable", true);
     setup.set(
         "remote.log.manager.task.interval.ms",
@@ -59,22 +72,16 @@ pub(super) fn draw(seed: Seed, setup: &mut Setup, has_faults: bool) {
         jitter: Duration::from_millis(pick(&mut rng, &[1, 10])),
         ..Faults::default()
     };
-    let (mut weather, mut at) = (Vec::new(), Mono(0));
-    while has_faults && at.0 < setup.duration_ns {
-        at.0 += rng.below(setup.duration_ns / 3);
-        let broker = u16::try_from(rng.below(setup.brokers.into())).unwrap_or(0);
-        let refused = (rng.below(8) == 0).then_some(BrokerId(broker));
-        weather.push((at, faults(&mut rng, calm), refused));
+    let short_disk = (rng.below(4) == 0).then(|| any_broker(&mut rng, setup.brokers));
+    let mut configs = vec![("remote.storage.enable", "true".to_owned())];
+    // Otherwise only the short disk evicts. No topic keeps its records for less than 500 ms.
+    if short_disk.is_none() || rng.below(2) == 0 {
+        let ms = pick(&mut rng, &[1, 1, 500]);
+        configs.push(("local.retention.ms", ms.to_string()));
     }
+    let copy = (Mono(rng.below(setup.duration_ns)), pick(&mut rng, &[1, 4]));
     setup.tiering = Some(TierSetup {
-        configs: vec![
-            ("remote.storage.enable", "true".to_owned()),
-            // No topic keeps its records for a shorter time.
-            (
-                "local.retention.ms",
-                pick(&mut rng, &[1, 1, 500]).to_string(),
-            ),
-        ],
+        configs,
         rounds: round::Limits {
             object_bytes,
             block_bytes,
@@ -91,8 +98,70 @@ pub(super) fn draw(seed: Seed, setup: &mut Setup, has_faults: bool) {
             ..reads::Limits::default()
         },
         calm,
-        weather,
+        weather: weather(&mut rng, setup, calm)
+            .filter(|_| has_faults)
+            .collect(),
+        copy: Some(copy).filter(|_| has_faults && rng.below(16) == 0),
+        short_disk,
+        has_unclean_topic: setup.brokers > 2 && rng.below(3) == 0,
     });
+}
+
+fn weather(
+    rng: &mut Rng,
+    setup: &Setup,
+    calm: Faults,
+) -> impl Iterator<Item = (Mono, Faults, Option<BrokerId>)> {
+    let mut at = Mono(0);
+    std::iter::from_fn(move || {
+        at.0 += rng.below(setup.duration_ns / 3);
+        let refused = (rng.below(8) == 0).then(|| any_broker(rng, setup.brokers));
+        (at.0 < setup.duration_ns).then(|| (at, faults(rng, calm), refused))
+    })
+}
+
+/// Adds the faults that tiering is most afraid of, as far as `kinds` allows them.
+pub(super) fn aim(seed: Seed, kinds: &[FaultKind], odds: &Odds, setup: &Setup, plan: &mut Plan) {
+    let Some(tiering) = &setup.tiering else {
+        return;
+    };
+    let mut rng = seed.stream(Purpose::Tiering, 3);
+    let span_ns = odds.until.0 - odds.from.0;
+    if tiering.has_unclean_topic && kinds.contains(&FaultKind::Crash) {
+        // One replica misses uploads, and returns as the other one dies. That one returns with records that nobody else has.
+        let first = any_broker(&mut rng, odds.brokers);
+        let second = BrokerId((first.0 + 1) % odds.brokers);
+        let mut at = Mono(odds.from.0 + rng.below(span_ns / 3));
+        for broker in [first, second] {
+            let lasts_ns = 500_000_000 + rng.below(1_500_000_000);
+            plan.faults.push(Fault {
+                at,
+                broker,
+                kind: FaultKind::Crash,
+                lasts_ns,
+                seed: rng.next_u64(),
+            });
+            at.0 += lasts_ns;
+        }
+    }
+    // A voter does not start without its checkpoints. Of four brokers one is a learner.
+    let starts_without = matches!(odds.brokers, 1 | 4);
+    if starts_without && kinds.contains(&FaultKind::Checkpoint) && rng.below(2) == 0 {
+        let at = Mono(odds.until.0 - rng.below(span_ns / 2));
+        let mut chances = std::iter::repeat_with(|| rng.next_u64());
+        plan.faults.push(Fault {
+            at,
+            broker: BrokerId(odds.brokers - 1),
+            kind: FaultKind::Checkpoint,
+            lasts_ns: 10_000_000,
+            seed: chances.find(|it| harms_both_checkpoints(*it)).unwrap_or(0),
+        });
+    }
+    plan.faults.sort_by_key(|fault| (fault.at, fault.seed));
+}
+
+fn any_broker(rng: &mut Rng, brokers: u16) -> BrokerId {
+    BrokerId(u16::try_from(rng.below(brokers.into())).unwrap_or(0))
 }
 
 /// One time in eight the store is away.

@@ -143,6 +143,7 @@ fn admin(names: &Names, fact: &Fact) -> String {
         } => {
             let safety = match safety {
                 Safety::Durable => "durable",
+                Safety::Unclean => "with unclean elections",
                 Safety::Lazy => "flushed now and then",
             };
             let kept = match cleanup {

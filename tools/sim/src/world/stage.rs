@@ -1,6 +1,9 @@
 //! What everything in the world shares: the time, the schedule, the network, and who watches.
 
+use std::sync::Arc;
+
 use chronik_model::Mono;
+use chronik_node::ClusterView;
 
 use crate::actor::{ActorId, BrokerId};
 use crate::bucket::Bucket;
@@ -101,6 +104,14 @@ impl Stage {
         self.judge(verdict);
         if let Some(bucket) = &mut self.bucket {
             let verdict = bucket.check_evictions(step, &mut self.counters);
+            self.judge(verdict);
+        }
+    }
+
+    /// The checks of the bucket get the metadata of a broker.
+    pub(crate) fn show_bucket(&mut self, view: &Arc<ClusterView>) {
+        if let Some(bucket) = &mut self.bucket {
+            let verdict = bucket.see_view(self.now, view, &mut self.counters);
             self.judge(verdict);
         }
     }

@@ -430,7 +430,7 @@ fn creatable(plan: &TopicPlan, replicas: i16) -> CreatableTopic {
             plan.name.clone(),
         )))
         .with_num_partitions(plan.partitions)
-        .with_replication_factor(replicas)
+        .with_replication_factor(plan.replicas.unwrap_or(replicas))
         .with_configs(configs.collect())
 }
 
