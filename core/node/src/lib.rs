@@ -20,10 +20,11 @@ mod remote;
 mod start;
 
 pub use chronik_controller::{
-    Aside, Ballot, Cause, ConfigResource, ControllerConfig, ControllerRequest, Endpoint,
-    IncarnationId, LoginRequest, Logins, Losses, MAX_MEMBERS, MetadataDelta, MetadataImage,
-    PartitionImage, PeerAddress, RaiseLevel, Recovered as RecoveredMetadata, RegisterBroker,
-    RegistryValidator, Roles, Sickness, SnapshotPolicy, controller_settings, snapshot_policy,
+    AlterConfigs, Aside, Ballot, Cause, ChangeOrigin, ConfigChange, ConfigOp, ConfigResource,
+    ControllerConfig, ControllerRequest, Endpoint, IncarnationId, LoginRequest, Logins, Losses,
+    MAX_MEMBERS, MetadataDelta, MetadataImage, PartitionImage, PeerAddress, RaiseLevel,
+    Recovered as RecoveredMetadata, RegisterBroker, RegistryValidator, ResourceChanges, Roles,
+    Sickness, SnapshotPolicy, TierRequest, controller_settings, snapshot_policy,
 };
 pub use chronik_coordinator::{CommittedOffset, GroupStatus};
 pub use chronik_frontend::*;

@@ -14,7 +14,7 @@ use chronik_tier::memory_bucket::{Faults, MemoryBucket};
 use chronik_tier::{ObjectDone, ObjectOp, ObjectRequest, name};
 
 use self::checks::Checks;
-use self::disks::Logs;
+use self::disks::Disks;
 use crate::actor::BrokerId;
 use crate::checker::Violation;
 use crate::random::{Purpose, Seed};
@@ -23,7 +23,7 @@ use crate::schedule::Schedule;
 use crate::world::{Counters, Event};
 
 /// What is counted in runs with a bucket, so that what never happened shows as zero.
-const COUNTERS: [&str; 15] = [
+const COUNTERS: [&str; 17] = [
     "bucket-bases",
     "bucket-catalogs",
     "bucket-compactions",
@@ -35,8 +35,10 @@ const COUNTERS: [&str; 15] = [
     "bucket-orphans-swept",
     "bucket-purges",
     "bucket-requests",
+    "bucket-returns",
     "bucket-starts-lowered",
     "bucket-starts-raised",
+    "bucket-switch-offs",
     "bucket-takeovers",
     "bucket-uploads",
 ];
@@ -54,14 +56,18 @@ pub(crate) struct Bucket {
     refused: Option<BrokerId>,
     /// The earliest time for which there is an event.
     armed: Option<Mono>,
+    /// See [`TierSetup::short_disk`].
+    pub(crate) short_disk: Option<BrokerId>,
     /// See [`TierSetup::copy`].
     copy: Option<(Mono, u64)>,
     /// The newest catalog when that copy wrote its own.
     last_own: Option<u64>,
     /// The folders that a listing has found empty.
     emptied: BTreeSet<String>,
+    /// The objects that no listing has had a chance to see.
+    unlisted: BTreeSet<String>,
     checks: Checks,
-    logs: Logs,
+    disks: Disks,
 }
 
 impl Bucket {
@@ -75,11 +81,13 @@ impl Bucket {
             weather: setup.weather.iter().copied().collect(),
             refused: None,
             armed: None,
+            short_disk: setup.short_disk,
             copy: setup.copy,
             last_own: None,
             emptied: BTreeSet::new(),
+            unlisted: BTreeSet::new(),
             checks: Checks::default(),
-            logs: Logs::default(),
+            disks: Disks::default(),
         }
     }
 
@@ -106,7 +114,8 @@ impl Bucket {
         }
         let objects = self.store.objects();
         let changed = match self.store.next_effect(now) {
-            Some(ObjectOp::List { prefix, .. }) => {
+            Some(ObjectOp::List { prefix, after, .. }) => {
+                (self.unlisted).retain(|it| !it.starts_with(prefix) || it <= after);
                 let first = objects.range::<String, _>(prefix..).next();
                 if first.is_none_or(|(name, _)| !name.starts_with(prefix)) {
                     self.emptied.insert(prefix.clone());
@@ -114,7 +123,9 @@ impl Bucket {
                 None
             }
             Some(ObjectOp::Put { name, .. }) => {
-                self.check_name(now, &name.clone())?;
+                let name = name.clone();
+                self.check_name(now, &name)?;
+                self.unlisted.insert(name);
                 None
             }
             Some(ObjectOp::Delete { name }) => objects.contains_key(name).then(|| name.clone()),
@@ -152,7 +163,7 @@ impl Bucket {
     /// Ends its faults. Writes that are late still arrive.
     pub(crate) fn heal(&mut self) {
         self.weather.clear();
-        (self.refused, self.copy) = (None, None);
+        (self.refused, self.copy, self.short_disk) = (None, None, None);
         self.store.set_faults(self.calm);
     }
 }

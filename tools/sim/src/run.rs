@@ -30,7 +30,7 @@ pub use registry::registry;
 pub use script::{Options, Script, Share};
 pub use setup::{Joining, Pace, Setup, TransactionSetup};
 pub use soak::{GAUGES, Sample, Soaked, soak};
-pub use tiering::TierSetup;
+pub use tiering::{Switch, TierSetup};
 
 /// Brokers without faults serve within this time.
 const START_NS: u64 = 30_000_000_000;
@@ -186,6 +186,9 @@ fn work(world: &mut World, script: &Script, actors: Vec<Box<dyn Actor>>) {
     world.suffer(script.plan.clone());
     if let Some(at) = script.setup.raise_at {
         world.raise_at(at);
+    }
+    if let Some(tiering) = &script.setup.tiering {
+        world.plan_switches(tiering);
     }
     for actor in actors {
         world.enter(actor);

@@ -47,11 +47,11 @@ impl Workload {
         } else {
             topics
         };
-        let topics = match setup.tiering.as_ref().filter(|it| it.has_unclean_topic) {
-            Some(_) => topics.with_unclean(&mut dice),
+        let topics = match &setup.tiering {
+            Some(it) if it.has_unclean_topic => topics.with_unclean(&mut dice).tiered(it),
+            Some(it) => topics.tiered(it),
             None => topics,
         };
-        let topics = topics.tiered(setup.tier_configs());
         let mut parts = Parts::draw(&mut dice);
         let mut operations = setup.operations * SURPLUS_PERCENT / 100;
         if has_transactions {

@@ -7,6 +7,7 @@ mod event;
 mod faults;
 mod raise;
 mod stage;
+mod switch;
 mod trace;
 
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ use crate::host::Host;
 use crate::network::{Caller, Network, NetworkEvent, Piece, Port, WireId};
 use crate::plan::{Fault, Plan};
 use crate::random::{Purpose, Seed};
-use crate::run::Setup;
+use crate::run::{Setup, TierSetup};
 
 pub use counters::Counters;
 pub use event::Event;
@@ -183,6 +184,8 @@ pub struct World {
     plan: Plan,
     /// Rollbacks that wait for an entry which some voters lack, by number in the plan, and until when.
     aims: BTreeMap<u32, Mono>,
+    /// Set while the operator switches the tiering of topics.
+    switching: Option<TierSetup>,
     steps: u64,
 }
 
@@ -226,6 +229,7 @@ impl World {
             actors: Vec::new(),
             plan: Plan::default(),
             aims: BTreeMap::new(),
+            switching: None,
             steps: 0,
         }
     }
@@ -343,10 +347,11 @@ impl World {
     /// Ends all faults, those that were yet to come included, and starts what is down.
     pub fn heal(&mut self) {
         self.plan.faults.clear();
+        self.switching = None;
+        self.stage.bucket.iter_mut().for_each(Bucket::heal);
         for host in &mut self.hosts {
             host.heal(&mut self.stage);
         }
-        self.stage.bucket.iter_mut().for_each(Bucket::heal);
         self.stage.happened(Happening::Healed);
     }
 
@@ -445,6 +450,7 @@ impl World {
                 }
             }
             Event::Raise => self.raise(),
+            Event::Switch(number) => self.switch(number),
             Event::Bucket => self.step_bucket(),
             Event::Start(broker, life) => {
                 let host = self.hosts.get_mut(usize::from(broker.0));

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use chronik_model::batch::batches;
-use chronik_model::tier::Head;
+use chronik_model::tier::{Head, Keep};
 use chronik_model::{LeaderEpoch, Mono, Offset, PartitionIndex, TopicPartition};
 use chronik_node::ClusterView;
 use chronik_tier::format::Sealed;
@@ -81,10 +81,21 @@ impl Bucket {
                 counters.add("bucket-starts-raised", (old.start < head.start).into());
                 let state = last.as_ref().and_then(|it| it.image.partition(partition));
                 let epoch = state.map_or(LeaderEpoch::NONE, |it| it.leader_epoch);
+                let leaving = last
+                    .as_ref()
+                    .and_then(|it| it.image.leaving(partition.topic_id));
+                match leaving.filter(|_| old.root.is_some() && head.root.is_none()) {
+                    Some(it) if it.keep == Keep::All => counters.add("bucket-returns", 1),
+                    Some(_) => counters.add("bucket-switch-offs", 1),
+                    None => {}
+                }
                 check_turn(old, &head, epoch).map_err(|what| broken(now, what))?;
             } else if old.is_none() {
                 let folder = name::of_partition(partition);
-                self.checks.folders.insert(folder, partition);
+                // A topic that is tiered again may have lost and replaced records meanwhile.
+                if self.checks.folders.insert(folder, partition).is_some() {
+                    self.checks.ledger.retain(|it, _| it.0 != partition);
+                }
             }
             let reach = self.reach(partition, head, old.as_ref(), counters);
             let reach = reach.map_err(|what| broken(now, what))?;

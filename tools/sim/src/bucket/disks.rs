@@ -1,25 +1,32 @@
 //! No record leaves a disk before the bucket alone can give it back.
 
-use chronik_model::{LogId, Offset};
-use chronik_node::Shard;
+use chronik_model::tier::Keep;
+use chronik_model::{LogId, NodeId, Offset, TopicPartition};
+use chronik_node::{ClusterView, Shard};
 use chronik_storage::log::PartitionLog;
 use rustc_hash::FxHashMap;
 
 use super::{Bucket, Sender};
 use crate::actor::BrokerId;
 use crate::checker::{Rule, Violation};
-use crate::history::Place;
+use crate::history::{Fact, Place};
 use crate::world::{Counters, ShardStep};
 
-/// Log start, local start and end of each log, as they were after its last step.
-pub(super) type Logs = FxHashMap<(Sender, LogId), [Offset; 3]>;
+/// What the replicas had after their last steps.
+#[derive(Debug, Default)]
+pub(super) struct Disks {
+    /// Log start, local start and end of each log.
+    logs: FxHashMap<(Sender, LogId), [Offset; 3]>,
+    /// The highest local start that each broker's replica has had.
+    starts: FxHashMap<(BrokerId, TopicPartition), Offset>,
+}
 
 impl Bucket {
     /// A process has started with these shards.
     pub(crate) fn see_recovered(&mut self, sender: Sender, shards: &[Shard]) {
         for log in shards.iter().flat_map(Shard::unclaimed) {
             let now = [log.log_start, log.local_start, log.log_end];
-            self.logs.insert((sender, log.log_id), now);
+            self.disks.logs.insert((sender, log.log_id), now);
         }
     }
 
@@ -33,7 +40,13 @@ impl Bucket {
         let logs = store.slots().filter_map(|it| Some((it, store.log(it)?)));
         for (slot, log) in logs.filter(|(_, log)| log.failed.is_none()) {
             let now = [log.log_start, log.local_start, log.log_end];
-            let before = (self.logs).insert(((step.broker, step.life), log.log_id), now);
+            let key = ((step.broker, step.life), log.log_id);
+            let before = self.disks.logs.insert(key, now);
+            if before.is_none_or(|it| it[1] != log.local_start) {
+                let highest = self.disks.starts.entry((step.broker, log.partition));
+                let highest = highest.or_insert(log.local_start);
+                *highest = log.local_start.max(*highest);
+            }
             let Some([start, local_start, end]) = before.filter(|_| log.config.is_tiered) else {
                 continue;
             };
@@ -60,6 +73,28 @@ impl Bucket {
             })?;
         }
         Ok(())
+    }
+
+    /// What a switch-off may delete, if `view` is the next metadata: the records that no replica in sync has on its disk.
+    pub(crate) fn given_up(&self, view: &ClusterView) -> Vec<Fact> {
+        let last = self.checks.view.as_deref();
+        let last = last.filter(|it| it.image.offset() < view.image.offset());
+        let mut facts = Vec::new();
+        for image in last.into_iter().flat_map(|it| [&it.image, &view.image]) {
+            for (partition, _) in image.all_heads() {
+                let leaving = image.leaving(partition.topic_id);
+                let state = leaving.filter(|it| it.keep == Keep::OnDisks);
+                let state = state.and_then(|_| image.partition(partition));
+                let start = |node: &NodeId| {
+                    let key = (BrokerId::of_node(node.0)?, partition);
+                    self.disks.starts.get(&key).map(|it| it.0)
+                };
+                let lowest = state.and_then(|it| it.isr.iter().filter_map(start).min());
+                let place = partition.into();
+                facts.extend(lowest.map(|before| Fact::DeletingRecords { place, before }));
+            }
+        }
+        facts
     }
 
     fn leads(&self, broker: BrokerId, log: &PartitionLog) -> bool {

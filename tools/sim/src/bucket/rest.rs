@@ -23,6 +23,12 @@ impl Bucket {
             let end = ends.get(&Place::from(partition)).copied();
             let due = end.filter(|_| TopicTiering::is_on(&topic.configs));
             let (name, index) = (&topic.name, partition.partition.0);
+            if view.image.leaving(topic.id).is_some() {
+                let holdings = view.image.holdings(partition);
+                return Some(format!(
+                    "{name}-{index} still leaves {head:?}: {holdings:?}"
+                ));
+            }
             (head.map(|it| it.end().0) != due)
                 .then(|| format!("{name}-{index} ends at {end:?}, and the catalog has {head:?}"))
         });
@@ -34,6 +40,7 @@ impl Bucket {
     }
 
     /// A write may arrive late in the folder of a deleted topic. It stays up to the second listing, which comes after an hour.
+    /// One that arrives after the last sweep of a topic that is tiered no more stays for good.
     fn may_stay(&self, view: &ClusterView, text: &str) -> bool {
         let Some(name) = self.parse(text) else {
             return text.starts_with(name::CATALOGS) || text.starts_with(name::GROUPS);
@@ -43,6 +50,9 @@ impl Bucket {
             name.partition.topic_id,
         );
         reach.is_some_and(|it| it.names.contains(&name))
+            || (reach.is_none()
+                && view.image.topic(topic).is_some()
+                && self.unlisted.contains(text))
             || (self.emptied.contains(&name::of_topic(topic))
                 && view.image.deleted_tiered_topics().any(|it| it.0 == topic))
     }

@@ -35,6 +35,8 @@ pub struct Judge {
     /// A mirror may cut a log, so that its offsets go back.
     has_mirrors: bool,
     steps: u64,
+    /// The offset of the newest metadata.
+    newest_view: i64,
     chronicle: Option<Rc<RefCell<Chronicle>>>,
 }
 
@@ -152,9 +154,12 @@ impl Watch for Judge {
         view: &Arc<ClusterView>,
     ) -> Result<(), Violation> {
         self.checker.access.published(view.image.offset().0);
-        for (partition, heads) in view.image.all_heads() {
-            let uploaded = heads.committed.all.end;
-            self.checker.synced(partition.into(), uploaded.0);
+        if self.newest_view < view.image.offset().0 {
+            self.newest_view = view.image.offset().0;
+            let heads = view.image.all_heads().map(|(id, it)| (id, it.committed));
+            let heads = heads.filter(|(_, head)| head.root.is_some());
+            let ends = heads.map(|(id, head)| (id.into(), head.all.end.0));
+            self.checker.records.uploaded = ends.collect();
         }
         if let Some(calm) = &self.calm {
             calm.borrow_mut().published(at, view)?;

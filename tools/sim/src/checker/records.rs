@@ -69,8 +69,10 @@ pub(super) struct Records {
     /// Batches that the newest leader has acknowledged with `acks=1`, and their offsets. They may vanish with that
     /// leader, until it shows an end behind them.
     uncommitted: FxHashMap<Place, Vec<(BatchId, i64)>>,
-    /// What the world says is synced or in the bucket, of partitions that may lose their end.
+    /// What the world says is synced of partitions flushed now and then.
     synced: FxHashMap<Place, i64>,
+    /// Up to where committed heads have partitions. No loss of their end takes that.
+    pub(super) uploaded: FxHashMap<Place, i64>,
 }
 
 impl Records {
@@ -129,7 +131,8 @@ impl Records {
     /// The power of the only broker went.
     pub(super) fn power_cut(&mut self) {
         for (place, log) in &mut self.logs {
-            let synced = self.synced.get(place).copied().unwrap_or(0);
+            let synced = self.synced.get(place).max(self.uploaded.get(place));
+            let synced = synced.copied().unwrap_or(0);
             log.cut(Cut {
                 at: self.now,
                 firm: synced.min(log.first_damaged().unwrap_or(i64::MAX)),
@@ -142,7 +145,7 @@ impl Records {
     pub(super) fn shortened(&mut self, place: Place) {
         let cut = Cut {
             at: self.now,
-            firm: self.synced.get(&place).copied().unwrap_or(0),
+            firm: self.uploaded.get(&place).copied().unwrap_or(0),
             excuse: match self.topics.get(&place.topic).map(|it| it.safety) {
                 Some(Safety::Unclean) => Excuse::UncleanElection,
                 Some(Safety::Durable | Safety::Lazy) | None => Excuse::UnsyncedOnTwoReplicas,

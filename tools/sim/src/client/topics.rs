@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use super::dice::Dice;
 use crate::history::{Cleanup, Safety};
+use crate::run::TierSetup;
 
 /// What a topic is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +31,8 @@ pub struct TopicPlan {
     pub safety: Safety,
     /// Whether `flush.messages` is switched on it.
     pub switches: bool,
+    /// Whether its tiering may be switched, so that `configs` are not all that it has.
+    pub is_retiered: bool,
     /// What takes records from it. With compaction each must have a key.
     pub cleanup: Cleanup,
     /// Whether DeleteRecords is used on it.
@@ -94,13 +97,14 @@ impl Topics {
 
     /// The same topics with these settings of tiering, all but the second.
     #[must_use]
-    pub fn tiered(&self, configs: &[(&'static str, String)]) -> Self {
+    pub fn tiered(&self, tiering: &TierSetup) -> Self {
         let mut plans = self.0.to_vec();
-        let tiered = plans
-            .iter_mut()
-            .enumerate()
-            .filter(|(index, _)| *index != 1);
-        tiered.for_each(|(_, plan)| plan.configs.extend_from_slice(configs));
+        for (index, plan) in plans.iter_mut().enumerate() {
+            plan.is_retiered = tiering.switches.iter().any(|it| it.1 == plan.name);
+            if index != 1 {
+                plan.configs.extend_from_slice(&tiering.configs);
+            }
+        }
         Self(plans.into())
     }
 
@@ -160,6 +164,7 @@ fn plain(
         replicas: None,
         safety: Safety::Durable,
         switches: false,
+        is_retiered: false,
         cleanup: Cleanup::Never,
         cut: false,
         grows: false,

@@ -27,24 +27,25 @@ pub(super) struct Marks {
 }
 
 impl Host {
-    /// As UpdateFeatures does. Nobody waits for the answer.
+    /// As UpdateFeatures does.
     pub(crate) fn ask_for_raise(&mut self, stage: &mut Stage) {
+        let request = ControllerRequest::RaiseLevel(RaiseLevel {
+            level: Level::NEWEST,
+            transaction_version: None,
+            validate_only: false,
+        });
+        self.ask_controller(stage, request);
+    }
+
+    /// Hands a request to a broker that serves. Nobody waits for the answer.
+    pub(crate) fn ask_controller(&mut self, stage: &mut Stage, request: ControllerRequest) {
         let (moment, serves) = (self.moment(stage), self.view().is_some());
         if let State::Up(node) = &mut self.state
             && serves
         {
-            let request = ControllerRequest::RaiseLevel(RaiseLevel {
-                level: Level::NEWEST,
-                transaction_version: None,
-                validate_only: false,
-            });
             let asker = Asker::Nobody;
-            node.tell_quorum(
-                stage,
-                &moment,
-                From::Process,
-                QuorumInput::Request { asker, request },
-            );
+            let input = QuorumInput::Request { asker, request };
+            node.tell_quorum(stage, &moment, From::Process, input);
         }
     }
 }

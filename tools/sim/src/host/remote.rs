@@ -31,11 +31,11 @@ impl Host {
         }))
     }
 
-    /// Tells the machine how full the disk is. A disk that is short stays so.
+    /// Tells the machine how full the disk is.
     pub(super) fn tell_remote_of_space(&mut self, stage: &mut Stage, space: Space) {
         let moment = self.moment(stage);
-        if let (State::Up(node), Some(tiering)) = (&mut self.state, &self.setup.tiering) {
-            let is_short = tiering.short_disk == Some(self.id);
+        if let (State::Up(node), Some(bucket)) = (&mut self.state, &stage.bucket) {
+            let is_short = bucket.short_disk == Some(self.id);
             let space = space.max(if is_short { Space::Short } else { space });
             stage
                 .counters

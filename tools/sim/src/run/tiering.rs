@@ -11,6 +11,7 @@ use super::Setup;
 use super::setup::pick;
 use crate::actor::BrokerId;
 use crate::checker::{Rule, Violation};
+use crate::history::TxnTopic;
 use crate::host::harms_both_checkpoints;
 use crate::plan::{Fault, FaultKind, Odds, Plan};
 use crate::random::{Purpose, Seed};
@@ -42,10 +43,25 @@ pub struct TierSetup {
     pub weather: Vec<(Mono, Faults, Option<BrokerId>)>,
     /// When a copy of the cluster writes a catalog, and by how many numbers it is ahead then.
     pub copy: Option<(Mono, u64)>,
-    /// The broker whose disk is always short.
+    /// The broker whose disk is short until the faults end.
     pub short_disk: Option<BrokerId>,
     /// Whether a topic has two replicas and unclean elections.
     pub has_unclean_topic: bool,
+    /// What the operator asks for which topic, and when.
+    pub switches: Vec<(Mono, &'static str, Switch)>,
+}
+
+/// A change of a topic's tiering.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Switch {
+    /// `remote.storage.enable=true`.
+    On,
+    /// `remote.storage.enable=false`, which keeps what the disks have.
+    Off,
+    /// `remote return`.
+    Return,
+    /// `remote return --cancel`.
+    Cancel,
 }
 
 /// Gives the brokers a bucket.
@@ -104,7 +120,39 @@ pub(super) fn draw(seed: Seed, setup: &mut Setup, has_faults: bool) {
         copy: Some(copy).filter(|_| has_faults && rng.below(16) == 0),
         short_disk,
         has_unclean_topic: setup.brokers > 2 && rng.below(3) == 0,
+        switches: switches(&mut seed.stream(Purpose::Tiering, 4), setup),
     });
+}
+
+/// Half of the seeds switch. The second topic is not tiered at first.
+fn switches(rng: &mut Rng, setup: &Setup) -> Vec<(Mono, &'static str, Switch)> {
+    use Switch::{Cancel, Off, On, Return};
+    let mut stories: Vec<(&str, &[Switch])> = Vec::new();
+    if rng.below(2) == 0 {
+        let first: [&[_]; 5] = [
+            &[Return],
+            &[Off],
+            &[Off, On],
+            &[Return, On],
+            &[Return, Cancel],
+        ];
+        let second: [&[_]; 3] = [&[On], &[On, Return], &[On, Off]];
+        stories.push(("lasting-0", pick(rng, &first)));
+        stories.push(("lasting-1", pick(rng, &second)));
+        let mut others = vec!["lasting-2", "unclean"];
+        others.extend(TxnTopic::ALL.map(TxnTopic::name));
+        others.retain(|_| rng.below(2) == 0);
+        stories.extend(others.into_iter().map(|it| (it, &[Return][..])));
+    }
+    let mut all = Vec::new();
+    for (name, steps) in stories {
+        let mut at = setup.duration_ns / 4;
+        for step in steps {
+            at += rng.below((setup.duration_ns - at) * 2 / 3);
+            all.push((Mono(at), name, *step));
+        }
+    }
+    all
 }
 
 fn weather(

@@ -21,6 +21,8 @@ pub enum Event {
     FaultEnds(BrokerId, u32),
     /// The operator asks for the newest level of `chronik.version`.
     Raise,
+    /// The operator switches the tiering of a topic.
+    Switch(u32),
     /// A request to the bucket may take effect, or its answer arrive.
     Bucket,
     /// A broker is started, if it still waits for this start.
@@ -40,6 +42,7 @@ impl Event {
             Self::FaultEnds(_, index) => 4 << 56 | index as u64,
             Self::Raise => 32 << 56,
             Self::Bucket => 33 << 56,
+            Self::Switch(index) => 34 << 56 | index as u64,
             Self::Start(_, life) => 5 << 56 | life as u64,
             Self::Replace(_, life) => 6 << 56 | life as u64,
         }
@@ -59,6 +62,7 @@ impl fmt::Display for Event {
                 write!(f, "broker {}: fault {index} ends", broker.0)
             }
             Self::Raise => f.write_str("the operator asks for the raise"),
+            Self::Switch(index) => write!(f, "the operator asks for switch {index}"),
             Self::Bucket => f.write_str("the bucket"),
             Self::Start(broker, _) => write!(f, "broker {}: start", broker.0),
             Self::Replace(broker, _) => write!(f, "broker {}: replaced", broker.0),

@@ -111,8 +111,12 @@ impl Stage {
     /// The checks of the bucket get the metadata of a broker.
     pub(crate) fn show_bucket(&mut self, view: &Arc<ClusterView>) {
         if let Some(bucket) = &mut self.bucket {
+            let given_up = bucket.given_up(view);
             let verdict = bucket.see_view(self.now, view, &mut self.counters);
             self.judge(verdict);
+            for fact in given_up {
+                self.witness(None, HistoryEvent::Fact(fact));
+            }
         }
     }
 

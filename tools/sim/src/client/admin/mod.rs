@@ -246,7 +246,7 @@ impl Admin {
 
     /// Sets what the topic was made with, and forgets every other setting.
     fn alter_all(&mut self, now: Mono, out: &mut ActorOutputs) {
-        let Some(plan) = self.draw(|plan| plan.role == Role::Lasting) else {
+        let Some(plan) = self.draw(|plan| plan.role == Role::Lasting && !plan.is_retiered) else {
             return;
         };
         let configs = self.desk.catalog.topics().get(plan);
