@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_controller::{MetadataDelta, PartitionNews, PartitionReport};
+use chronik_controller::{LogEnd, MetadataDelta, PartitionNews, PartitionReport};
 use chronik_messages::{ClusterView, KnownTopics, Message, QuorumInput, ShardId, log_config};
-use chronik_model::{ErrorCode, Now, TopicPartition};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
+use chronik_storage::LogSlot;
 
 use super::following::log_end;
 use super::{Shard, ShardOutputs};
@@ -183,8 +184,7 @@ impl Shard {
         let news = if is_damaged {
             (state.replicas.len() > 1).then_some(PartitionNews::Damaged)
         } else {
-            let end =
-                || PartitionNews::Log(log_end(self.replicas.held_log(log.slot), log.was_journaled));
+            let end = || PartitionNews::Log(self.log_for_election(log.slot, log.was_journaled));
             state.leader.is_none().then(end)
         };
         let partition_epoch = state.partition_epoch;
@@ -194,6 +194,17 @@ impl Shard {
             news,
         });
         self.reports.extend(report.filter(|_| view.is_current));
+    }
+
+    /// What the controller compares. A stale log counts as empty, so it is elected last.
+    pub(crate) fn log_for_election(&self, slot: LogSlot, was_journaled: bool) -> LogEnd {
+        let log = self.replicas.held_log(slot);
+        let mut found = log_end(log, was_journaled);
+        if self.replicas.is_stale(log.partition) {
+            (found.start, found.end) = (Offset::ZERO, Offset::ZERO);
+            found.last_epoch = LeaderEpoch::NONE;
+        }
+        found
     }
 
     /// Deletes the log of a partition that is gone or lives on other nodes now, also if that happened while this one was down.

@@ -66,6 +66,8 @@ pub(super) struct Tiering {
 /// A replica of a tiered partition.
 #[derive(Debug, Default)]
 struct Tiered {
+    /// A view from after the registration of this process has had it.
+    is_current: bool,
     /// The epoch in which the remote machine was told that this node leads.
     led_in: Option<LeaderEpoch>,
     /// Set once this node was elected with a log that does not continue the head.
@@ -146,8 +148,10 @@ impl Shard {
         slot: LogSlot,
         out: &mut ShardOutputs,
     ) {
+        self.find_stale(partition, slot);
         if self.replicas.is_tiered(partition) {
-            self.tiering.replicas.entry(partition).or_default();
+            let tiered = self.tiering.replicas.entry(partition).or_default();
+            tiered.is_current |= self.replicas.view().is_current;
             self.apply_log_start(slot, out);
             self.schedule_eviction(now.mono);
             self.pursue_return(now.mono, partition, out);

@@ -17,6 +17,8 @@ use chronik_storage::log::epochs::EpochHistory;
 use super::Replicas;
 use crate::ShardOutputs;
 
+const STALE: &str = "it lacks evicted records, and its topic has left the bucket since";
+
 /// The damaged logs of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Damage {
@@ -59,6 +61,17 @@ impl Replicas {
         {
             self.damage.note(log.partition, Offset(i64::MAX), reason);
         }
+    }
+
+    /// The log lacks records that no bucket has any more. Other replicas may have them.
+    pub(crate) fn note_stale(&mut self, partition: TopicPartition) {
+        self.damage.note(partition, Offset(i64::MAX), STALE);
+    }
+
+    /// Whether that was noted.
+    pub(crate) fn is_stale(&self, partition: TopicPartition) -> bool {
+        let finding = self.damage.findings.get(&partition);
+        finding.is_some_and(|it| it.reason == STALE)
     }
 
     /// A read of the batch at `offset` has failed. Returns whether another replica takes over because of it.

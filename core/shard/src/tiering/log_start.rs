@@ -69,10 +69,30 @@ impl Shard {
         }
     }
 
-    /// Tiering is switched off: the log starts where this disk does.
-    pub(super) fn give_up_bucket(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
+    /// A disk that was set back may lack the records that it has reported, and its topic has left the bucket meanwhile. If it led,
+    /// its followers would delete theirs. So it counts as damaged. A replica that has seen the topic leave was abandoned.
+    pub(super) fn find_stale(&mut self, partition: TopicPartition, slot: LogSlot) {
         let log = self.replicas.online(slot).ok();
-        let log = log.filter(|_| self.replicas.view().is_current);
+        if log.is_none_or(|log| log.log_start >= log.local_start) {
+            return;
+        }
+        let has_seen = (self.tiering.replicas.get(&partition)).is_some_and(|it| it.is_current);
+        let has_objects = (self.replicas.head(partition)).is_some_and(|it| it.root.is_some());
+        let view = self.replicas.view();
+        let state = view.image.partition(partition).filter(|_| view.is_current);
+        if state.is_some_and(|it| it.leader != Some(view.node_id)) && !has_seen && !has_objects {
+            self.replicas.note_stale(partition);
+        }
+    }
+
+    /// Tiering is switched off: the log starts where this disk does. A stale one waits whether it has to lead.
+    pub(super) fn give_up_bucket(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
+        let (log, view) = (self.replicas.online(slot).ok(), self.replicas.view());
+        let waits = |log: &PartitionLog| {
+            let leader = view.image.partition(log.partition).and_then(|it| it.leader);
+            self.replicas.is_stale(log.partition) && leader != Some(view.node_id)
+        };
+        let log = log.filter(|log| view.is_current && !waits(log));
         if let Some(log) = log.filter(|log| log.log_start < log.local_start) {
             let start = log.local_start;
             self.replicas.store.set_log_start(slot, start);
