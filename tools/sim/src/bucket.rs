@@ -64,7 +64,7 @@ pub(crate) struct Bucket {
     last_own: Option<u64>,
     /// The folders that a listing has found empty.
     emptied: BTreeSet<String>,
-    /// The objects that no listing has had a chance to see.
+    /// The objects that no sweep has had a chance to see.
     unlisted: BTreeSet<String>,
     checks: Checks,
     disks: Disks,
@@ -115,7 +115,10 @@ impl Bucket {
         let objects = self.store.objects();
         let changed = match self.store.next_effect(now) {
             Some(ObjectOp::List { prefix, after, .. }) => {
-                (self.unlisted).retain(|it| !it.starts_with(prefix) || it <= after);
+                // A listing of the whole bucket only reports.
+                if !prefix.is_empty() {
+                    (self.unlisted).retain(|it| !it.starts_with(prefix) || it <= after);
+                }
                 let first = objects.range::<String, _>(prefix..).next();
                 if first.is_none_or(|(name, _)| !name.starts_with(prefix)) {
                     self.emptied.insert(prefix.clone());
