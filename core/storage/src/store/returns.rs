@@ -49,6 +49,7 @@ impl LogStore {
     pub fn begin_return(&mut self, slot: LogSlot, from: Offset) -> Result<(), TransferError> {
         self.cancel_return(slot);
         self.check_writable(slot)?;
+        self.remove_emptied(slot);
         let log = self.held(slot);
         if !(log.log_start..log.local_start).contains(&from) {
             return Err(TransferError::Unfit(format!(
@@ -56,7 +57,11 @@ impl LogStore {
                 log.directory, log.log_start, log.local_start
             )));
         }
-        if !log.cuts.is_empty() || self.transfers.returns.contains_key(&log.log_id) {
+        // An evicted segment stays until it is written. It must not come back: a start forgets its aborted transactions.
+        let first_end = log.next_base(log.first_base()).unwrap_or(log.log_end);
+        let has_bytes = log.segments.front().is_some_and(|it| it.bytes > 0);
+        let lingers = has_bytes && first_end <= log.local_start;
+        if lingers || !log.cuts.is_empty() || self.transfers.returns.contains_key(&log.log_id) {
             return Err(TransferError::Changed);
         }
         let until = log.first_base();
