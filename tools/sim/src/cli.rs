@@ -264,8 +264,6 @@ impl Seeded for DrawArgs {
         // The only disk of transactions loses nothing.
         match (self.brokers.end(), self.transactions, self.tiering) {
             (1, _, Share::Always) => &["fault-rot", "fault-wipe", "bucket-bases"],
-            // Only a learner starts without its checkpoints.
-            (3, _, Share::Always) => &["bucket-starts-lowered"],
             (1, Share::Always, _) => &["fault-rot", "fault-wipe"],
             _ => &[],
         }
