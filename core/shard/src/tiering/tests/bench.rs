@@ -248,6 +248,14 @@ impl Bench {
         self.show_view();
     }
 
+    /// The node's disk is as it was before it got the records below `start` back.
+    pub(super) fn set_back(&mut self, node: usize, start: i64) {
+        let replicas = &mut self.nodes[node].shard.replicas;
+        let slot = replicas.slot_of(self.partition).unwrap();
+        replicas.store.evict(slot, Offset(start));
+        self.show_view();
+    }
+
     /// The leader's disk begins behind the end of the bucket, and it takes over anew.
     pub(super) fn lose_local_records_before(&mut self, start: i64) {
         let mut out = ShardOutputs::default();

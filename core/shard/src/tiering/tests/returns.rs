@@ -214,6 +214,22 @@ fn a_short_disk_and_a_failing_store_are_reported_and_outlasted() {
 }
 
 #[test]
+fn a_disk_that_is_set_back_after_a_return_is_damaged_and_elected_last() {
+    let mut bench = evicted(&[1, 2]);
+    bench.step_return(ReturnStep::Begin);
+    bench.set_back(FOLLOWER, 4);
+    assert_eq!(bench.both_starts(), [(0, 0), (0, 4)]);
+    let found = [LEADER, FOLLOWER].map(|node| {
+        let shard = bench.shard(node);
+        let slot = shard.replicas.slot_of(bench.partition).unwrap();
+        let state = bench.cluster.view.image.partition(bench.partition);
+        let damage = shard.replicas.damage_of(slot, state.unwrap());
+        (damage.is_some(), shard.log_for_election(slot, true).end.0)
+    });
+    assert_eq!(found, [(false, 6), (true, 0)]);
+}
+
+#[test]
 fn a_lost_bucket_is_given_up_on_request_only() {
     let mut bench = evicted(&[1, 2]);
     bench.bucket.objects_mut().clear();

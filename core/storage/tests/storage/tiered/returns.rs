@@ -108,6 +108,25 @@ fn a_checkpoint_behind_a_return_counts_even_if_the_journal_has_the_return_later(
 }
 
 #[test]
+fn an_evicted_segment_that_was_not_written_yet_comes_back_from_the_other_tier() {
+    let mut replica = Replica::with(ZERO, DURABLE);
+    while replica.log().segments.len() < 2 {
+        replica.copy();
+        replica.shell.commit().unwrap();
+        replica.shell.deliver();
+    }
+    replica.evict(replica.log().log_end);
+    let log = replica.log();
+    assert!(log.segments[0].base_offset < log.local_start);
+    let begun = replica.shell.store.begin_return(replica.slot, ZERO);
+    assert_eq!(begun, Err(TransferError::Changed));
+    replica.drain().unwrap();
+    let mut replica = replica.crashed();
+    replica.return_from(ZERO).unwrap();
+    replica.restarted().check_records();
+}
+
+#[test]
 fn a_return_brings_back_epochs_that_were_lost() {
     let mut replica = replica(40).restarted();
     replica.copy_to(TRUTH.end_of(61));
