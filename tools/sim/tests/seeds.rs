@@ -1,5 +1,6 @@
 //! A few seeds, the scenarios that are kept, and one seed twice.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
@@ -76,20 +77,27 @@ fn the_registries_of_a_cluster_keep_what_they_have_answered() {
 
 #[test]
 fn records_leave_for_the_bucket_and_are_read_back() {
-    for (brokers, seeds) in [(1, 0..4), (3, 0..4)] {
+    let mut counters = BTreeMap::<_, u64>::new();
+    for (brokers, seeds) in [(1, 0..8), (3, 0..4)] {
         let options = Options {
             tiering: Share::Always,
+            access: Share::Never,
             operations: 250,
             ..Options::of_brokers(brokers..=brokers)
         };
         for seed in seeds {
             let report = Launch::draw(seed, &options).run();
-            let line = format!(
-                "chronik-sim run --seed {seed} --brokers {brokers} --operations 250 --tiering always"
+            assert_eq!(
+                report.violation, None,
+                "chronik-sim run --seed {seed} --brokers {brokers} --operations 250 --access never --tiering always"
             );
-            assert_eq!(report.violation, None, "{line}");
-            assert!(report.counters["bucket-evictions"] > 0, "{line}");
+            for (name, count) in report.counters {
+                *counters.entry(name).or_default() += count;
+            }
         }
+    }
+    for name in ["uploads", "evictions", "fetches", "compactions", "returns"] {
+        assert!(counters[format!("bucket-{name}").as_str()] > 0, "{name}");
     }
 }
 
