@@ -135,8 +135,16 @@ fn settle(world: &mut World) {
         world.restart(cluster, 2);
         world.produce(cluster, true);
     }
-    for _ in 0..14 {
+    // A backlog takes many passes of compaction, because the map of keys is small.
+    let mut turns_left = 14;
+    for _ in 0..100 {
+        let before = world.buckets[0].counts().written;
         clusters.clone().for_each(|cluster| world.work(cluster, 1));
+        let has_written = world.buckets[0].counts().written > before;
+        turns_left = (turns_left - 1).max(if has_written { 5 } else { 0 });
+        if turns_left == 0 {
+            break;
+        }
     }
     assert_eq!(
         world.buckets[1].counts().written,

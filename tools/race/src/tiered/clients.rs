@@ -17,6 +17,8 @@ pub(super) const RECORDS_PER_MB: u32 = 1_000;
 /// With a batch of so many records in each [`GAP`], a producer writes 50 MB/s.
 pub(super) const BATCH_RECORDS: u32 = 100;
 const GAP: Duration = Duration::from_millis(2);
+/// Connections that fill a topic.
+const FILLERS: usize = 8;
 
 /// A batch of a steady producer.
 #[derive(Debug, Clone, Copy)]
@@ -88,15 +90,19 @@ impl Consumer {
     }
 }
 
-/// Writes so many records to each partition.
+/// Writes so many records to each partition. The batches are alike, so their order does not matter.
 pub(super) fn fill(server: SocketAddr, topic: Topic, records: u32) -> io::Result<()> {
-    let (mut to, batch) = (Connection::open(server)?, batch(records.min(BATCH_RECORDS)));
-    for _ in 0..records.div_ceil(BATCH_RECORDS) {
-        for partition in 0..topic.1 {
-            topic.produce(&mut to, partition, batch.clone())?;
-        }
-    }
-    Ok(())
+    let batch = batch(records.min(BATCH_RECORDS));
+    let write = |first| {
+        let mut to = Connection::open(server)?;
+        let all = (0..records.div_ceil(BATCH_RECORDS)).flat_map(|_| 0..topic.1);
+        let mut own = all.skip(first).step_by(FILLERS);
+        own.try_for_each(|it| topic.produce(&mut to, it, batch.clone()).map(drop))
+    };
+    thread::scope(|scope| {
+        let writers = Vec::from_iter((0..FILLERS).map(|it| scope.spawn(move || write(it))));
+        (writers.into_iter()).try_for_each(|it| it.join().expect("a writer ends"))
+    })
 }
 
 /// Writes 500 batches a second to the first partition, each of so many records.
