@@ -59,8 +59,8 @@ def assert_heals(broker: Broker, store: FakeS3, flow: Flow) -> None:
     """With a sound store all is uploaded and read back, and no orphan stays."""
     store.fault = sound
     status = wait_uploaded(broker.bootstrap, flow.topic)
-    wait_no_trouble(broker.bootstrap)
     flow.check([it["start"] for it in status["partitions"]])
+    wait_no_trouble(broker.bootstrap)
     sizes = lambda: (store.size("/log/"), status_of(broker.bootstrap, flow.topic)["bucket_bytes"])
     watch("the end of all orphans", sizes, lambda seen: seen[0] == seen[1])
     assert remote("verify", URL)["faults"] == []
@@ -115,7 +115,7 @@ def test_no_record_leaves_the_disk_on_a_write_that_has_failed(started, store: Fa
         evicted, puts = flow.acked[0], store.count("PUT", part)
         store.fault = striking("PUT", part, fault)
         flow.write(MB // 10)
-        wait_trouble(broker.bootstrap, "node 1: ", part[1:])
+        wait_trouble(broker.bootstrap, "node 1: ", part.strip("/"))
         wait_until("further tries", PATIENCE_S, lambda puts=puts: store.count("PUT", part) >= puts + 3)
         assert edge(broker, "orders", LOCAL_START) == evicted, name
         assert_heals(broker, store, flow)
