@@ -116,6 +116,12 @@ MEANT: tuple[Difference, ...] = (
                 "Topics also have the keys `confluent.*` of schema validation.",
             ),
             Row(
+                Subject.TIERS,
+                "`follower.fetch.last.tiered.offset.enable`",
+                "The default is true. Kafka's is false.",
+                "A new replica copies only what the bucket lacks.",
+            ),
+            Row(
                 Subject.CLUSTER,
                 "ApiVersions",
                 "It lists the feature `chronik.version`.",
@@ -129,6 +135,7 @@ MEANT: tuple[Difference, ...] = (
         (
             r"configs\[flush\.messages\]",
             r", (log\.flush\.interval|flush)\.messages: ",
+            r"^keys of brokers: .*, follower\.fetch\.last\.tiered\.offset\.enable: default$",
             r"configs\[(chronik|confluent\.(key|value))\.",
             r", (chronik|confluent\.(key|value))\.",
             rf"^keys of brokers: .*, ({'|'.join(OF_THE_PROCESS)}): ",

@@ -91,6 +91,11 @@ class Request:
     # Its version for each of the ages, where the version decides what the request means.
     among: tuple[int, ...] = ()
 
+    def has_come(self, answer: dict[str, Any]) -> bool:
+        """Whether this is the answer that it is asked until."""
+        is_awaited = self.awaits is None or _follow(answer, self.awaits[0]) == self.awaits[1]
+        return is_awaited and (self.until is None or self.until in error_codes(answer))
+
 
 @dataclass(frozen=True)
 class AnswerOf:
@@ -162,10 +167,7 @@ class Peer:
             nonlocal answer
             self._send(request, version)
             answer = self._receive(request, version)
-            if request.awaits and _follow(answer, request.awaits[0]) != request.awaits[1]:
-                return False
-            codes = set(error_codes(answer))
-            return not self.transient & codes and (request.until is None or request.until in codes)
+            return request.has_come(answer) and self.transient.isdisjoint(error_codes(answer))
 
         try:
             wait_until("the coordinator", self.patience_s, settled)

@@ -192,12 +192,6 @@ OTHERS = (
     ),
     Row(
         Subject.TIERS,
-        "`follower.fetch.last.tiered.offset.enable`",
-        "The default is true. Kafka's is false.",
-        "A new replica copies only what the bucket lacks.",
-    ),
-    Row(
-        Subject.TIERS,
         "`rsm.config.*`, `rlmm.config.*`",
         "A change at run time is refused, and DescribeConfigs gives them the type PASSWORD. Kafka accepts the "
         "change, without effect.",
