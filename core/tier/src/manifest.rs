@@ -104,6 +104,15 @@ pub struct Base {
     pub producers: Bytes,
 }
 
+/// A base on its way to a follower. Level 1, as heads are.
+#[derive(Debug)]
+pub struct SentBase {
+    /// Where the follower goes on.
+    pub end: Offset,
+    /// What it has to know of the records below.
+    pub base: Base,
+}
+
 /// A transaction whose records `read_committed` consumers skip.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Aborted {
@@ -371,6 +380,17 @@ impl Sealed for Page {
         let heights = self.0.first().zip(self.0.last());
         let is_level = heights.is_some_and(|(first, last)| first.height() == last.height());
         require(is_level, "a page is empty, or has nodes of two heights")
+    }
+}
+
+fields!(struct SentBase { end, base });
+
+impl Sealed for SentBase {
+    const MAGIC: [u8; 4] = *b"CTBA";
+
+    fn check(&self) -> Result<(), &'static str> {
+        let is_below = self.base.epochs.0.iter().all(|(_, it)| *it < self.end);
+        is_below.then_some(()).ok_or("an epoch begins behind it")
     }
 }
 

@@ -19,10 +19,13 @@ mod properties;
 mod reads;
 mod recovery;
 mod registry;
+mod remote;
 mod samples;
 mod schemas;
+mod tiered_logs;
 mod wire;
 
+use self::handlers::Focus;
 use crate::target::Target;
 
 /// Record batches of every codec, and bombs.
@@ -45,8 +48,9 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
     let directory = samples::directory(TOPICS_OF_A_SNAPSHOT);
     let without_snapshot = samples::directory(0);
     let mut targets: Vec<(Share, Box<dyn Target>)> = vec![
-        (200, Box::new(handlers::Handlers::new())),
-        (30, Box::new(handlers::Handlers::with_mirror())),
+        (200, Box::new(handlers::Handlers::new(Focus::All))),
+        (30, Box::new(handlers::Handlers::new(Focus::Mirror))),
+        (15, Box::new(handlers::Handlers::new(Focus::Bucket))),
         (100, Box::new(decoders::Decoders::new())),
         (10, Box::new(frames::Frames::new())),
         (40, Box::new(headers::Headers::new())),
@@ -56,6 +60,7 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
         (10, Box::new(reads::Index::new(&directory))),
         (3, Box::new(aborted::Aborted)),
         (6, Box::new(bucket::Objects::new())),
+        (3, Box::new(tiered_logs::Bases::new())),
         (12, Box::new(groups::Groups::new(&directory))),
         (12, Box::new(metadata::Records::new())),
         (12, Box::new(metadata::Snapshot::new(&directory))),
@@ -83,9 +88,11 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
             Box::new(registry::Registry::new(registry::Input::Answer)),
         ),
     ];
+    let tiered = tiered_logs::directory();
     for kind in recovery::Kind::ALL {
         let directory = match kind {
             recovery::Kind::MetadataLog => &without_snapshot,
+            recovery::Kind::TieredJournal | recovery::Kind::TieredCheckpoint => &tiered,
             recovery::Kind::Journal
             | recovery::Kind::Rebuild
             | recovery::Kind::Checkpoint

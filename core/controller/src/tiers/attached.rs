@@ -11,7 +11,7 @@ use chronik_model::{
 use imbl::OrdMap;
 
 use super::TierRecord;
-use super::recovery::{Decided, MAX_EPOCH, grow, invalid};
+use super::recovery::{Decided, grow, invalid, is_possible};
 use crate::controller::Context;
 use crate::delta::MetadataDelta;
 use crate::failover::draft::Draft;
@@ -20,9 +20,6 @@ use crate::record::MetadataRecord;
 use crate::replay::ReplayError;
 use crate::request::{NewTopic, RequestError};
 use crate::topics_create::create_topic;
-
-/// No log comes near this offset, and no sum below it overflows.
-const MAX_OFFSET: i64 = i64::MAX / 2;
 
 /// What the controller's node has read of an attached topic's source.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -191,11 +188,7 @@ pub(super) fn follow(context: &Context<'_>, rng: &mut Rng, request: &Follow) -> 
         let message = "the topic is detached, or another node is the controller";
         return Err(RequestError::new(ErrorCode::InvalidUpdateVersion, message));
     };
-    let is_possible = |(index, head): &(PartitionIndex, Head)| {
-        let are_offsets = [head.start, head.all.end].map(|it| (0..MAX_OFFSET).contains(&it.0));
-        index.0 >= 0 && are_offsets == [true; 2] && head.last_epoch.0 < MAX_EPOCH
-    };
-    if !request.heads.iter().all(is_possible) {
+    if !(request.heads.iter()).all(|(index, head)| index.0 >= 0 && is_possible(head)) {
         return invalid("a head of the catalog is impossible".to_owned());
     }
     let mut draft = Draft::on(context.image);

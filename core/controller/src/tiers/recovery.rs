@@ -23,6 +23,8 @@ use crate::topics_create::{check_configs, create_topic};
 
 /// Leader epochs of a catalog lie below this one, so that they have room to rise.
 pub(super) const MAX_EPOCH: i32 = i32::MAX / 2;
+/// The same for its offsets, sizes and counts.
+const MAX_COUNT: u64 = 1 << 61;
 
 pub(super) type Decided<T = Vec<MetadataRecord>> = Result<T, RequestError>;
 
@@ -173,7 +175,8 @@ fn take_partitions(
     let is_tiered = TopicTiering::is_on(&topic.configs) && !topic.is_mirrored();
     let fits = |(epoch, head): &(LeaderEpoch, Option<Head>)| {
         let is_written_before = |it: Head| it.floor.epoch.max(it.last_epoch) <= *epoch;
-        (0..MAX_EPOCH).contains(&epoch.0) && head.is_none_or(is_written_before)
+        (0..MAX_EPOCH).contains(&epoch.0)
+            && head.is_none_or(|it| is_possible(&it) && is_written_before(it))
     };
     let is_attached = draft.image().attachment(topic_id).is_some();
     if first < 0 || is_attached || !wanted.partitions.iter().all(fits) {
@@ -317,6 +320,24 @@ fn finish(
     });
     let records = std::iter::once(catalogs).chain(tombstones);
     records.map(MetadataRecord::Tier).collect()
+}
+
+/// Whether a log can have this head, and go on from it. Anybody with the bucket's keys can write a catalog.
+pub(super) fn is_possible(head: &Head) -> bool {
+    let (all, oldest) = (head.all, head.oldest);
+    let offsets = [
+        head.start,
+        all.end,
+        oldest.end,
+        head.clean_end,
+        head.exclusive_end,
+    ];
+    let counts = [head.revision, all.bytes, oldest.bytes, head.floor.number];
+    let counts = offsets
+        .map(|it| it.0.cast_unsigned())
+        .into_iter()
+        .chain(counts);
+    counts.max() < Some(MAX_COUNT) && (-1..MAX_EPOCH).contains(&head.last_epoch.0)
 }
 
 pub(super) fn invalid<T>(message: String) -> Decided<T> {

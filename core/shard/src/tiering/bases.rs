@@ -8,32 +8,14 @@ use std::ops::Range;
 use bytes::Bytes;
 use chronik_messages::{FetchPart, FetchedPart, Piece};
 use chronik_model::tier::Heads;
-use chronik_model::{ErrorCode, LeaderEpoch, Offset, fields};
+use chronik_model::{ErrorCode, LeaderEpoch, Offset};
 use chronik_storage::LogSlot;
 use chronik_storage::log::{self, BaseError, PartitionLog};
 use chronik_tier::format::{Many, Sealed};
-use chronik_tier::manifest::Base;
+use chronik_tier::manifest::{Base, SentBase};
 
 use crate::replicas::Replicas;
 use crate::{Shard, ShardOutputs};
-
-/// A base on its way to a follower. Level 1, as heads are.
-#[derive(Debug)]
-struct SentBase {
-    end: Offset,
-    base: Base,
-}
-
-fields!(struct SentBase { end, base });
-
-impl Sealed for SentBase {
-    const MAGIC: [u8; 4] = *b"CTBA";
-
-    fn check(&self) -> Result<(), &'static str> {
-        let is_below = self.base.epochs.0.iter().all(|(_, it)| *it < self.end);
-        is_below.then_some(()).ok_or("an epoch begins behind it")
-    }
-}
 
 /// The epochs and producers of a log below `end`; `None` if the log does not reach it.
 pub(super) fn base_below(log: &PartitionLog, end: Offset) -> Option<Base> {

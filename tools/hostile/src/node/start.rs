@@ -45,8 +45,16 @@ impl Node {
     ///
     /// # Errors
     /// What is on the disk can not be recovered.
-    pub fn start(mut disk: MemoryDisk) -> Result<Self, String> {
-        let settings = SETTINGS.iter().copied();
+    pub fn start(disk: MemoryDisk) -> Result<Self, String> {
+        Self::start_with(disk, &[])
+    }
+
+    /// The same, with further settings.
+    ///
+    /// # Errors
+    /// What is on the disk can not be recovered.
+    pub fn start_with(mut disk: MemoryDisk, more: &[(&str, &str)]) -> Result<Self, String> {
+        let settings = SETTINGS.iter().chain(more).copied();
         let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let start = Start {
             meta: MetaProperties {

@@ -3,11 +3,12 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use chronik_controller::{TierRecord, TierRequest};
+use chronik_controller::{AttachRecord, Follow, TierRecord, TierRequest};
 use chronik_model::rng::Rng;
 use chronik_model::tier::{
-    CatalogChange, CatalogToken, CatalogTopic, Catalogs, Commit, Head, HeadChange, Heads, Link,
-    ObjectId, Piece, Stamp,
+    Attach, Attachment, CatalogChange, CatalogPartitions, CatalogToken, CatalogTopic, Catalogs,
+    Commit, Head, HeadChange, Heads, Holding, Holdings, Keep, Leaving, Link, ObjectId, Piece,
+    Recovery, ReturnStep, Source, Stamp,
 };
 use chronik_model::{
     LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition,
@@ -18,12 +19,14 @@ use chronik_tier::manifest::{
     Aborted, AbortedList, Base, Block, Branch, Entry, Node, Page, Root, Span,
 };
 
-use crate::chance::{one_in, pick};
+use crate::chance::{index, one_in, pick};
 use crate::mutate::mutate;
 use crate::target::{CONSTANT_BYTES, Failure, Handled, Target, handled};
 
 /// The smallest elements of a list become structs, in a vector that has just grown, and the value is read twice.
 const BYTES_PER_INPUT_BYTE: u64 = 128;
+/// The bucket of another cluster.
+pub(super) const OTHER_URL: &str = "s3://other";
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
 const TOKEN: CatalogToken = CatalogToken([1; 16]);
 const PARTITION: TopicPartition = TopicPartition {
@@ -61,17 +64,7 @@ impl Target for Objects {
     }
 
     fn generate(&mut self, rng: &mut Rng) -> Vec<u8> {
-        let mut bytes = pick(rng, &self.samples).to_vec();
-        if !one_in(rng, 8) {
-            let other = pick(rng, &self.samples);
-            mutate(rng, &mut bytes, other);
-        }
-        if !one_in(rng, 8)
-            && let Some((content, place)) = bytes.split_last_chunk_mut::<4>()
-        {
-            *place = crc32c::crc32c(content).to_be_bytes();
-        }
-        bytes
+        damaged(rng, &self.samples)
     }
 
     fn run(&mut self, input: &[u8]) -> Result<Handled, Failure> {
@@ -91,6 +84,28 @@ impl Target for Objects {
     }
 }
 
+/// One of these objects, damaged mostly, and mostly with a fitting checksum.
+pub(super) fn damaged(rng: &mut Rng, samples: &[Bytes]) -> Vec<u8> {
+    let mut bytes = pick(rng, samples).to_vec();
+    // A mutation prefers the front, where the envelope is.
+    let mut rest = bytes.split_off(if one_in(rng, 2) {
+        0
+    } else {
+        index(rng, bytes.len())
+    });
+    if !one_in(rng, 8) {
+        let other = pick(rng, samples);
+        mutate(rng, &mut rest, other);
+    }
+    bytes.extend(rest);
+    if !one_in(rng, 8)
+        && let Some((content, place)) = bytes.split_last_chunk_mut::<4>()
+    {
+        *place = crc32c::crc32c(content).to_be_bytes();
+    }
+    bytes
+}
+
 /// Whether the bytes are an object of this kind.
 fn open<T: Sealed + PartialEq + Debug>(bytes: &Bytes) -> Result<bool, Failure> {
     match T::open(bytes) {
@@ -102,13 +117,18 @@ fn open<T: Sealed + PartialEq + Debug>(bytes: &Bytes) -> Result<bool, Failure> {
 }
 
 /// One of each record of the metadata log.
-pub(super) fn records() -> [TierRecord; 4] {
+pub(super) fn records() -> Vec<TierRecord> {
     let heads = Heads {
         committed: head(),
         committed_at: Offset(7),
         published: Some(head()),
     };
-    [
+    let (topic_id, partition) = (PARTITION.topic_id, PARTITION);
+    let attachment = Attachment {
+        source: attach().source,
+        is_gone: true,
+    };
+    vec![
         TierRecord::Heads {
             partition: PARTITION,
             heads: Box::new(heads),
@@ -124,6 +144,30 @@ pub(super) fn records() -> [TierRecord; 4] {
             topic_id: PARTITION.topic_id,
             at: Some(Offset(9)),
         },
+        TierRecord::Emptied(topic_id),
+        TierRecord::Forgotten(partition),
+        TierRecord::Leaving {
+            topic_id,
+            leaving: Some(Leaving {
+                since: Offset(9),
+                keep: Keep::OnDisks,
+            }),
+        },
+        TierRecord::Holdings {
+            partition,
+            holdings: Holdings {
+                is_decided: true,
+                replicas: vec![holding()],
+            },
+        },
+        TierRecord::Attach(AttachRecord::Topic {
+            topic_id,
+            attachment,
+        }),
+        TierRecord::Attach(AttachRecord::Head {
+            partition,
+            head: Box::new(head()),
+        }),
     ]
 }
 
@@ -142,15 +186,82 @@ pub(super) fn requests() -> Vec<TierRequest> {
         token: TOKEN,
         is_whole: true,
     };
-    vec![
+    let (topic_id, partition) = (PARTITION.topic_id, PARTITION);
+    let mut all = vec![
         commit(HeadChange::Next(head())),
         commit(HeadChange::Start(Offset(5))),
         TierRequest::Catalog {
             node_id: NodeId(1),
             change,
         },
-        TierRequest::Purged(PARTITION.topic_id),
+        TierRequest::Purged(topic_id),
+        TierRequest::Swept {
+            partition,
+            revision: 2,
+        },
+        TierRequest::Return {
+            topic_id,
+            step: ReturnStep::Abandon,
+        },
+        TierRequest::Holds {
+            partition,
+            since: Offset(9),
+            holding: holding(),
+        },
+        TierRequest::Attach(attach()),
+        TierRequest::Follow(Follow {
+            node_id: NodeId(1),
+            topic_id,
+            is_gone: false,
+            heads: vec![(partition.partition, head())],
+        }),
+    ];
+    all.extend(recovery().map(TierRequest::Recover));
+    all
+}
+
+fn recovery() -> [Recovery; 5] {
+    [
+        Recovery::Begin,
+        Recovery::Records(catalog().contents.records.0),
+        Recovery::Topic(topic()),
+        Recovery::Partitions(CatalogPartitions {
+            topic_id: PARTITION.topic_id,
+            first: PartitionIndex(2),
+            partitions: topic().partitions,
+            replaced: vec![PartitionIndex(2)],
+        }),
+        Recovery::Finish {
+            number: 2,
+            token: TOKEN,
+            newest_number: 3,
+            deleted: catalog().contents.deleted.0,
+        },
     ]
+}
+
+pub(super) fn attach() -> Attach {
+    Attach {
+        name: "theirs".to_owned(),
+        source: Source {
+            url: OTHER_URL.to_owned(),
+            topic_id: PARTITION.topic_id,
+            name: "orders".to_owned(),
+        },
+        partitions: 2,
+        replication_factor: -1,
+        configs: topic().configs,
+    }
+}
+
+fn holding() -> Holding {
+    Holding {
+        node: NodeId(1),
+        partition_epoch: 4,
+        log_start: Offset(5),
+        local_start: Offset(7),
+        trouble: Some("the disk is full".to_owned()),
+    }
 }
 
 const fn link(first: i64) -> Link {
@@ -179,7 +290,7 @@ const fn span(first: i64) -> Span {
     }
 }
 
-const fn head() -> Head {
+pub(super) const fn head() -> Head {
     Head {
         root: Some(link(5)),
         ..Head::first(Offset(5), EPOCH, 1000)

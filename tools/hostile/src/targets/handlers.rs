@@ -11,7 +11,7 @@ use chronik_node::{ClusterView, ConnectionId, FrameLimits, FrameReader, Pieces};
 use chronik_protocol::produce::ProduceRequest;
 use chronik_protocol::{ApiKey, RequestHeader};
 
-use super::{mirrors, samples, wire};
+use super::{mirrors, remote, samples, wire};
 use crate::allocator::measure;
 use crate::chance::{index, one_in, pick};
 use crate::mutate::mutate;
@@ -34,16 +34,37 @@ const MOST_WAITING: usize = 8;
 const FRAMES_PER_JUMP: u64 = 64;
 /// How far it jumps: beyond any session, deadline or rebalance.
 const JUMP_MS: i64 = 400_000;
-/// Frames after which a broker with a mirror is killed and recovered. A new one takes its place: the mirror may be gone.
-const FRAMES_PER_MIRROR: u64 = 300;
+/// Frames after which a broker with a mirror or a bucket is killed and recovered. A new one takes its place: the mirror may be gone.
+const FRAMES_PER_LIFE: u64 = 300;
+
+/// What a broker with a bucket is asked beside the requests of tiered storage.
+const ABOUT_LOGS: [ApiKey; 8] = [
+    ApiKey::Produce,
+    ApiKey::Fetch,
+    ApiKey::ListOffsets,
+    ApiKey::DeleteRecords,
+    ApiKey::OffsetForLeaderEpoch,
+    ApiKey::DescribeLogDirs,
+    ApiKey::CreatePartitions,
+    ApiKey::IncrementalAlterConfigs,
+];
+
+/// What most requests are about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Focus {
+    All,
+    /// The broker has one.
+    Mirror,
+    /// The broker has one, which never answers.
+    Bucket,
+}
 
 /// The target that sends requests through a whole broker. An input is a frame.
 #[derive(Debug)]
 pub(super) struct Handlers {
     requests: Requests,
     batches: Vec<Vec<u8>>,
-    /// Whether the broker has a mirror, and most requests are those of mirrors.
-    has_mirror: bool,
+    focus: Focus,
     alive: Option<Alive>,
 }
 
@@ -60,27 +81,29 @@ struct Alive {
     partitions: usize,
 }
 
+impl Focus {
+    const fn settings(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::All | Self::Mirror => &[],
+            Self::Bucket => remote::SETTINGS,
+        }
+    }
+}
+
 impl Handlers {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(focus: Focus) -> Self {
         Self {
             requests: Requests::new(samples::batches()),
             batches: samples::batches(),
-            has_mirror: false,
+            focus,
             alive: None,
-        }
-    }
-
-    pub(super) fn with_mirror() -> Self {
-        Self {
-            has_mirror: true,
-            ..Self::new()
         }
     }
 
     fn alive(&mut self) -> Result<&mut Alive, Failure> {
         if self.alive.is_none() {
-            let mut alive = Alive::start()?;
-            if self.has_mirror {
+            let mut alive = Alive::start(self.focus)?;
+            if self.focus == Focus::Mirror {
                 mirrors::begin(&mut alive.node, &mut alive.good)?;
             }
             self.requests.topic_ids = alive.good.topic_ids(&alive.node);
@@ -91,14 +114,23 @@ impl Handlers {
     }
 
     fn request(&mut self, rng: &mut Rng) -> Vec<u8> {
-        if self.has_mirror
+        if self.focus == Focus::Bucket
+            && one_in(rng, 2)
+            && let Some(frame) = (self.alive.as_ref()).and_then(|it| remote::request(rng, &it.node))
+        {
+            return frame;
+        }
+        if self.focus == Focus::Mirror
             && !one_in(rng, 4)
             && let Some(alive) = &self.alive
             && let Some(frame) = mirrors::request(rng, &alive.node, &self.batches)
         {
             return frame;
         }
-        let at = index(rng, self.requests.apis.len());
+        let mut at = index(rng, self.requests.apis.len());
+        while self.focus == Focus::Bucket && !ABOUT_LOGS.contains(&self.requests.apis[at].key) {
+            at = index(rng, self.requests.apis.len());
+        }
         let api = self.requests.apis[at].clone();
         if api.key == ApiKey::Produce && one_in(rng, 2) {
             let damaged = samples::damaged_batch(rng, &self.batches);
@@ -113,10 +145,10 @@ impl Handlers {
 
 impl Target for Handlers {
     fn name(&self) -> &'static str {
-        if self.has_mirror {
-            "mirrors"
-        } else {
-            "handlers"
+        match self.focus {
+            Focus::All => "handlers",
+            Focus::Mirror => "mirrors",
+            Focus::Bucket => "remote",
         }
     }
 
@@ -127,8 +159,8 @@ impl Target for Handlers {
             .map(|alive| std::mem::take(&mut alive.hostile.members));
         self.requests.members.extend(learned.unwrap_or_default());
         let mut frame = self.request(rng);
-        // A mirror gets far only by requests that are whole.
-        if one_in(rng, 4) == self.has_mirror {
+        // A mirror or a recovery gets far only by requests that are whole.
+        if one_in(rng, 4) == (self.focus != Focus::All) {
             let other = self.request(rng);
             mutate(rng, &mut frame, &other);
         }
@@ -141,9 +173,9 @@ impl Target for Handlers {
         if result.is_err() || alive.partitions > MOST_PARTITIONS {
             self.alive = None;
         }
-        let is_due = |it: &mut Alive| self.has_mirror && it.frames == FRAMES_PER_MIRROR;
+        let is_due = |it: &mut Alive| self.focus != Focus::All && it.frames == FRAMES_PER_LIFE;
         if let Some(killed) = self.alive.take_if(is_due) {
-            Node::start(killed.node.into_disk())?;
+            Node::start_with(killed.node.into_disk(), self.focus.settings())?;
         }
         result
     }
@@ -162,14 +194,16 @@ impl Target for Handlers {
 }
 
 impl Alive {
-    fn start() -> Result<Self, Failure> {
-        let mut node = Node::start(MemoryDisk::default())?;
+    fn start(focus: Focus) -> Result<Self, Failure> {
+        let mut node = Node::start_with(MemoryDisk::default(), focus.settings())?;
         let mut good = Client::new(&mut node);
         for name in TOPICS.into_iter().chain([GOOD_TOPIC]) {
             good.create_topic(&mut node, name);
         }
         let hostile = Client::new(&mut node);
-        let turns = turns(&good.topic_ids(&node));
+        let mut turns = turns(&good.topic_ids(&node));
+        // A search by time may wait for the bucket.
+        turns.retain(|it| focus != Focus::Bucket || it.0 != ApiKey::ListOffsets);
         let view = node.view().cloned().ok_or("no metadata")?;
         Ok(Self {
             partitions: view.partitions().count(),
@@ -414,7 +448,7 @@ impl Client {
             .find(|row| row.api_key.code() == header.api_key);
         let form = row.filter(|row| row.contains(header.api_version));
         let form = form.map(|row| (row.api_key, header.api_version));
-        let mut own = [ApiKey::Mirror, ApiKey::Handover].into_iter();
+        let mut own = [ApiKey::Mirror, ApiKey::Handover, ApiKey::Remote].into_iter();
         let own = own.find(|it| it.code() == header.api_key && header.api_version == 0);
         let form = form.or_else(|| own.zip(Some(0)));
         if let Some((ApiKey::Produce, version)) = form {

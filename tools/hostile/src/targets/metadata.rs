@@ -50,7 +50,7 @@ impl Records {
     }
 }
 
-fn one_of_each() -> Vec<MetadataRecord> {
+pub(super) fn one_of_each() -> Vec<MetadataRecord> {
     let topic_id = TopicId([3; 16]);
     let partition = PartitionRecord {
         topic_id,
@@ -116,7 +116,11 @@ fn one_of_each() -> Vec<MetadataRecord> {
         MetadataRecord::TopicDeleted { topic_id },
     ];
     records.extend(of_mirrors(topic_id).map(MetadataRecord::Mirror));
-    records.extend(super::bucket::records().map(MetadataRecord::Tier));
+    records.extend(
+        super::bucket::records()
+            .into_iter()
+            .map(MetadataRecord::Tier),
+    );
     if let Ok(name) = TopicName::new("orders") {
         records.insert(2, MetadataRecord::TopicCreated { topic_id, name });
     }

@@ -22,7 +22,7 @@ use crate::target::Failure;
 
 const MIRROR: &str = "old";
 /// Offsets and times at the edges.
-const NUMBERS: [i64; 8] = [0, 1, -1, 1 << 31, 1 << 40, NOW_MS, i64::MAX, i64::MIN];
+pub(super) const NUMBERS: [i64; 8] = [0, 1, -1, 1 << 31, 1 << 40, NOW_MS, i64::MAX, i64::MIN];
 const PRODUCER_EPOCHS: [i16; 6] = [0, 0, 1, -1, i16::MAX - 1, i16::MAX];
 /// Groups and transactional ids that the other requests name too.
 const NAMES: &[&str] = &["g0", "g1", "c0", "t1", "t1", ""];
@@ -74,7 +74,7 @@ pub(super) fn request(rng: &mut Rng, node: &Node, batches: &[Vec<u8>]) -> Option
     Some(frame(ApiKey::Mirror, &step))
 }
 
-fn frame(key: ApiKey, body: &impl Field) -> Vec<u8> {
+pub(super) fn frame(key: ApiKey, body: &impl Field) -> Vec<u8> {
     [&header(key, 0)[..], &body.encode()].concat()
 }
 
@@ -89,7 +89,7 @@ fn seam_of(node: &Node, topic: &TopicImage, partition: TopicPartition) -> Option
 }
 
 /// Mostly the offset itself or one close to it.
-fn near(rng: &mut Rng, offset: Offset) -> Offset {
+pub(super) fn near(rng: &mut Rng, offset: Offset) -> Offset {
     if one_in(rng, 16) {
         return Offset(*pick(rng, &NUMBERS));
     }

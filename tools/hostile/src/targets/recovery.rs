@@ -8,8 +8,9 @@ use chronik_storage::journal::format::FRAME_ALIGNMENT;
 use chronik_storage::journal::ring::ring_path;
 use chronik_storage::recovery::{CLEAN_SHUTDOWN_PATH, Recovered, clean_marker, recover};
 
+use super::mirrors::NUMBERS;
 use super::reads::damage_a_batch;
-use crate::chance::{index, one_in};
+use crate::chance::{byte, index, one_in, pick};
 use crate::mutate::mutate;
 use crate::node::{DIRECTORY_ID, MemoryDisk, Node, shape};
 use crate::seal;
@@ -28,16 +29,22 @@ pub(super) enum Kind {
     Marker,
     /// The log of the metadata, and the broker is started on it.
     MetadataLog,
+    /// A ring file with an eviction, a base and a return.
+    TieredJournal,
+    /// A checkpoint behind those.
+    TieredCheckpoint,
 }
 
 impl Kind {
     /// All kinds.
-    pub(super) const ALL: [Self; 5] = [
+    pub(super) const ALL: [Self; 7] = [
         Self::Journal,
         Self::Rebuild,
         Self::Checkpoint,
         Self::Marker,
         Self::MetadataLog,
+        Self::TieredJournal,
+        Self::TieredCheckpoint,
     ];
 }
 
@@ -60,9 +67,9 @@ impl Recovery {
     pub(super) fn new(kind: Kind, directory: &MemoryDisk) -> Self {
         let mut directory = directory.limited(MOST_FILE_BYTES);
         let path = match kind {
-            Kind::Journal => newest_ring_file(&directory),
+            Kind::Journal | Kind::TieredJournal => newest_ring_file(&directory),
             Kind::Rebuild => path_of_largest(&directory, "topics/orders", ".log"),
-            Kind::Checkpoint => newest_checkpoint(&directory),
+            Kind::Checkpoint | Kind::TieredCheckpoint => newest_checkpoint(&directory),
             Kind::Marker => CLEAN_SHUTDOWN_PATH.to_owned(),
             Kind::MetadataLog => path_of_largest(&directory, "metadata", ".log"),
         };
@@ -121,9 +128,9 @@ impl Recovery {
     /// Makes the checksums of a file right.
     fn seal(&self, bytes: &mut [u8]) {
         match self.kind {
-            Kind::Journal => seal::journal(bytes, &DIRECTORY_ID),
+            Kind::Journal | Kind::TieredJournal => seal::journal(bytes, &DIRECTORY_ID),
             Kind::Rebuild | Kind::MetadataLog => seal::batches(bytes),
-            Kind::Checkpoint | Kind::Marker => seal::last_four(bytes),
+            Kind::Checkpoint | Kind::TieredCheckpoint | Kind::Marker => seal::last_four(bytes),
         }
     }
 
@@ -144,6 +151,8 @@ impl Target for Recovery {
             Kind::Checkpoint => "checkpoint",
             Kind::Marker => "clean-marker",
             Kind::MetadataLog => "metadata-log",
+            Kind::TieredJournal => "tiered-journal",
+            Kind::TieredCheckpoint => "tiered-checkpoint",
         }
     }
 
@@ -153,6 +162,7 @@ impl Target for Recovery {
         if !one_in(rng, 8) {
             match self.kind {
                 Kind::Journal => damage_a_frame(rng, &mut bytes),
+                Kind::TieredJournal | Kind::TieredCheckpoint => damage_a_field(rng, &mut bytes),
                 Kind::Rebuild | Kind::MetadataLog => damage_a_batch(rng, &mut bytes),
                 Kind::Checkpoint | Kind::Marker => mutate(rng, &mut bytes, original),
             }
@@ -220,6 +230,23 @@ fn damage_a_frame(rng: &mut Rng, bytes: &mut Vec<u8>) {
         piece.resize(to - from, 0);
     }
     bytes.splice(from..to, piece);
+}
+
+/// Damages a few bytes in place, and none of the padding. So the fields behind them are still read.
+fn damage_a_field(rng: &mut Rng, bytes: &mut [u8]) {
+    let places = bytes.iter().enumerate().filter(|(_, byte)| **byte != 0);
+    let places = Vec::from_iter(places.map(|(at, _)| at));
+    for _ in 0..=rng.below(2) {
+        let at = (pick(rng, &places) + index(rng, 24)).saturating_sub(16);
+        let with = match rng.below(3) {
+            0 => vec![byte(rng)],
+            1 => vec![byte(rng) % 16],
+            _ => pick(rng, &NUMBERS).to_le_bytes().to_vec(),
+        };
+        for (place, byte) in bytes.iter_mut().skip(at).zip(with) {
+            *place = byte;
+        }
+    }
 }
 
 fn newest_checkpoint(directory: &MemoryDisk) -> String {

@@ -6,6 +6,7 @@ use chronik_protocol::messages as wire;
 use chronik_protocol::offsets::{self, BY_ID_VERSION};
 use chronik_protocol::own::handover::HandoverResponse;
 use chronik_protocol::own::mirror::{Field, MirrorResponse};
+use chronik_protocol::own::remote::RemoteResponse;
 use chronik_protocol::produce::ProduceRequest;
 use chronik_protocol::{ApiKey, Reader, WireError};
 
@@ -178,10 +179,12 @@ pub(super) fn read_reply(key: ApiKey, version: i16, frame: &Bytes) -> Result<i32
     if version >= BY_ID_VERSION && matches!(key, ApiKey::OffsetCommit | ApiKey::OffsetFetch) {
         return read_offsets(key, frame).map_err(|error| error.to_string());
     }
-    if matches!(key, ApiKey::Mirror | ApiKey::Handover) {
+    if matches!(key, ApiKey::Mirror | ApiKey::Handover | ApiKey::Remote) {
         let (id, body) = (correlation_id(frame)?, frame.slice(4..));
         let decoded = if key == ApiKey::Mirror {
             MirrorResponse::decode(&body).map(drop)
+        } else if key == ApiKey::Remote {
+            RemoteResponse::decode(&body).map(drop)
         } else {
             HandoverResponse::decode(&body).map(drop)
         };
