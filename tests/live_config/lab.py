@@ -158,9 +158,9 @@ class Lab:
         """The batches of one Fetch."""
         return self.fetch(topic, offset)["responses"][0]["partitions"][0]["records"]
 
-    def start_of(self, topic: str, partition: int = 0, at: Node | None = None) -> int:
-        """The log start offset."""
-        topics = [{"name": topic, "partitions": [{"partitionIndex": partition, "timestamp": EARLIEST}]}]
+    def start_of(self, topic: str, partition: int = 0, at: Node | None = None, place: int = EARLIEST) -> int:
+        """The log start offset, or the offset of another special time."""
+        topics = [{"name": topic, "partitions": [{"partitionIndex": partition, "timestamp": place}]}]
         return self.ask("ListOffsets", at, replicaId=-1, topics=topics)["topics"][0]["partitions"][0]["offset"]
 
     def files(self, topic: str, pattern: str) -> list:

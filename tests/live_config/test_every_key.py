@@ -17,7 +17,13 @@ from clients.harness import REPOSITORY, ChronikBroker
 from clients.serving import RUNNING, scratch
 from differential.keys import TYPES
 from differential.scenarios.settings import BROKER, change, resource
-from live_config import probes_of_clusters, probes_of_groups, probes_of_logs, probes_of_requests  # noqa: F401
+from live_config import (  # noqa: F401
+    probes_of_clusters,
+    probes_of_groups,
+    probes_of_logs,
+    probes_of_requests,
+    probes_of_tiers,
+)
 from live_config.lab import HOUR_MS, Lab, config, run
 from live_config.probes import ONE, PROBES, THREE, Probe
 
@@ -45,6 +51,7 @@ FILE_OF_ONE = {
     "log.cleaner.backoff.ms": str(HOUR_MS),
     # At this level the log tells of each compaction.
     "log.level": "debug",
+    "log.segment.delete.delay.ms": str(HOUR_MS),
     "offsets.retention.minutes": str(2**31 - 1),
 }
 FILE_OF_THREE = {
@@ -59,6 +66,10 @@ FILE_OF_THREE = {
 }
 NOT_LIVE = ("after a restart", "never")
 Loaded = tuple[Cluster, Writer]
+
+
+def bucket_in(root: Path) -> dict[str, str]:
+    return {"chronik.remote.url": str(root / "bucket"), "remote.log.manager.task.interval.ms": "50"}
 
 
 @contextmanager
@@ -81,7 +92,7 @@ def under_load(request: pytest.FixtureRequest, cluster: Cluster) -> Iterator[Loa
 @pytest.fixture(scope="module")
 def one(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Loaded]:
     with scratch(request.session, tmp_path_factory, ONE) as root:
-        broker = ChronikBroker(root, FILE_OF_ONE)
+        broker = ChronikBroker(root, FILE_OF_ONE | bucket_in(root))
         broker.data_dir.mkdir()
         subprocess.run(["tar", "xSf", STORED, "-C", broker.data_dir], check=True)
         with under_load(request, Cluster([broker])) as loaded:
@@ -93,7 +104,7 @@ def one(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 @pytest.fixture(scope="module")
 def three(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Loaded]:
     with scratch(request.session, tmp_path_factory, THREE) as root:
-        nodes = make_nodes(root, FILE_OF_THREE)
+        nodes = make_nodes(root, FILE_OF_THREE | bucket_in(root))
         for node in nodes:
             node.properties["broker.rack"] = f"rack-{node.node_id}"
         with under_load(request, Cluster(nodes)) as loaded:
