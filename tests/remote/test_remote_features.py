@@ -332,6 +332,7 @@ def test_metrics_dashboard_and_alerts_tell_of_the_bucket(started, store, tmp_pat
     queries = [it["expr"] for panel in panels for it in panel.get("targets", []) if "remote" in it["expr"]]
     assert len(queries) >= 6
     with scraping([broker], tmp_path) as prometheus:
+        prometheus.wait_for("up == 1")
         status = evicted(broker, 4_000)
         logs_of([broker], "orders")
         size = f'{KAFKA}logsizebytes{{topic="orders"}}'

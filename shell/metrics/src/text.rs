@@ -123,11 +123,12 @@ impl Page {
     }
 }
 
-/// The unit of a family, which its name ends with.
+/// The unit of a family, which is the last word of its name. Prometheus drops a whole page that names any other.
 pub(super) fn unit(family: &str) -> Option<&'static str> {
     let family = family.strip_suffix("_total").unwrap_or(family);
     let units = ["bytes", "seconds"];
-    units.into_iter().find(|unit| family.ends_with(unit))
+    let last_word = family.rsplit('_').next();
+    units.into_iter().find(|unit| last_word == Some(unit))
 }
 
 /// The series of one family.
@@ -311,5 +312,11 @@ mod tests {
                 "# HELP read_bytes Read.\n# TYPE read_bytes counter\n# UNIT read_bytes bytes\n{series}# EOF\n"
             ),
         );
+    }
+
+    #[test]
+    fn a_unit_is_a_word_of_its_own() {
+        assert_eq!(unit("kafka_remotecopybytes_total"), None);
+        assert_eq!(unit("copy_bytes_total"), Some("bytes"));
     }
 }
