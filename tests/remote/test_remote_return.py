@@ -149,7 +149,9 @@ def test_a_return_is_cancelled_and_a_lost_bucket_is_given_up(started, tmp_path):
     wait_uploaded(broker.bootstrap, "orders")
     flow.check()
 
+    broker.stop()
     shutil.rmtree(bucket)
+    broker.start()
     lost = list(flow.acked)
     flow.write(MB)
     assert remote("return", "orders", "--accept-data-loss", brokers=broker.bootstrap)["state"] == "abandoned"
