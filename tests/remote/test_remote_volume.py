@@ -43,6 +43,7 @@ SETTINGS = {
     "local.retention.bytes": str(DISK_BYTES // 20 // PARTITIONS),
     "segment.bytes": str(DISK_BYTES // 10 // PARTITIONS),
 }
+LONGEST_PAUSE_S = 10
 LARGE_FETCHES = {"max_partition_fetch_bytes": 4 << 20}
 
 
@@ -51,9 +52,10 @@ class Run:
 
     def __init__(self, cluster: Cluster, server: Seaweed):
         self.cluster, self.server = cluster, server
-        self.flow = Flow(cluster.bootstrap, TOPIC, PARTITIONS, RECORD_BYTES)
+        self.flow = Flow(cluster.bootstrap, TOPIC, PARTITIONS, RECORD_BYTES, retry_backoff_max_ms=1_000)
         self.began = time.monotonic()
         self.kills = self.outages = 0
+        self.pause_at_bytes = self.used_bytes() + DISK_BYTES * 3 // 10
 
     def say(self, text: str) -> None:
         disks = " ".join(f"{shutil.disk_usage(it.data_dir.parent).used / 1e6:.0f}" for it in self.cluster.nodes)
@@ -77,17 +79,30 @@ class Run:
         goal = self.flow.acked_bytes + size
         self.flow.write_until(TOTAL_BYTES, lambda: self.flow.acked_bytes >= goal or is_over())
 
+    def write_paced(self, size: int) -> None:
+        """Waits a while for uploads that lag, so that an outage finds room and few batches are refused."""
+        goal = min(self.flow.acked_bytes + size, TOTAL_BYTES)
+        while self.flow.acked_bytes < goal:
+            pause = Deadline(LONGEST_PAUSE_S)
+            while self.used_bytes() > self.pause_at_bytes and not pause.expired():
+                time.sleep(0.05)
+            self.write(min(goal - self.flow.acked_bytes, DISK_BYTES // 40))
+
+    def used_bytes(self) -> int:
+        """Of the fullest disk that is in use."""
+        return max(shutil.disk_usage(node.data_dir.parent).used for node in self.cluster.running())
+
     def kill(self, node: Node) -> None:
         self.kills += 1
         node.kill9()
 
     def leader_dies(self, size: int) -> None:
         self.kill(self.cluster.leader(TOPIC, self.kills % PARTITIONS))
-        self.write(size)
+        self.write_paced(size)
 
     def controller_dies(self, size: int) -> None:
         self.kill(self.cluster.controller())
-        self.write(size)
+        self.write_paced(size)
 
     def all_nodes_die(self, _size: int) -> None:
         for node in self.cluster.nodes:
@@ -97,7 +112,7 @@ class Run:
         node = self.cluster.leader(TOPIC)
         self.kill(node)
         shutil.rmtree(node.data_dir)
-        self.write(size)
+        self.write_paced(size)
 
     def store_hangs_and_a_node_restarts(self, size: int) -> None:
         self.outages += 1
@@ -113,7 +128,7 @@ class Run:
         self.outages += 1
         self.server.kill9()
         self.write(DISK_BYTES, self.is_refused())
-        assert self.flow.acked_bytes < TOTAL_BYTES
+        assert self.flow.acked_bytes < TOTAL_BYTES, "the disks have taken all"
         self.say("the nodes refuse records")
         self.kill(self.cluster.leader(TOPIC))
         self.cluster.start()
@@ -135,15 +150,15 @@ class Run:
     def write_under_faults(self) -> None:
         faults = [self.leader_dies, self.store_hangs_and_a_node_restarts, self.controller_dies]
         faults += [self.store_dies_until_the_disks_are_full, self.a_disk_is_replaced, self.all_nodes_die]
-        stretch = (TOTAL_BYTES - DISK_BYTES // 2) // (len(faults) + 1)
+        stretch = (TOTAL_BYTES - DISK_BYTES) // (len(faults) + 1)
         for fault in faults:
-            self.write(stretch * 3 // 4)
+            self.write_paced(stretch * 3 // 4)
             self.say(f"{self.flow.acked_bytes / 1e9:.2f} GB written, and {fault.__name__.replace('_', ' ')}")
             fault(stretch // 4)
             self.cluster.start()
-            self.write(stretch // 20)
+            self.write_paced(stretch // 20)
             self.cluster.wait_in_sync(TOPIC)
-        self.flow.write_until(TOTAL_BYTES)
+        self.write_paced(TOTAL_BYTES)
 
     def read(self, faults: list[Callable[[], None]]) -> str:
         """Checks all records, with these faults on the way. The result is the speed."""
