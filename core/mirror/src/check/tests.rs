@@ -310,9 +310,9 @@ fn every_refused_or_idle_setting_of_a_topic_is_named() {
     check(
         change,
         &[
+            ("Warning disk", "in a bucket", &[]),
             ("Problem settings", "confluent.tier.enable", &["a", "b"]),
             ("Problem settings", "a conflict", &["b"]),
-            ("Warning disk", "in a bucket", &[]),
             ("Warning settings", "schema validation", &["a", "b"]),
             ("Warning settings", "flush.messages", &["a", "b"]),
             ("Warning settings", "preallocate", &["a", "b"]),
