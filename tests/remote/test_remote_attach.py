@@ -141,6 +141,9 @@ def test_nothing_is_written_to_an_attached_topic_and_its_deletion_keeps_the_buck
     writer.begin_transaction()
     writer.produce("orders", "x")
     writer.commit_transaction(PATIENCE_S)
+    # A stop writes all that a log has, such as the marker of that abort.
+    reader.restart()
+    assert segment_bytes(reader, "view") == 0
     client = admin(reader.bootstrap)
     (deletion,) = client.delete_records([TopicPartition("view", 0, 5)]).values()
     assert refused(deletion).code() == KafkaError.POLICY_VIOLATION
@@ -148,7 +151,6 @@ def test_nothing_is_written_to_an_attached_topic_and_its_deletion_keeps_the_buck
     assert "attached" in command(reader.bootstrap, "config", "set", "--topic=view", "remote.storage.enable=true").stderr
     configure(reader.bootstrap, "--topic=view", "retention.ms=1")
     assert_equal(logs_of([reader], "view"), logs)
-    assert segment_bytes(reader, "view") == 0
 
     delete_topic(reader.bootstrap, "view")
     produce(reader.bootstrap, "orders", orders(10, 10))
