@@ -218,6 +218,11 @@ fn uploads_stay_within_their_memory_and_small_ones_share_it() {
     let most_at_once = |batches| {
         let mut bench = Bench::new(&[]);
         let partitions = bench.topic("t", (20, batches), &[]);
+        bench.run(10);
+        // Otherwise the rounds spread.
+        for partition in &partitions {
+            bench.tell(TierNews::Hurry(bench.leadership(*partition)));
+        }
         bench.run(100);
         assert!(
             partitions
@@ -227,7 +232,7 @@ fn uploads_stay_within_their_memory_and_small_ones_share_it() {
         bench.most_put_bytes as u64
     };
     assert_eq!(most_at_once(48), MEMORY_BYTES / 2);
-    assert!((4 << 10..=MEMORY_BYTES / 2).contains(&most_at_once(1)));
+    assert_eq!(most_at_once(1), 20 << 10);
 }
 
 #[test]

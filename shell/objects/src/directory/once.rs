@@ -6,9 +6,8 @@
 //! An object is written in a folder that no listing shows, and then moved. Each write removes what a crash has left there.
 
 use std::fs::{self, DirEntry, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -143,10 +142,12 @@ impl Listing<'_> {
     }
 }
 
-fn part(file: &File, range: &Range<u64>) -> io::Result<Bytes> {
+fn part(mut file: &File, range: &Range<u64>) -> io::Result<Bytes> {
     let end = range.end.min(file.metadata()?.len());
     let size = end.saturating_sub(range.start).min(MAX_FILE_BYTES);
-    let mut bytes = vec![0; size.try_into().map_err(io::Error::other)?];
-    file.read_exact_at(&mut bytes, range.start)?;
+    // A buffer of zeros would be written twice.
+    let mut bytes = Vec::with_capacity(size.try_into().map_err(io::Error::other)?);
+    file.seek(SeekFrom::Start(range.start.min(end)))?;
+    file.take(size).read_to_end(&mut bytes)?;
     Ok(bytes.into())
 }
