@@ -121,7 +121,8 @@ def test_nothing_is_written_to_an_attached_topic_and_its_deletion_keeps_the_buck
     fill(source)
     logs = logs_of([source], "orders")
     source.stop()
-    before, reader = files(theirs), started(own, listing(theirs))
+    # The producers would create the topic again once it is deleted.
+    before, reader = files(theirs), started(own, listing(theirs) | {"auto.create.topics.enable": "false"})
     fill(reader, count=10)
     assert "--as" in refusal(2, "attach", theirs, "--topic", "orders", brokers=reader.bootstrap)
     for _ in range(2):
