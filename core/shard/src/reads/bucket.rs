@@ -158,11 +158,10 @@ impl BucketRead {
             None => part.more = true,
             Some(Outcome::Loading) => part.bucket = InBucket::Loading,
             Some(Outcome::Batches {
-                pieces,
-                next_offset,
-                aborted,
+                pieces, aborted, ..
             }) => {
-                part.more = next_offset < part.high_watermark;
+                // They do not wait for `fetch.min.bytes`: the cache may drop their block meanwhile.
+                part.more = true;
                 part.bytes = pieces.iter().map(bytes::Bytes::len).sum();
                 part.records = pieces.into_iter().map(Piece::Memory).collect();
                 let told = aborted.iter().map(|it| AbortedTransaction {

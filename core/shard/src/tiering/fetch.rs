@@ -51,6 +51,11 @@ impl Shard {
                     }
                 }
             }
+        } else if let Some((slot, _)) = found.filter(|_| fetched.error.is_none()) {
+            // A disk may have evicted records under heads that are gone. The first new head deletes them.
+            if part.offset < replicas.held_log(slot).local_start && fetched.diverging.is_none() {
+                fetched.error = ErrorCode::KafkaStorageError;
+            }
         }
         self.reads
             .read(&mut self.replicas, round, part, fetched, bound);

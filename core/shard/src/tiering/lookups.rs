@@ -36,6 +36,8 @@ struct Lookup {
     is_committed: bool,
     /// The end of the head that it began with.
     bucket_end: Offset,
+    /// See [`Across::searched_end`].
+    searched_end: Offset,
     deadline: Mono,
 }
 
@@ -43,8 +45,10 @@ struct Lookup {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Across {
     partition: TopicPartition,
-    /// The bucket was searched up to here, and all transactions below are decided.
+    /// All transactions below this offset are decided.
     pub(crate) bucket_end: Offset,
+    /// The search relies on the local log from here on.
+    searched_end: Offset,
     /// Its record with the largest timestamp, if that is sought.
     rival: Option<TimestampHit>,
 }
@@ -61,7 +65,7 @@ impl Across {
         };
         let log = replicas.held_log(slot);
         // Records were evicted meanwhile that neither search may have seen. Clients ask again.
-        if log.local_start > self.bucket_end.max(log.log_start) {
+        if log.local_start > self.searched_end.max(log.log_start) {
             return PartitionAnswer::Failed(ErrorCode::OffsetNotAvailable);
         }
         let wins =
@@ -104,6 +108,10 @@ impl Shard {
             timestamp,
             is_committed,
             bucket_end: head.end(),
+            searched_end: match has_own_records(head, log) {
+                true => head.end(),
+                false => log.local_start,
+            },
             deadline,
         };
         if !self.replicas.is_attached(partition) && !needs_bucket(log, head, timestamp, visible_end)
@@ -231,6 +239,7 @@ impl Shard {
             across: Some(Across {
                 partition: lookup.leadership.partition,
                 bucket_end: lookup.bucket_end,
+                searched_end: lookup.searched_end,
                 rival,
             }),
         };
@@ -274,9 +283,14 @@ fn place(
     })
 }
 
+/// Whether some records are read from the bucket only.
+fn has_own_records(head: &Head, log: &PartitionLog) -> bool {
+    head.has_records() && source(head, log.local_start, head.start) == Source::Bucket
+}
+
 /// Whether the record that is sought may be one that only the bucket has.
 fn needs_bucket(log: &PartitionLog, head: &Head, timestamp: i64, visible_end: Offset) -> bool {
-    if !head.has_records() || source(head, log.local_start, head.start) != Source::Bucket {
+    if !has_own_records(head, log) {
         return false;
     }
     if timestamp != MAX_TIMESTAMP {

@@ -132,6 +132,50 @@ fn a_read_that_an_eviction_overtakes_skips_nothing() {
 }
 
 #[test]
+fn a_search_that_the_first_eviction_overtakes_skips_nothing() {
+    let mut bench = Bench::new(&[1], &[("local.retention.ms", "500")]);
+    // The first segment is searched in vain, and the second one has the record.
+    bench.produce_at(&[60, 10]);
+    assert_eq!(bench.delete_records(1), Ok(1));
+    bench.pass(1_000);
+    bench.produce_at(&[50]);
+    bench.pass(1_000);
+    bench.round();
+    bench.produce_at(&[55]);
+    bench.is_disk_paused = true;
+    assert_eq!(bench.operate(bench::list_offset(40, false)), None);
+    bench.publish();
+    assert_eq!(bench.starts(LEADER), (1, 3));
+    bench.is_disk_paused = false;
+    bench.run();
+    let again = PartitionAnswer::Failed(ErrorCode::OffsetNotAvailable);
+    assert_eq!(bench.answer(), Some(again));
+    assert_eq!(bench.list(40), Ok(2));
+}
+
+#[test]
+fn evicted_records_are_not_skipped_before_the_first_head() {
+    let mut bench = Bench::without_head(&[1], &[("segment.ms", "1")]);
+    bench.produce_at(&[10, 20, 30]);
+    bench.evict_below(2);
+    assert_eq!(bench.starts(LEADER), (0, 2));
+    assert_eq!(bench.read_all(LEADER, 0), Err(ErrorCode::KafkaStorageError));
+    bench.round();
+    assert_eq!(bench.read_all(LEADER, 0), Err(ErrorCode::OffsetOutOfRange));
+    assert_eq!(bench.read_all(LEADER, 2), Ok(vec![2]));
+}
+
+#[test]
+fn the_last_records_of_the_bucket_wait_for_no_more_bytes() {
+    let mut bench = Bench::new(&[1], &[ALL_GOES]);
+    bench.produce_at(&[10, 20]);
+    bench.tier();
+    assert_eq!(bench.fetch(LEADER, 0, false).bucket, InBucket::Loading);
+    let found = bench.fetch(LEADER, 0, false);
+    assert_eq!((offsets(&found), found.more), (vec![0, 1], true));
+}
+
+#[test]
 fn list_offsets_names_the_edges_of_both_tiers() {
     let mut bench = Bench::new(&[1], &[ALL_GOES]);
     assert_eq!([-5, -6].map(|it| bench.list(it)), [Ok(-1), Ok(-1)]);
