@@ -310,6 +310,7 @@ fn switching_off_deletes_the_objects_and_then_the_heads() {
     bench.bucket.set_refused((), true);
     let deletes = ("remote.log.delete.on.disable", "true");
     bench.set(Some("t"), &[OFF, deletes]).unwrap();
+    bench.report_holding(partition, Offset::ZERO);
     bench.tell(TierNews::Resigned(bench.leadership(partition)));
     bench.run(300);
     assert!(

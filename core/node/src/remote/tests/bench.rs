@@ -14,7 +14,7 @@ use chronik_messages::{
     ShardInput, TierInput, TierNews,
 };
 use chronik_model::batch::{BatchBuilder, BatchSpec};
-use chronik_model::tier::{Heads, Piece, Recovery};
+use chronik_model::tier::{Heads, Piece, Holding, Recovery};
 use chronik_model::{Mono, Now, Offset, TopicPartition};
 use chronik_test_cluster::Cluster;
 use chronik_tier::ask::{Ask, Reply};
@@ -170,6 +170,26 @@ impl Bench {
 
     pub(super) fn recover(&mut self, step: Recovery) {
         let request = ControllerRequest::Tier(TierRequest::Recover(step));
+        let reply = self.cluster.ask(request);
+        assert_eq!(reply, ControllerReply::Partitions(vec![Ok(())]));
+        self.show_view();
+    }
+
+    /// The only replica of a leaving partition reports that its disk begins at `local_start`.
+    pub(super) fn report_holding(&mut self, partition: TopicPartition, local_start: Offset) {
+        let image = &self.cluster.view.image;
+        let state = image.partition(partition).unwrap();
+        let request = ControllerRequest::Tier(TierRequest::Holds {
+            partition,
+            since: image.leaving(partition.topic_id).unwrap().since,
+            holding: Holding {
+                node: state.replicas[0],
+                partition_epoch: state.partition_epoch.0,
+                log_start: Offset::ZERO,
+                local_start,
+                trouble: None,
+            },
+        });
         let reply = self.cluster.ask(request);
         assert_eq!(reply, ControllerReply::Partitions(vec![Ok(())]));
         self.show_view();
