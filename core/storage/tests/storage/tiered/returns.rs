@@ -127,6 +127,27 @@ fn an_evicted_segment_that_was_not_written_yet_comes_back_from_the_other_tier() 
 }
 
 #[test]
+fn evicted_batches_that_a_start_has_put_into_the_first_segment_come_back_with_their_aborts() {
+    let mut straddled = 0;
+    for count in 1..30 {
+        let mut replica = Replica::with(ZERO, DURABLE);
+        replica.copy_to(TRUTH.end_of(count));
+        replica.shell.store.roll(replica.slot);
+        replica.evict(TRUTH.end_of(count));
+        replica.copy();
+        replica.shell.commit().unwrap();
+        let mut replica = replica.crashed();
+        let log = replica.log();
+        straddled += usize::from(log.segments[0].base_offset < log.local_start);
+        if log.local_start > ZERO {
+            replica.return_from(ZERO).unwrap();
+            replica.check_records();
+        }
+    }
+    assert!(straddled > 0);
+}
+
+#[test]
 fn a_return_brings_back_epochs_that_were_lost() {
     let mut replica = replica(40).restarted();
     replica.copy_to(TRUTH.end_of(61));
