@@ -263,7 +263,8 @@ impl Seeded for DrawArgs {
     fn impossible(&self) -> &[&str] {
         // The only disk of transactions loses nothing.
         match (self.brokers.end(), self.transactions, self.tiering) {
-            (1, _, Share::Always) => &["fault-rot", "fault-wipe", "bucket-bases"],
+            (1, _, Share::Always) => &["fault-rot", "fault-wipe", "bucket-bases", "levels-raised"],
+            (_, _, Share::Always) => &["levels-raised"],
             (1, Share::Always, _) => &["fault-rot", "fault-wipe"],
             _ => &[],
         }

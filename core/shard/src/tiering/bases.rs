@@ -8,7 +8,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use chronik_messages::{FetchPart, FetchedPart, Piece};
 use chronik_model::tier::Heads;
-use chronik_model::{ErrorCode, LeaderEpoch, Offset};
+use chronik_model::{ErrorCode, LeaderEpoch, Offset, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::{self, BaseError, PartitionLog};
 use chronik_tier::format::{Many, Sealed};
@@ -40,7 +40,8 @@ impl Shard {
         {
             return;
         }
-        let published = heads.published.map(|it| it.all.end);
+        let newest = Some(heads.committed).filter(|_| mutant!(BaseOfUnpublishedHead));
+        let published = newest.or(heads.published).map(|it| it.all.end);
         let end = published.map_or(log.log_start, |end| end.max(log.log_start));
         let is_empty = part.last_fetched_epoch == LeaderEpoch::NONE && part.offset < end;
         let skips = self.replicas.view().broker.remote.followers_skip_tiered
@@ -100,6 +101,11 @@ impl Replicas {
         base: Base,
     ) -> Result<(), BaseError> {
         let (Many(epochs), producers) = (base.epochs, base.producers);
+        let producers = if mutant!(BaseWithoutProducers) {
+            Bytes::new()
+        } else {
+            producers
+        };
         let base = log::Base { epochs, producers };
         self.store.begin_at_base(slot, in_bucket, &base, None)
     }

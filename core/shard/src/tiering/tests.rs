@@ -294,6 +294,11 @@ fn a_new_replica_copies_only_the_tail_and_knows_the_producers() {
     }
 }
 
+chronik_model::killed_by!(
+    BaseWithoutProducers,
+    a_new_replica_copies_only_the_tail_and_knows_the_producers
+);
+
 #[test]
 fn a_leader_that_lacks_uploaded_records_begins_anew_behind_them() {
     let mut bench = Bench::new(&[1], &[ALL_GOES]);

@@ -33,6 +33,11 @@ fn a_leader_begins_anew_only_if_it_is_known_to_lack_what_the_bucket_has() {
     check(120, 150, None, Takeover::Gap(Offset(100)));
 }
 
+chronik_model::killed_by!(
+    DivergedLeaderKeepsLog,
+    a_leader_begins_anew_only_if_it_is_known_to_lack_what_the_bucket_has
+);
+
 #[test]
 fn below_the_exclusive_end_only_the_bucket_is_read() {
     let head = Head {

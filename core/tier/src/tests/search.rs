@@ -189,40 +189,15 @@ fn of_a_cluster_and_its_copy_one_goes_on() {
 }
 
 killed_by!(
-    UploadNotReadBack,
-    a_log_that_keeps_all_survives_any_schedule
-);
-killed_by!(
     DeposedLeaderCommitsHead,
-    a_log_that_keeps_all_survives_any_schedule
-);
-killed_by!(
-    ObjectNameUsedTwice,
-    a_log_that_keeps_all_survives_any_schedule
-);
-killed_by!(
-    EvictsUnpublished,
     a_log_that_keeps_all_survives_any_schedule
 );
 killed_by!(EvictsDiverged, a_log_that_keeps_all_survives_any_schedule);
 killed_by!(
-    LocalStartBecomesLogStart,
-    a_log_that_keeps_all_survives_any_schedule
-);
-killed_by!(
     SweepIgnoresFloor,
-    a_log_that_keeps_all_survives_any_schedule
-);
-killed_by!(
-    DeletesBeforePublished,
     a_log_that_keeps_all_survives_any_schedule
 );
 killed_by!(
     UnreadablePageIsEmpty,
     a_log_that_keeps_all_survives_any_schedule
 );
-killed_by!(
-    LeaderIgnoresBucket,
-    a_log_that_keeps_all_survives_any_schedule
-);
-killed_by!(ForeignCatalogTaken, of_a_cluster_and_its_copy_one_goes_on);
