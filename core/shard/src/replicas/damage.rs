@@ -68,6 +68,13 @@ impl Replicas {
         self.damage.note(partition, Offset(i64::MAX), STALE);
     }
 
+    /// The log leads all the same, so it is the partition's log from now on.
+    pub(crate) fn forget_stale(&mut self, partition: TopicPartition) {
+        if self.is_stale(partition) {
+            self.damage.forget(partition);
+        }
+    }
+
     /// Whether that was noted.
     pub(crate) fn is_stale(&self, partition: TopicPartition) -> bool {
         let finding = self.damage.findings.get(&partition);

@@ -94,7 +94,8 @@ impl Shard {
         };
         let log = log.filter(|log| view.is_current && !waits(log));
         if let Some(log) = log.filter(|log| log.log_start < log.local_start) {
-            let start = log.local_start;
+            let (partition, start) = (log.partition, log.local_start);
+            self.replicas.forget_stale(partition);
             self.replicas.store.set_log_start(slot, start);
             self.wake_followers_if_led(slot, out);
         }
