@@ -33,18 +33,21 @@ pub fn admission(catalogs: Catalogs, patience: Patience) -> Job<Result<(), Failu
 /// The newest catalog that is whole. The store may have damaged a newer one as it was written, which was never published then.
 /// The names of those come second.
 #[must_use]
-pub fn newest_catalog(patience: Patience) -> Job<Result<(Catalog, Vec<String>), Failure>> {
+pub fn newest_catalog(patience: Patience) -> Job<Result<Newest, Failure>> {
     Job::new(patience, async move |io| {
         first_whole(&io, list_catalogs(&io).await?).await
     })
 }
 
-/// The same, but `None` if the newest catalog has the number `known`. That takes one request.
+/// The newest whole catalog, and the names of the damaged ones that are newer.
+pub type Newest = (Catalog, Vec<String>);
+
+/// The same as [`newest_catalog`], but `None` if the newest catalog has the number `known`. That takes one request.
 #[must_use]
 pub fn other_catalog(
     known: Option<u64>,
     patience: Patience,
-) -> Job<Result<Option<(Catalog, Vec<String>)>, Failure>> {
+) -> Job<Result<Option<Newest>, Failure>> {
     Job::new(patience, async move |io| {
         let listed = list_catalogs(&io).await?;
         if listed.first().is_some_and(|it| Some(it.0) == known) {

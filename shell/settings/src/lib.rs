@@ -91,13 +91,8 @@ fn load_from(
         read_file,
     };
     let provided = Arc::new(provided::Provided::of(&settings, variables));
-    let mut failure = fill(
-        &mut settings,
-        flags,
-        &mut environment,
-        &world,
-        cluster.is_some(),
-    )?;
+    let is_cluster = cluster.is_some();
+    let mut failure = fill(&mut settings, flags, &mut environment, &world, is_cluster)?;
     settings.check(&mut failure);
     access::check_keys(&settings, &mut failure);
     let list = cluster
@@ -126,11 +121,8 @@ fn load_from(
     let attachable = remote::attachable(&settings, &mut failure);
     failure.unless_any(())?;
 
-    let sizing = Sizing::of(
-        &settings,
-        cgroup::memory_limit(read_file),
-        remote.memory_bytes(),
-    );
+    let limit = cgroup::memory_limit(read_file);
+    let sizing = Sizing::of(&settings, limit, remote.memory_bytes());
     let static_broker = static_broker(&settings, &data_dir, &sizing, &remote);
     let search_port = flags.search_port.or(environment.search_port);
     let registry_port = flags.registry_port.or(environment.registry_port);

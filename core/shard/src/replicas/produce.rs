@@ -112,18 +112,13 @@ impl Replicas {
                 .check(&sequenced)
                 .map_err(|error| self.refusal(slot, &sequenced, error))?;
             if let SequenceCheck::Duplicate(known) = check {
-                let (base_offset, last_offset) = (known.base_offset, known.last_offset);
                 // The broker's clock stamped it then.
-                let append_time_ms = if part.append_time {
-                    known.timestamp_ms
-                } else {
-                    -1
-                };
+                let append_time_ms = part.append_time.then_some(known.timestamp_ms);
                 return Ok(Appended {
                     slot,
-                    base_offset,
-                    last_offset,
-                    append_time_ms,
+                    base_offset: known.base_offset,
+                    last_offset: known.last_offset,
+                    append_time_ms: append_time_ms.unwrap_or(-1),
                 });
             }
             // A producer that the log does not know may begin with any sequence.

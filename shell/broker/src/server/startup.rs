@@ -71,9 +71,8 @@ impl Startup<'_> {
         let start = start(config, &data, identity.clone(), shards);
         let (started, journal_files, spare) = recover(config, &mut data, start, clock)?;
         let memory = Memory::new(config.limits.memory_bytes, started.shards.len());
-        let journal = JournalHandle::default();
-        let hub = Hub::new(clock, started.shards, journal, memory, self.events_in);
-        let hub = Arc::new(hub);
+        let (journal, events) = (JournalHandle::default(), self.events_in);
+        let hub = Arc::new(Hub::new(clock, started.shards, journal, memory, events));
         start_tls(&hub, self.stores)?;
         let pool = start_pool(&hub, config, open_files.segments);
         hub.set_pool(pool.map_err(|error| disk_failure(&error))?);

@@ -52,11 +52,7 @@ impl Records {
 
 pub(super) fn one_of_each() -> Vec<MetadataRecord> {
     let topic_id = TopicId([3; 16]);
-    let partition = PartitionRecord {
-        topic_id,
-        partition: PartitionIndex(0),
-        state: PartitionImage::new(vec![NodeId(1)], LeaderEpoch(0)),
-    };
+    let partition = first_partition(topic_id);
     let config = |target| {
         MetadataRecord::ConfigSet(ConfigSet {
             target,
@@ -116,15 +112,20 @@ pub(super) fn one_of_each() -> Vec<MetadataRecord> {
         MetadataRecord::TopicDeleted { topic_id },
     ];
     records.extend(of_mirrors(topic_id).map(MetadataRecord::Mirror));
-    records.extend(
-        super::bucket::records()
-            .into_iter()
-            .map(MetadataRecord::Tier),
-    );
+    let of_tiers = super::bucket::records().into_iter();
+    records.extend(of_tiers.map(MetadataRecord::Tier));
     if let Ok(name) = TopicName::new("orders") {
         records.insert(2, MetadataRecord::TopicCreated { topic_id, name });
     }
     records
+}
+
+fn first_partition(topic_id: TopicId) -> PartitionRecord {
+    PartitionRecord {
+        topic_id,
+        partition: PartitionIndex(0),
+        state: PartitionImage::new(vec![NodeId(1)], LeaderEpoch(0)),
+    }
 }
 
 fn of_mirrors(topic_id: TopicId) -> [MirrorRecord; 4] {

@@ -14,7 +14,7 @@ use chronik_messages::{
     ShardInput, TierInput, TierNews,
 };
 use chronik_model::batch::{BatchBuilder, BatchSpec};
-use chronik_model::tier::{Heads, Piece, Holding, Recovery};
+use chronik_model::tier::{Heads, Holding, Piece, Recovery};
 use chronik_model::{Mono, Now, Offset, TopicPartition};
 use chronik_test_cluster::Cluster;
 use chronik_tier::ask::{Ask, Reply};
@@ -363,7 +363,8 @@ impl Bench {
             wall_ms: self.time().wall_ms,
             local: Local {
                 stable_end: end,
-                waiting_bytes: uncounted.map_or(end.since(uploaded).unsigned_abs() << 10, |_| 0),
+                waiting_bytes: uncounted
+                    .map_or_else(|| end.since(uploaded).unsigned_abs() << 10, |_| 0),
                 waiting: Vec::from_iter(uncounted),
                 ..Local::default()
             },

@@ -65,7 +65,6 @@ struct Node {
     reads: Reads,
 }
 
-#[expect(clippy::partial_pub_fields, reason = "tests set the faults")]
 pub(super) struct Bench {
     pub(super) cluster: Cluster,
     pub(super) partition: TopicPartition,
