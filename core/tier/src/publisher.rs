@@ -114,12 +114,13 @@ impl Memory {
             self.is_admitted = true;
         }
         if facts.has_news {
-            self.publish(io, number).await?;
+            self.publish(io, &facts.catalogs).await?;
         }
         self.purge(io, &facts.deleted).await
     }
 
-    async fn publish(&mut self, io: &Io, number: u64) -> Result<(), Failure> {
+    async fn publish(&mut self, io: &Io, before: &Catalogs) -> Result<(), Failure> {
+        let number = before.next();
         let bytes = match self.attempt.take().filter(|it| it.0 == number) {
             Some((_, bytes)) => bytes,
             None => self.make_attempt(io, number).await?,
@@ -134,6 +135,12 @@ impl Memory {
         let listed = list_catalogs(io).await?;
         if listed.first().is_some_and(|it| it.0 > number) && !mutant!(CatalogNotListed) {
             return give_up(io, number).await;
+        }
+        // A share that is no longer mounted takes a catalog too, and has none of the objects that it names.
+        let is_missing = |(last, _)| listed.iter().all(|it| it.0 != last);
+        if before.published.is_some_and(is_missing) && !mutant!(CatalogNotListed) {
+            self.is_admitted = false;
+            return Err(Failure::NoCatalog);
         }
         let (_, size) = (listed.iter().find(|it| it.0 == number)).ok_or(Failure::NoCatalog)?;
         let catalogs = change(io, read_back(io, number, *size).await?).await?;

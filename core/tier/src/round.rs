@@ -255,7 +255,12 @@ impl Turn<'_> {
         }
         let cleaned = self.clean(&heads).await;
         self.note(cleaned);
-        if !heads.is_published() || self.facts.settings.is_leaving {
+        if self.facts.settings.is_leaving {
+            // Other partitions wait for the pass to end.
+            self.memory.compactor.forget();
+            return Ok(());
+        }
+        if !heads.is_published() {
             return Ok(());
         }
         let result = self.advance(head).await;

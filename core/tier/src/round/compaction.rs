@@ -4,12 +4,13 @@
 //! its part. So a tombstone never goes before the values that it deletes.
 
 use chronik_model::Offset;
+use chronik_model::batch::batches;
 use chronik_model::tier::Head;
 
 use super::{Draft, Turn};
 use crate::ask::{Ask, Batches, Reply};
 use crate::job::Failure;
-use crate::manifest::{Entry, Span, Survey};
+use crate::manifest::{AbortedList, Entry, Span, Survey};
 use crate::tree::Tree;
 
 /// When a compaction is due.
@@ -199,11 +200,7 @@ impl Turn<'_> {
             is_changed,
         } = group;
         if is_changed {
-            let bytes: Vec<&[u8]> = parts.iter().map(|part| &*part.bytes).collect();
-            let batches = Batches {
-                bytes: bytes.concat().into(),
-                aborted: parts.into_iter().flat_map(|part| part.aborted).collect(),
-            };
+            let batches = joined(parts);
             let block_bytes = self.facts.settings.limits.block_bytes;
             let survey = Survey::of(&batches.bytes, block_bytes, self.facts.wall_ms);
             let mut survey = survey.map_err(|why| {
@@ -234,6 +231,22 @@ impl Group {
     }
 }
 
+/// An aborted transaction stays in the list only while it has records. A recovery or an unclean election may have lost its
+/// marker, and it would then cover what its producer has committed in the next part.
+fn joined(parts: Vec<Batches>) -> Batches {
+    let mut all = Vec::with_capacity(parts.iter().map(|it| it.bytes.len()).sum());
+    let mut aborted = Vec::new();
+    for part in parts {
+        let list = AbortedList::within(part.aborted, &part.bytes);
+        let headers = batches(&part.bytes).flatten().map(|it| *it.header());
+        let with_records = headers.filter(|it| it.record_count() > 0);
+        aborted.extend(with_records.filter_map(|it| list.of_batch(&it)));
+        all.extend_from_slice(&part.bytes);
+    }
+    let bytes = all.into();
+    Batches { bytes, aborted }
+}
+
 /// The object that a pass comes to. If retention has left none, the pass has reached its end.
 async fn next_object(pass: &mut Pass, draft: &mut Draft) -> Result<Option<Entry>, Failure> {
     let from = pass.at.max(draft.head.start);
@@ -242,4 +255,48 @@ async fn next_object(pass: &mut Pass, draft: &mut Draft) -> Result<Option<Entry>
         pass.at = pass.at.max(pass.end);
     }
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::batch::{BatchBuilder, BatchSpec, ProducerState};
+    use chronik_model::{ProducerEpoch, ProducerId};
+
+    use super::*;
+    use crate::manifest::Aborted;
+
+    #[test]
+    fn a_transaction_whose_marker_is_lost_covers_no_batch_of_the_next_object() {
+        let id = ProducerId(7);
+        let aborted = |first, marker| Aborted {
+            producer_id: id,
+            first_offset: Offset(first),
+            marker_offset: Offset(marker),
+        };
+        let part = |offset, has_record, aborted| {
+            let mut builder = BatchBuilder::new(BatchSpec {
+                base_offset: Offset(offset),
+                producer: Some(ProducerState {
+                    id,
+                    epoch: ProducerEpoch(0),
+                    base_sequence: 0,
+                }),
+                transactional: true,
+                ..BatchSpec::default()
+            });
+            if has_record {
+                builder.append(0, Some(b"key"), None, &[]).unwrap();
+            }
+            builder.extend_to(Offset(offset)).unwrap();
+            let bytes = builder.finish().unwrap().into();
+            Batches { bytes, aborted }
+        };
+        let all = joined(vec![
+            part(0, false, vec![aborted(0, 9)]),
+            part(1, true, vec![]),
+            part(20, true, vec![aborted(20, 21)]),
+        ]);
+        let list = AbortedList::within(all.aborted, &all.bytes);
+        assert_eq!(list.0.0, [aborted(20, 21)]);
+    }
 }

@@ -349,6 +349,41 @@ fn a_controller_with_another_bucket_publishes_nothing() {
 }
 
 #[test]
+fn a_controller_whose_share_is_no_longer_mounted_publishes_nothing() {
+    let mut world = filled(10);
+    world.clusters[0].metadata.leader = 1;
+    world.clusters[0].nodes[1].log = world.clusters[0].nodes[0].log.clone();
+    world.elect(0, 1);
+    world.clusters[0].nodes[0].bucket = 1;
+    add(&mut world, 10);
+    world.work(0, 3);
+    assert!(!world.heads().is_published());
+    assert_eq!(world.publisher_failures.last(), Some(&Failure::NoCatalog));
+    world.clusters[0].nodes[0].bucket = 0;
+    world.work(0, 3);
+    assert_eq!(
+        world.heads().published.unwrap().end(),
+        world.leader_log(0).end
+    );
+}
+
+#[test]
+fn a_topic_that_leaves_the_bucket_ends_its_compaction() {
+    let mut world = filled(25);
+    world.settings.limits.objects = 1;
+    world.settings.compaction = Some(Compaction {
+        min_dirty_ratio: 0.0,
+        min_lag_ms: 0,
+        max_lag_ms: i64::MAX,
+    });
+    for is_leaving in [false, true] {
+        world.settings.is_leaving = is_leaving;
+        world.work(0, 1);
+        assert_eq!(world.reports.last().unwrap().is_compacting, !is_leaving);
+    }
+}
+
+#[test]
 fn an_outage_makes_one_attempt() {
     let mut world = filled(10);
     world.settings.retention.bytes = Some(1 << 40);

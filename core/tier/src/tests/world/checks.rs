@@ -16,7 +16,7 @@ use crate::tests::PARTITION;
 use crate::tests::log::{Log, Stored, split};
 use crate::{Patience, inspect};
 
-/// All batches that a head gives back from its log start on. Each aborted one has to be in its object's list.
+/// All batches that a head gives back from its log start on. Each aborted one with records has to be in its object's list.
 pub(in crate::tests) fn contents(bucket: &MemoryBucket<Who>, head: &Head) -> Vec<Stored> {
     let found = Rc::new(RefCell::new(Vec::new()));
     let inner = Rc::clone(&found);
@@ -26,7 +26,11 @@ pub(in crate::tests) fn contents(bucket: &MemoryBucket<Who>, head: &Head) -> Vec
         Patience::default(),
         move |_, object| {
             let batches = split(&object.bytes);
-            let aborted: Vec<_> = batches.iter().filter_map(Stored::aborted).collect();
+            let listed = |batch: &Stored| {
+                let has_records = batch.header.record_count() > 0;
+                (batch.aborted()).filter(|it| has_records || object.aborted.contains(it))
+            };
+            let aborted: Vec<_> = batches.iter().filter_map(listed).collect();
             assert_eq!(
                 aborted, object.aborted,
                 "the aborted transactions of an object"
