@@ -13,6 +13,7 @@ use chronik_tier::{inspect, name};
 use clap::Args;
 use serde_json::json;
 
+use super::attach::is_tiered;
 use super::bucket::Bucket;
 use super::groups::{self, ByPartition};
 use super::plan::Plan;
@@ -148,8 +149,10 @@ fn ends(cluster: &mut Cluster, plan: &Plan) -> Result<ByPartition<i64>, BackupEr
     let mut ends = ByPartition::new();
     for (topic, exists) in &plan.topics {
         let name = TopicName::new(&topic.name).expect("a catalog has valid names");
+        // The emptied head of a topic that is tiered no more says nothing of its log.
+        let has_objects = is_tiered(topic);
         for (index, (_, head)) in (0..).zip(&topic.partitions) {
-            let end = match head {
+            let end = match head.filter(|_| has_objects) {
                 Some(head) => head.end().0,
                 None if *exists => cluster.mark((&name, index), LogMark::uncommitted(LATEST))?,
                 None => 0,
