@@ -146,10 +146,14 @@ impl PartitionLog {
     ///
     /// `cut` is the lowest end that the log had since the checkpoint. `open_at_start` is from the journal.
     pub(crate) fn resume_transactions(&mut self, cut: Offset, open_at_start: &[OpenTransaction]) {
-        let (start, end) = (self.local_start, self.log_end);
+        let (mut start, end) = (self.local_start, self.log_end);
         let reread = self.transactions.reread.as_ref();
         let was_behind = reread.is_some_and(|it| it.is_needed);
         let known_end = reread.map_or(end, |it| it.at).min(cut).min(end);
+        // Replay may have joined an evicted segment with the next one. A return serves its batches again.
+        if self.is_evicted() && known_end.max(self.first_base()) < start {
+            start = self.first_base();
+        }
         if known_end < start {
             self.transactions.restart_at(start);
             self.drop_lists_from(Offset(i64::MIN));
@@ -164,6 +168,7 @@ impl PartitionLog {
             ..Reread::new(known_end, end)
         });
         reread.until = end;
+        reread.is_needed |= start < self.local_start;
         // Compaction may have removed the markers of transactions that were open then.
         let oldest = self.transactions.ledger.open().next();
         if let Some(oldest) = oldest.filter(|_| reread.at < self.compacted_end()) {
