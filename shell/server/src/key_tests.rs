@@ -114,6 +114,7 @@ fn names_in_code() -> BTreeSet<String> {
         "core/controller/src/image.rs",
         "core/frontend/src/api/tokens.rs",
         "core/controller/src/config_validator.rs",
+        "core/model/src/tier/attach.rs",
         "core/shard/src/throttle.rs",
         "shell/client/src/registry/outside.rs",
         "shell/tls/src/settings.rs",

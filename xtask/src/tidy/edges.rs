@@ -35,6 +35,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "coordinator",
             "security",
             "status",
+            "tier",
         ],
     ),
     // These three machines never import each other, so they compile side by side.
@@ -62,6 +63,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "replication",
             "status",
             "messages",
+            "tier",
         ],
     ),
     ("quorum", &["model", "controller", "status", "messages"]),

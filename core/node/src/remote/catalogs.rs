@@ -2,9 +2,11 @@
 //!
 //! A head or a deletion that waits gets one at once. Other changes of the metadata wait for the task interval.
 
-use chronik_controller::{MetadataImage, TierRequest, TopicImage};
+use std::collections::BTreeMap;
+
+use chronik_controller::{TierRequest, TopicImage};
 use chronik_messages::ClusterView;
-use chronik_model::config::TopicTiering;
+use chronik_model::config::{Layers, TopicConfig, TopicTiering};
 use chronik_model::tier::{CatalogTopic, Refusal, Source};
 use chronik_model::{Mono, Offset};
 use chronik_tier::ask::{Ask, Reply};
@@ -93,7 +95,7 @@ impl Publishing {
             cx.look_again(self.compare_at);
             return false;
         }
-        let differs = self.published != Some(contents(image, &cx.shared.config.cluster_id));
+        let differs = self.published != Some(contents(cx.view, &cx.shared.config.cluster_id));
         if !differs {
             self.compared = Some(image.offset());
             self.compare_at = cx.now.mono + cx.interval();
@@ -117,7 +119,7 @@ impl Publishing {
             assert_eq!(ask, Ask::Contents, "the publisher asks nothing of logs");
             // The view shows the attempt, and so all that was committed before it.
             let image = &*cx.view.image;
-            let contents = contents(image, &cx.shared.config.cluster_id);
+            let contents = contents(cx.view, &cx.shared.config.cluster_id);
             self.offered = Some((image.catalogs().next(), contents.clone()));
             self.step(Input::Reply(token, Reply::Contents(contents)), cx);
         }
@@ -151,21 +153,25 @@ fn is_wanted(view: &ClusterView) -> bool {
     view.controller == Some(view.node_id) && image.uses_bucket() && !image.catalogs().is_stopped
 }
 
-fn contents(image: &MetadataImage, own_cluster_id: &str) -> Contents {
+fn contents(view: &ClusterView, own_cluster_id: &str) -> Contents {
+    let image = &*view.image;
     Contents {
         cluster_id: image.cluster_id().unwrap_or(own_cluster_id).to_owned(),
-        topics: Many(image.topics().map(|it| topic(image, it)).collect()),
+        topics: Many(image.topics().map(|it| topic(view, it)).collect()),
         deleted: Many(image.deleted_tiered_topics().map(|it| it.0).collect()),
         records: Many(image.catalog_entries().collect()),
     }
 }
 
-fn topic(image: &MetadataImage, topic: &TopicImage) -> CatalogTopic {
-    let states = topic.partitions.iter();
+fn topic(view: &ClusterView, topic: &TopicImage) -> CatalogTopic {
+    let (image, states) = (&*view.image, topic.partitions.iter());
     // A partition that moves has more replicas for a while.
     let replicas = states.clone().map(|it| it.original().len()).max();
     let heads = (topic.identities()).map(|it| image.heads(it).map(|heads| heads.committed));
     let mut configs = topic.configs.clone();
+    if image.is_tiered(topic) {
+        add_retention_of_node(view, topic, &mut configs);
+    }
     // Until a topic has left the bucket, a recovery brings it back with its objects.
     if image.leaving(topic.id).is_some() {
         configs.insert(TopicTiering::KEY.to_owned(), "true".to_owned());
@@ -180,4 +186,36 @@ fn topic(image: &MetadataImage, topic: &TopicImage) -> CatalogTopic {
         configs: configs.into_iter().collect(),
         partitions: states.map(|it| it.leader_epoch).zip(heads).collect(),
     }
+}
+
+/// No catalog has a node's own settings. Without them a recovered cluster would delete by the defaults what this one keeps.
+fn add_retention_of_node(
+    view: &ClusterView,
+    topic: &TopicImage,
+    configs: &mut BTreeMap<String, String>,
+) {
+    let of_cluster = Layers::of_static(view.layers().dynamic_default);
+    let recovered = retention(&TopicConfig::resolve(&topic.configs, &of_cluster));
+    let mut present = Vec::from(retention(view.topic_config(topic.id)));
+    present.retain(|it| !recovered.contains(it));
+    configs.extend((present.into_iter()).map(|(key, value)| (key.to_owned(), value)));
+}
+
+/// The keys that say which records are deleted.
+fn retention(config: &TopicConfig) -> [(&'static str, String); 3] {
+    let policy = match (config.cleanup_compact, config.cleanup_delete) {
+        (true, true) => "compact,delete",
+        (true, false) => "compact",
+        (false, true) => "delete",
+        (false, false) => "",
+    };
+    let bytes = config.retention_bytes.map_or(-1, i128::from);
+    [
+        ("cleanup.policy", policy.to_owned()),
+        ("retention.bytes", bytes.to_string()),
+        (
+            "retention.ms",
+            config.retention_ms.unwrap_or(-1).to_string(),
+        ),
+    ]
 }

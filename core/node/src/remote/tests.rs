@@ -114,6 +114,17 @@ fn a_catalog_is_not_made_of_a_view_that_lacks_its_attempt() {
 }
 
 #[test]
+fn a_catalog_has_the_retention_that_a_topic_takes_from_the_node() {
+    let mut bench = Bench::new(&[("log.retention.hours", "-1")]);
+    bench.topic("t", (1, 1), &[]);
+    bench.run(100);
+    let topics = newest_catalog(&bench).contents.topics.0;
+    let configs = topics[0].configs.iter();
+    let configs = Vec::from_iter(configs.map(|(key, value)| (key.as_str(), value.as_str())));
+    assert_eq!(configs, [ON, ("retention.ms", "-1")]);
+}
+
+#[test]
 fn a_node_that_does_not_find_the_catalog_writes_nothing_and_says_so() {
     let mut bench = Bench::new(&[]);
     let partition = bench.topic("t", (1, 1), &[])[0];
