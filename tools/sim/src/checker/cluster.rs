@@ -153,7 +153,9 @@ impl ClusterChecker {
         }
         changed.into_iter().try_for_each(|(log, before, now)| {
             let (who, place) = ((step.now, step.broker), log.partition.into());
-            self.resignations.changed(who, place, (before, now))?;
+            if self.partitions.get(&place).is_none_or(|it| !it.was_unclean) {
+                self.resignations.changed(who, place, (before, now))?;
+            }
             let verdict = self.changed(step.broker, log, before, now);
             verdict.map_err(|what| broken(step.now, log.partition.into(), &what))
         })
@@ -258,6 +260,7 @@ impl ClusterChecker {
                 && before.is_some_and(|it| it.leader_epoch != state.leader_epoch)
                 && topic.configs.contains_key("unclean.leader.election.enable")
             {
+                partition.was_unclean = true;
                 partition.shorten(state.leader_epoch.0);
             }
             partition

@@ -33,7 +33,7 @@ excuses! {
     UnsyncedOnTwoReplicas "unsynced-on-two-replicas":
         "With `flush.messages` above 1, a new leader may lack committed records of a partition if two of its replicas have died, one with its power.",
     UncleanElection "unclean-election":
-        "An unclean election loses what the new leader lacks, but nothing that a committed head has.",
+        "An unclean election loses what the new leader lacks, also what the old leader still writes, but nothing that a committed head has. Without a head the log starts where the new leader's does.",
     DamagedBatch "damaged-batch":
         "A damaged batch on the only disk is answered with an error. If its header is hit, so may be the rest of its segment.",
     CutAtDamage "cut-at-damage":
@@ -66,6 +66,8 @@ excuses! {
         "A transformer that got an old offset from a deposed coordinator applies the inputs from that offset on again.",
     StableAtLogStart "stable-at-log-start":
         "The last stable offset is never below the log start, also where a transaction begins before it.",
+    StableAtBucketEnd "stable-at-bucket-end":
+        "The last stable offset is never below the end of the bucket. Each transaction there is decided, though a replica may not show its marker yet.",
     ForgottenHighWatermark "forgotten-high-watermark":
         "After a crash a replica may show an older high watermark, although compaction has taken transactions that ended behind it.",
     LaggingMetadata "lagging-metadata":

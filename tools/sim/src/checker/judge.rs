@@ -159,7 +159,9 @@ impl Watch for Judge {
             let heads = view.image.all_heads().map(|(id, it)| (id, it.committed));
             let heads = heads.filter(|(_, head)| head.root.is_some());
             let ends = heads.map(|(id, head)| (id.into(), head.all.end.0));
-            self.checker.records.uploaded = ends.collect();
+            let records = &mut self.checker.records;
+            records.uploaded = ends.collect();
+            records.ever_uploaded.extend(&records.uploaded);
         }
         if let Some(calm) = &self.calm {
             calm.borrow_mut().published(at, view)?;

@@ -379,6 +379,8 @@ impl Checker {
         }
         if let TxnFact::Read(read) = fact {
             answerer.forgotten = self.records.leaders.forgotten(read.place);
+            let uploaded = self.records.ever_uploaded.get(&read.place);
+            answerer.uploaded = uploaded.copied().unwrap_or(0);
         }
         answerer
     }

@@ -80,6 +80,8 @@ pub(super) struct Partition {
     shortened_in: i32,
     /// Whether it follows a mirror, which may begin it anew at any offset.
     pub(super) is_mirrored: bool,
+    /// Whether it has had an unclean election. A leader that was alone in sync does not resign (rule L2).
+    pub(super) was_unclean: bool,
     /// Committed records were lost as Kafka allows it, and the history has not been told yet.
     pub(super) is_shortened: bool,
     pub(super) excuses: Excuses,

@@ -73,6 +73,8 @@ pub(super) struct Records {
     synced: FxHashMap<Place, i64>,
     /// Up to where committed heads have partitions. No loss of their end takes that.
     pub(super) uploaded: FxHashMap<Place, i64>,
+    /// The same, also for topics that have left the bucket.
+    pub(super) ever_uploaded: FxHashMap<Place, i64>,
 }
 
 impl Records {
@@ -143,15 +145,27 @@ impl Records {
 
     /// The new leader of this partition lacks committed records, as power cuts and unclean elections allow.
     pub(super) fn shortened(&mut self, place: Place) {
-        let cut = Cut {
-            at: self.now,
-            firm: self.uploaded.get(&place).copied().unwrap_or(0),
-            excuse: match self.topics.get(&place.topic).map(|it| it.safety) {
-                Some(Safety::Unclean) => Excuse::UncleanElection,
-                Some(Safety::Durable | Safety::Lazy) | None => Excuse::UnsyncedOnTwoReplicas,
+        let (now, uploaded) = (self.now, self.uploaded.get(&place).copied());
+        let had = self.ever_uploaded.get(&place).copied().unwrap_or(0);
+        let is_unclean = self.is_unclean(place);
+        let log = self.log(place);
+        log.cut(Cut {
+            at: now,
+            firm: uploaded.unwrap_or(0),
+            excuse: match is_unclean {
+                true => Excuse::UncleanElection,
+                false => Excuse::UnsyncedOnTwoReplicas,
             },
-        };
-        self.log(place).cut(cut);
+        });
+        if is_unclean && uploaded.is_none() {
+            (log.deletable, log.deleted) = (log.deletable.max(had), 0);
+            log.starts.restart(now, 0);
+        }
+    }
+
+    fn is_unclean(&self, place: Place) -> bool {
+        let topic = self.topics.get(&place.topic);
+        topic.is_some_and(|it| it.safety == Safety::Unclean)
     }
 
     /// A process came up. What is damaged in a partition without a journal looks like its torn end: a
@@ -252,7 +266,11 @@ impl Records {
             self.unplaced.push(id);
             return Ok(());
         }
-        let (sent, values) = (batch.sent, batch.values.clone());
+        let (mut sent, values) = (batch.sent, batch.values.clone());
+        // The only replica in sync goes on leading while it is cut off.
+        if self.is_unclean(place) {
+            sent = self.binding(place, sent);
+        }
         let end = base + i64::try_from(values.len()).unwrap_or(0);
         for (offset, value) in (base..).zip(values) {
             self.see(place, offset, value, sent)?;

@@ -29,6 +29,8 @@ pub(super) struct Answerer {
     pub(super) deposed_at: Option<Mono>,
     /// The high watermark of this compacted partition when the broker died last, or 0.
     pub(super) forgotten: i64,
+    /// The highest end that the partition has had in the bucket.
+    pub(super) uploaded: i64,
 }
 
 /// What tells how a transaction ended.
@@ -145,7 +147,7 @@ impl Transactions {
                 .advances(self.now, *txn, *bookmark, (*from, *to)),
             TxnFact::Commits(txn) => self.txns.entry(*txn).or_default().wants_commit = true,
             TxnFact::Ended { txn, committed } => self.sign(*txn, Sign::Told(*committed))?,
-            TxnFact::Read(read) => self.read(read, answerer.forgotten)?,
+            TxnFact::Read(read) => self.read(read, &answerer)?,
             TxnFact::OffsetRead {
                 bookmark,
                 asked,
@@ -210,7 +212,7 @@ impl Transactions {
         Err((rule, what))
     }
 
-    fn read(&mut self, read: &CommittedRead, forgotten: i64) -> Verdict {
+    fn read(&mut self, read: &CommittedRead, answerer: &Answerer) -> Verdict {
         let CommittedRead { part, stable, .. } = *read;
         let last = read.visible.last().max(read.skipped.last());
         if stable > read.high_watermark || last.is_some_and(|(offset, _)| *offset >= stable) {
@@ -221,7 +223,7 @@ impl Transactions {
             return Err((Rule::DirtyRead, what));
         }
         let log = self.logs.entry(part).or_default();
-        log.stability.read(read, forgotten);
+        log.stability.read(read, answerer);
         let mut signs = Vec::new();
         let mut unseen: BTreeMap<_, _> = log.records.range(read.position..read.next).collect();
         let mut stray = None;

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Verdict;
+use super::{Answerer, Verdict};
 use crate::checker::{Excuse, Excuses, Rule};
 use crate::history::{CommittedRead, Part, TxnId, TxnTopic};
 
@@ -17,6 +17,8 @@ struct Shown {
     log_start: i64,
     /// See [`super::Answerer::forgotten`].
     forgotten: i64,
+    /// See [`super::Answerer::uploaded`].
+    uploaded: i64,
 }
 
 /// The transactions of one partition, and the last stable offsets that were shown of it.
@@ -34,7 +36,7 @@ impl Stability {
         *first = offset.min(*first);
     }
 
-    pub(super) fn read(&mut self, read: &CommittedRead, forgotten: i64) {
+    pub(super) fn read(&mut self, read: &CommittedRead, answerer: &Answerer) {
         for (offset, value) in read.visible.iter().chain(&read.skipped) {
             self.wrote(TxnId::of(*value), *offset);
         }
@@ -44,7 +46,8 @@ impl Stability {
             stable: read.stable,
             high_watermark: read.high_watermark,
             log_start: read.log_start,
-            forgotten,
+            forgotten: answerer.forgotten,
+            uploaded: answerer.uploaded,
         });
     }
 
@@ -75,5 +78,6 @@ impl Shown {
         let is_start = may_be_start || self.stable == self.log_start;
         excuses.grant(Excuse::StableAtLogStart, is_start)
             || excuses.grant(Excuse::ForgottenHighWatermark, marker < self.forgotten)
+            || excuses.grant(Excuse::StableAtBucketEnd, self.stable <= self.uploaded)
     }
 }
