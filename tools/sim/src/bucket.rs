@@ -64,8 +64,8 @@ pub(crate) struct Bucket {
     last_own: Option<u64>,
     /// The folders that a listing has found empty.
     emptied: BTreeSet<String>,
-    /// The objects that no sweep has had a chance to see.
-    unlisted: BTreeSet<String>,
+    /// The objects that arrived while their partition had no root.
+    late: BTreeSet<String>,
     checks: Checks,
     disks: Disks,
 }
@@ -85,7 +85,7 @@ impl Bucket {
             copy: setup.copy,
             last_own: None,
             emptied: BTreeSet::new(),
-            unlisted: BTreeSet::new(),
+            late: BTreeSet::new(),
             checks: Checks::default(),
             disks: Disks::default(),
         }
@@ -114,11 +114,7 @@ impl Bucket {
         }
         let objects = self.store.objects();
         let changed = match self.store.next_effect(now) {
-            Some(ObjectOp::List { prefix, after, .. }) => {
-                // A listing of the whole bucket only reports.
-                if !prefix.is_empty() {
-                    (self.unlisted).retain(|it| !it.starts_with(prefix) || it <= after);
-                }
+            Some(ObjectOp::List { prefix, .. }) => {
                 let first = objects.range::<String, _>(prefix..).next();
                 if first.is_none_or(|(name, _)| !name.starts_with(prefix)) {
                     self.emptied.insert(prefix.clone());
@@ -128,7 +124,9 @@ impl Bucket {
             Some(ObjectOp::Put { name, .. }) => {
                 let name = name.clone();
                 self.check_name(now, &name)?;
-                self.unlisted.insert(name);
+                if !self.has_root(&name) {
+                    self.late.insert(name);
+                }
                 None
             }
             Some(ObjectOp::Delete { name }) => objects.contains_key(name).then(|| name.clone()),

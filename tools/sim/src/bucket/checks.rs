@@ -143,6 +143,13 @@ impl Bucket {
         Ok(())
     }
 
+    /// Whether the partition of an object has a committed head with a root.
+    pub(super) fn has_root(&self, text: &str) -> bool {
+        let name = self.parse(text);
+        let reach = name.and_then(|it| self.checks.committed.get(&it.partition));
+        reach.is_some_and(|it| it.head.root.is_some())
+    }
+
     /// The name of an object of a partition that has had a head.
     pub(super) fn parse(&self, text: &str) -> Option<Name> {
         let (slash, _) = text.match_indices('/').nth(1)?;

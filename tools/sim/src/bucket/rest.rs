@@ -40,7 +40,7 @@ impl Bucket {
     }
 
     /// A write may arrive late in the folder of a deleted topic. It stays up to the second listing, which comes after an hour.
-    /// One that arrives after the last sweep of a topic that is tiered no more stays for good.
+    /// One that arrives after its topic has left the bucket may miss the last sweep, and stays for good.
     fn may_stay(&self, view: &ClusterView, text: &str) -> bool {
         let Some(name) = self.parse(text) else {
             return text.starts_with(name::CATALOGS) || text.starts_with(name::GROUPS);
@@ -50,9 +50,7 @@ impl Bucket {
             name.partition.topic_id,
         );
         reach.is_some_and(|it| it.names.contains(&name))
-            || (reach.is_none()
-                && view.image.topic(topic).is_some()
-                && self.unlisted.contains(text))
+            || (reach.is_none() && view.image.topic(topic).is_some() && self.late.contains(text))
             || (self.emptied.contains(&name::of_topic(topic))
                 && view.image.deleted_tiered_topics().any(|it| it.0 == topic))
     }
