@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use chronik_controller::{TierRequest, TopicImage};
 use chronik_messages::ClusterView;
 use chronik_model::config::{Layers, TopicConfig, TopicTiering};
-use chronik_model::tier::{CatalogTopic, Refusal, Source};
+use chronik_model::tier::{CatalogToken, CatalogTopic, Refusal, Source};
 use chronik_model::{Mono, Offset};
 use chronik_tier::ask::{Ask, Reply};
 use chronik_tier::catalog::Contents;
@@ -20,8 +20,8 @@ use super::context::{Context, Owner};
 #[derive(Debug, Default)]
 pub(super) struct Publishing {
     publisher: Option<Publisher>,
-    /// What the last attempt holds, with its number.
-    offered: Option<(u64, Contents)>,
+    /// What the last attempt holds, with its token. An earlier attempt at the same number may have come first.
+    offered: Option<(CatalogToken, Contents)>,
     /// What the last catalog of this controller holds. A new controller begins with one.
     published: Option<Contents>,
     /// The image that was last found to hold the same.
@@ -120,17 +120,20 @@ impl Publishing {
             // The view shows the attempt, and so all that was committed before it.
             let image = &*cx.view.image;
             let contents = contents(cx.view, &cx.shared.config.cluster_id);
-            self.offered = Some((image.catalogs().next(), contents.clone()));
+            let attempt = image.catalogs().attempts.last();
+            self.offered = attempt.map(|(token, _)| (*token, contents.clone()));
             self.step(Input::Reply(token, Reply::Contents(contents)), cx);
         }
     }
 
     fn ended(&mut self, result: Result<(), Failure>, cx: &mut Context<'_>) {
         cx.disown(Owner::Publisher);
-        let published = cx.view.image.catalogs().published.map(|it| it.0);
+        let published = cx.view.image.catalogs().published.map(|it| it.1);
         if let Some((_, contents)) = self.offered.take_if(|it| Some(it.0) == published) {
             (self.published, self.compared) = (Some(contents), None);
             self.compare_at = cx.now.mono + cx.interval();
+        } else if result.is_ok() && self.offered.take().is_some() {
+            self.published = None;
         }
         match result {
             Ok(()) => (self.failures, self.failure) = (0, None),

@@ -125,6 +125,26 @@ fn a_catalog_has_the_retention_that_a_topic_takes_from_the_node() {
 }
 
 #[test]
+fn the_catalog_of_an_earlier_life_is_not_taken_for_the_present_one() {
+    let mut bench = Bench::new(&[]);
+    bench.topic("t", (1, 1), &[]);
+    bench.run(100);
+    bench.bucket.set_faults(Faults {
+        lost: 1000,
+        ..Faults::default()
+    });
+    bench.cluster.create("before", &[1], &[]);
+    bench.show_view();
+    bench.run(50);
+    assert_eq!(newest_catalog(&bench).contents.topics.0.len(), 2);
+    bench.bucket.set_faults(Faults::default());
+    bench.cluster.create("after", &[1], &[]);
+    bench.restart();
+    bench.run(100);
+    assert_eq!(newest_catalog(&bench).contents.topics.0.len(), 3);
+}
+
+#[test]
 fn a_node_that_does_not_find_the_catalog_writes_nothing_and_says_so() {
     let mut bench = Bench::new(&[]);
     let partition = bench.topic("t", (1, 1), &[])[0];
