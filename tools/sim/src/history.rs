@@ -339,6 +339,7 @@ pub enum Happening {
     /// The new leader of a partition with `flush.messages` above 1 lacks committed records, as power cuts allow.
     Shortened(Place),
     /// A follower has begun anew at this offset, its leader's log start. It knows nothing of the batches before (rule T6).
+    /// So it is with a replica that has evicted them, and has lost both checkpoints.
     BeganAnew(Place, BrokerId, i64),
     /// A broker of a cluster has died while the high watermark of a compacted partition was this. It may come back with an
     /// older one.

@@ -145,8 +145,13 @@ impl Bucket {
 
     /// Whether the partition of an object has a committed head with a root.
     pub(super) fn has_root(&self, text: &str) -> bool {
-        let name = self.parse(text);
-        let reach = name.and_then(|it| self.checks.committed.get(&it.partition));
+        self.parse(text)
+            .is_some_and(|it| self.has_objects(it.partition))
+    }
+
+    /// The same for a partition.
+    pub(crate) fn has_objects(&self, partition: TopicPartition) -> bool {
+        let reach = self.checks.committed.get(&partition);
         reach.is_some_and(|it| it.head.root.is_some())
     }
 

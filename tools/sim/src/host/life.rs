@@ -91,6 +91,17 @@ impl Host {
         stage.judge(Err(Violation::new(Rule::Stuck, stage.now, what)));
     }
 
+    /// Only the checkpoints of a disk know the producers of the batches that it has evicted.
+    fn tell_forgotten_producers(&self, stage: &mut Stage, shards: &[Shard]) {
+        for log in shards.iter().flat_map(Shard::unclaimed) {
+            let is_tiered = (stage.bucket.as_ref()).is_some_and(|it| it.has_objects(log.partition));
+            if is_tiered && log.local_start.0 > 0 {
+                let place = log.partition.into();
+                stage.happened(Happening::BeganAnew(place, self.id, log.local_start.0));
+            }
+        }
+    }
+
     fn live(&mut self, stage: &mut Stage, (started, level): (Started, Level)) {
         self.count_recovery(stage, &started.report);
         for line in &started.report.warnings {
@@ -99,6 +110,7 @@ impl Host {
         let damaged = self.damaged == Some(Damaged::Checkpoints);
         if started.report.rebuilt && damaged {
             stage.happened(Happening::Rebuilt);
+            self.tell_forgotten_producers(stage, &started.shards);
         }
         self.tell_damage_in_active_segments(stage);
         let logs = started.shards.iter().flat_map(Shard::unclaimed);
