@@ -34,6 +34,8 @@ pub struct Judge {
     calm: Option<Rc<RefCell<Calm>>>,
     /// A mirror may cut a log, so that its offsets go back.
     has_mirrors: bool,
+    /// See [`Happening::EndForgotten`].
+    is_end_forgotten: bool,
     steps: u64,
     /// The offset of the newest metadata.
     newest_view: i64,
@@ -144,7 +146,7 @@ impl Watch for Judge {
 
     fn has_given_up(&self) -> bool {
         let cluster = self.cluster.as_ref();
-        cluster.is_some_and(|it| it.quorum.excused.is_some())
+        self.is_end_forgotten || cluster.is_some_and(|it| it.quorum.excused.is_some())
     }
 
     fn published(
@@ -231,6 +233,7 @@ impl Watch for Judge {
             (Some(cluster), Event::World(Happening::Healed), _) => {
                 cluster.resignations.healed(entry.at);
             }
+            (None, Event::World(Happening::EndForgotten(_)), _) => self.is_end_forgotten = true,
             (Some(_), Event::Fact(fact), Some(actor)) => self.gaps.fact(entry.at, actor, fact),
             _ => {}
         }

@@ -33,6 +33,8 @@ pub(super) struct Leaders {
     terms: BTreeMap<Place, BTreeMap<i32, Term>>,
     /// Replicas that have not copied their partition from its first offset, and the offset at which they began last.
     latecomers: BTreeMap<(Place, BrokerId), i64>,
+    /// Every offset at which a replica has begun anew.
+    beginnings: BTreeMap<(Place, BrokerId), Vec<i64>>,
     /// The high watermark of a compacted partition when a broker died last.
     forgotten: BTreeMap<(Place, BrokerId), i64>,
     /// The broker whose answer is being judged.
@@ -80,6 +82,10 @@ impl Leaders {
     /// A replica begins anew at its leader's log start.
     pub(super) fn began_anew(&mut self, place: Place, broker: BrokerId, start: i64) {
         self.latecomers.insert((place, broker), start);
+        self.beginnings
+            .entry((place, broker))
+            .or_default()
+            .push(start);
     }
 
     /// A broker dies while the high watermark of a compacted partition is `end`.
@@ -96,8 +102,20 @@ impl Leaders {
 
     /// The leader that wrote at `offset` has had the batches from the returned offset on.
     pub(super) fn known_to_writer(&self, place: Place, offset: i64) -> i64 {
-        let terms = self.terms.get(&place).into_iter().flatten();
-        let writer = terms.rev().find(|(_, term)| term.writes_from <= offset);
+        let Some(terms) = self.terms.get(&place) else {
+            // A broker that is alone has no terms.
+            let starts = self
+                .beginnings
+                .get(&(place, BrokerId(0)))
+                .into_iter()
+                .flatten();
+            return starts
+                .copied()
+                .filter(|it| *it <= offset)
+                .max()
+                .unwrap_or(0);
+        };
+        let writer = terms.iter().rfind(|(_, term)| term.writes_from <= offset);
         writer.map_or(0, |(_, term)| term.copied_from)
     }
 

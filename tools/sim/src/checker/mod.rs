@@ -227,7 +227,10 @@ impl Checker {
                 self.commits.wiped(at);
             }
             Happening::Serves { .. } => self.records.started(),
-            Happening::Fault(_) | Happening::MetadataLost(_) | Happening::Healed => {}
+            Happening::Fault(_)
+            | Happening::MetadataLost(_)
+            | Happening::EndForgotten(_)
+            | Happening::Healed => {}
         }
         Ok(())
     }

@@ -201,7 +201,10 @@ impl Records {
             if !is_compacted && !log.is_damaged(*offset) {
                 self.check_batch(scan, at, base, id)?;
             }
-            self.check_order(scan, id, *offset, &mut orders)?;
+            // A copy that was excused stands behind the first one, and maybe behind later batches.
+            if *count <= self.sends.get(id).copies_allowed() {
+                self.check_order(scan, id, *offset, &mut orders)?;
+            }
         }
         Ok(())
     }
@@ -209,7 +212,8 @@ impl Records {
     fn check_copy(&self, scan: &Scan<'_>, id: BatchId, count: usize) -> Result<(), Violation> {
         let batch = self.sends.get(id);
         let allowed = batch.copies_allowed();
-        if count <= allowed {
+        // With a bucket the first copy may still be read, though the writer of the second did not know it.
+        if count <= allowed || (count <= batch.copies.len() && !self.has_surplus(batch)) {
             return Ok(());
         }
         let rule = if allowed == 0 {

@@ -4,7 +4,7 @@ use chronik_model::LogId;
 use chronik_node::{Client, ConnectionId, DirectoryInput, FrontendInput, Pieces};
 use chronik_sim_disk::SimDisk;
 use chronik_storage::disk::DiskErrorKind;
-use chronik_storage::request::DiskOp;
+use chronik_storage::request::{DiskDone, DiskOp};
 
 use super::HostEvent;
 use super::doors::Read;
@@ -215,6 +215,30 @@ impl Node {
         }
     }
 
+    /// Keeps [`Stage::fileless`] up to date.
+    fn note_fileless(
+        &self,
+        stage: &mut Stage,
+        moment: &Moment,
+        shard: u16,
+        (op, done): (&DiskOp, &DiskDone),
+    ) {
+        let key = (moment.broker, op.log_id());
+        let failure = done.result.as_ref().err().map(|error| error.kind);
+        if let DiskOp::Write { buffers, .. } = op
+            && buffers.is_empty()
+            && failure == Some(DiskErrorKind::Full)
+        {
+            let store = self.shards[usize::from(shard)].store();
+            let mut logs = store.slots().filter_map(|slot| store.log(slot));
+            let log = logs.find(|log| log.log_id == key.1);
+            stage.fileless.extend(log.map(|log| (key, log.partition)));
+        } else if failure.is_none() && matches!(op, DiskOp::Write { .. } | DiskOp::RemoveLog { .. })
+        {
+            stage.fileless.remove(&key);
+        }
+    }
+
     /// Carries out an operation of a log.
     pub(super) fn disk_operation(
         &mut self,
@@ -236,6 +260,7 @@ impl Node {
         ));
         count(stage, &request.op);
         hash(&mut stage.trace, &request.op);
+        self.note_fileless(stage, moment, shard, (&request.op, &done));
         let harmless = |kind| matches!(kind, DiskErrorKind::NotFound);
         if done
             .result

@@ -1,7 +1,7 @@
 //! How a broker's processes begin and end.
 
 use chronik_model::rng::Rng;
-use chronik_model::{Level, Mono};
+use chronik_model::{Level, Mono, TopicPartition};
 use chronik_node::{Shard, Started};
 use chronik_sim_disk::Crash;
 use chronik_storage::recovery::RecoveryReport;
@@ -102,6 +102,20 @@ impl Host {
         }
     }
 
+    /// Other replicas and the bucket know where a log ends. Without them only its files do.
+    fn tell_forgotten_end(&self, stage: &mut Stage, shards: &[Shard]) {
+        let is_known = |partition: &TopicPartition| {
+            let mut logs = shards.iter().flat_map(Shard::unclaimed);
+            self.setup.brokers > 1
+                || (stage.bucket.as_ref()).is_some_and(|it| it.has_objects(*partition))
+                || logs.any(|log| log.partition == *partition && log.log_end.0 > 0)
+        };
+        if let Some(partition) = stage.fileless.values().copied().find(|it| !is_known(it)) {
+            stage.excuses.grant(Excuse::ForgottenEnd, true);
+            stage.happened(Happening::EndForgotten(partition.into()));
+        }
+    }
+
     fn live(&mut self, stage: &mut Stage, (started, level): (Started, Level)) {
         self.count_recovery(stage, &started.report);
         for line in &started.report.warnings {
@@ -111,6 +125,7 @@ impl Host {
         if started.report.rebuilt && damaged {
             stage.happened(Happening::Rebuilt);
             self.tell_forgotten_producers(stage, &started.shards);
+            self.tell_forgotten_end(stage, &started.shards);
         }
         self.tell_damage_in_active_segments(stage);
         let logs = started.shards.iter().flat_map(Shard::unclaimed);

@@ -60,6 +60,10 @@ pub(super) fn happening(names: &Names, happening: &Happening) -> String {
             "broker {} is elected without a committed entry that a rollback took; nothing more is promised",
             broker.0
         ),
+        Happening::EndForgotten(place) => format!(
+            "no file tells the end of {}; nothing more is promised",
+            names.place(*place)
+        ),
         Happening::Healed => "all is healed; what is left has to come to its end".to_owned(),
     }
 }

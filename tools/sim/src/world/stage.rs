@@ -1,8 +1,9 @@
 //! What everything in the world shares: the time, the schedule, the network, and who watches.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_model::Mono;
+use chronik_model::{LogId, Mono, TopicPartition};
 use chronik_node::ClusterView;
 
 use crate::actor::{ActorId, BrokerId};
@@ -30,6 +31,8 @@ pub struct Stage {
     pub(crate) violation: Option<Violation>,
     /// Whether the operator has asked for a raise of `chronik.version`.
     pub(crate) is_raise_asked: bool,
+    /// The logs whose disk was too full for their empty file, and that have written nothing since.
+    pub(crate) fileless: BTreeMap<(BrokerId, LogId), TopicPartition>,
 }
 
 impl Stage {
@@ -45,6 +48,7 @@ impl Stage {
             watch,
             violation: None,
             is_raise_asked: false,
+            fileless: BTreeMap::new(),
         }
     }
 
