@@ -51,9 +51,9 @@ def full(request: Request, serve: Serve) -> Answer:
     return error(507, "XMinioStorageFull") if request.operation == "PUT" else serve(request)
 
 
-def flipped(content: bytes) -> bytes:
-    """With another last bit."""
-    return content[:-1] + bytes(byte ^ 1 for byte in content[-1:])
+def flipped(content: bytes, bit: int = 0) -> bytes:
+    """With one other bit in the last byte."""
+    return content[:-1] + bytes(byte ^ (1 << bit) for byte in content[-1:])
 
 
 class FakeS3(http.server.ThreadingHTTPServer):

@@ -95,7 +95,8 @@ def changed(change) -> Fault:
 
 
 OF_READS: dict[str, Fault] = {
-    "flips a bit": changed(flipped),
+    # Not the bit that a write flips, or the two faults could undo each other.
+    "flips a bit": changed(lambda body: flipped(body, bit=1)),
     "cuts the body": changed(lambda body: body[: len(body) // 2]),
     "sends more": changed(lambda body: body + body),
     "has lost it": lambda _request, _serve: error(404, "NoSuchKey"),
