@@ -273,10 +273,10 @@ def test_a_drain_moves_what_the_disk_has_and_no_more(cluster: Cluster, tmp_path)
 def test_the_status_tells_of_an_outage_and_of_the_time_that_is_left(started, store):
     broker = started(URL)
     status = evicted(broker, 4_000)
-    node = watch(
-        "the node's figures", lambda: node_of(broker), lambda it: it["waiting_bytes"] == 0 and it["bucket_bytes"]
-    )
-    assert (node["bucket_bytes"], node["full_in_ms"], node["failure"]) == (status["bucket_bytes"], None, None)
+    # A node renews its figures only now and then.
+    is_new = lambda it: (it["waiting_bytes"], it["bucket_bytes"]) == (0, status["bucket_bytes"])
+    node = watch("the node's figures", lambda: node_of(broker), is_new)
+    assert (node["full_in_ms"], node["failure"]) == (None, None)
     assert node["requests"]["puts"] > 0
 
     store.fault = away
