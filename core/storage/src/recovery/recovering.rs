@@ -16,7 +16,7 @@ use super::plan::{Change, LogPlan, Remains};
 use super::scan::{Scan, position_of, segment_files, walk_headers};
 use super::transactions::reread;
 use crate::checkpoint::LogCheckpoint;
-use crate::disk::{Disk, DiskError, Steady, Unsynced};
+use crate::disk::{Disk, DiskError, DiskErrorKind, Steady, Unsynced};
 use crate::journal::Replacement;
 use crate::log::placement::NewBatch;
 use crate::log::segment::{Checked, IndexState};
@@ -402,7 +402,9 @@ impl Recovering {
     ) -> Result<(), DiskError> {
         let log = &mut self.log;
         let mut changed = false;
+        let mut missing = log.unwritten_file().filter(|_| log.log_end > Offset(0));
         for (id, size) in segment_files(disk, &log.directory)? {
+            missing.take_if(|file| file.segment == id);
             let file = log.file_of(id);
             let Some(segment) = log.segment(id) else {
                 disk.remove(&file.index_path(IndexKind::Aborted))?;
@@ -417,6 +419,17 @@ impl Recovering {
                 // An old end that came back after the next crash could pass for a new one.
                 unsynced.files.push(file.log_path());
                 changed = true;
+            }
+        }
+        // If the checkpoints are lost, the name of this empty file tells the log end. A full disk must not stop the start.
+        if let Some(path) = missing.map(|file| file.log_path()) {
+            match disk.write(&path, 0, &[]) {
+                Err(error) if error.kind == DiskErrorKind::Full => {}
+                written => {
+                    written?;
+                    unsynced.files.push(path);
+                    changed = true;
+                }
             }
         }
         if changed {

@@ -139,6 +139,7 @@ impl LogStore {
             | Pending::Compact { .. }
             | Pending::Return { .. }
             | Pending::Superseded
+            | Pending::Name { .. }
             | Pending::SyncName
             | Pending::Chore) => {
                 self.chore_done(chore, result);
@@ -213,6 +214,11 @@ impl LogStore {
                 self.return_step_done(log_id, number, result.map(drop));
             }
             Pending::Superseded => self.removals.end_replaced(),
+            Pending::Name { log_id } => {
+                if result.is_err_and(|error| error.kind == DiskErrorKind::Full) {
+                    self.space.name_failed(log_id);
+                }
+            }
             // Records may have come to the file meanwhile, and those that a failed sync was to write are lost. A file
             // that is not there had no space.
             Pending::SyncName => {
@@ -339,6 +345,11 @@ impl LogStore {
     pub fn retry_writes(&mut self) {
         if !self.space.take_retry() {
             return;
+        }
+        for log_id in self.space.take_fileless() {
+            if let Some(slot) = self.slot_of(log_id).filter(|_| self.offline.is_none()) {
+                self.keep_a_file(slot);
+            }
         }
         let slots: Vec<LogSlot> = self.slots().collect();
         for slot in slots {

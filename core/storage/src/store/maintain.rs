@@ -246,13 +246,14 @@ impl LogStore {
         let Some(file) = self.held(slot).unwritten_file() else {
             return;
         };
+        let log_id = file.log_id;
         let create = DiskOp::Write {
             file: file.clone(),
             position: 0,
             buffers: Vec::new(),
             urgent: false,
         };
-        self.request(create, Pending::Chore);
+        self.request(create, Pending::Name { log_id });
         self.request(DiskOp::Sync { file }, Pending::SyncName);
     }
 

@@ -88,7 +88,9 @@ pub(super) enum Pending {
     Return { log_id: LogId, number: u64 },
     /// Removes a segment that compaction has replaced.
     Superseded,
-    /// Syncs a file without records, whose name tells where its log ends.
+    /// Creates a file without records, whose name tells where its log ends.
+    Name { log_id: LogId },
+    /// Syncs that file.
     SyncName,
     /// Nobody waits for it.
     Chore,
@@ -140,6 +142,7 @@ impl Pending {
             | Self::Compact { .. }
             | Self::Return { .. }
             | Self::Superseded
+            | Self::Name { .. }
             | Self::SyncName
             | Self::Chore => return,
         };

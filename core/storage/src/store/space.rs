@@ -3,6 +3,10 @@
 //! **Invariants:** the promised bytes are the unwritten bytes of all logs. A write that found no space is reported to
 //! the store's owner, and retried when the owner asks.
 
+use std::collections::BTreeSet;
+
+use chronik_model::LogId;
+
 /// What one store knows of the room on its disk.
 #[derive(Debug, Default)]
 pub(super) struct Space {
@@ -16,6 +20,8 @@ pub(super) struct Space {
     is_unreported: bool,
     /// The last such write has not been retried.
     wants_retry: bool,
+    /// The logs without records whose empty file found no space.
+    fileless: BTreeSet<LogId>,
 }
 
 impl Space {
@@ -35,6 +41,16 @@ impl Space {
     /// A segment write found no space.
     pub(super) const fn write_failed(&mut self) {
         (self.is_exhausted, self.is_unreported, self.wants_retry) = (true, true, true);
+    }
+
+    /// The empty file that names the end of a log found no space.
+    pub(super) fn name_failed(&mut self, log_id: LogId) {
+        self.fileless.insert(log_id);
+        self.write_failed();
+    }
+
+    pub(super) fn take_fileless(&mut self) -> BTreeSet<LogId> {
+        std::mem::take(&mut self.fileless)
     }
 
     /// A write has succeeded, or none is left to retry.

@@ -172,6 +172,38 @@ fn j9_without_space_for_that_file_the_directory_stays() {
     assert_eq!(story.shell.store.offline(), None);
 }
 
+#[test]
+fn j9_that_file_is_created_when_there_is_space_again() {
+    let mut story = emptied();
+    story.shell.disk.faults().writes = Some(DiskErrorKind::Full);
+    story.drain();
+    story.shell.disk.faults().writes = None;
+    story.shell.store.retry_writes();
+    let requests = story.shell.store.take_requests();
+    let operations = Vec::from_iter(requests.iter().map(|it| &it.op));
+    let [DiskOp::Write { file, .. }, DiskOp::Sync { .. }] = operations[..] else {
+        panic!("{operations:?}");
+    };
+    assert_eq!(file.segment.base_offset, Offset(1));
+}
+
+#[test]
+fn j9_a_start_creates_that_file_if_it_is_missing() {
+    let mut story = emptied();
+    story.shell.disk.faults().writes = Some(DiskErrorKind::Full);
+    story.drain();
+    story.shell.disk.faults().writes = None;
+    story.shell.stop().unwrap();
+    story.model.note(&mut story.shell);
+    story.crash(Crash::Kill);
+    story.crash(Crash::Power);
+    let slot = story.shell.store.slots().next().unwrap();
+    let directory = story.shell.store.log(slot).unwrap().directory.clone();
+    let files = story.shell.disk.list(&directory).unwrap();
+    let names = Vec::from_iter(files.iter().map(|it| it.name.as_str()));
+    assert_eq!(names, ["00000000000000000001.log"]);
+}
+
 /// Applies retention at a time when every record is old.
 fn retain_late(story: &mut Story, id: u64) {
     let slot = story.shell.slot_of(id).unwrap();
