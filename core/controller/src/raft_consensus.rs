@@ -493,16 +493,13 @@ fn recover(
     recovered: Recovered,
 ) -> Result<RaftStorage, RecoveryError> {
     let snapshot = recovered.snapshot.unwrap_or(empty_snapshot());
-    let stored = match recovered.hard_state {
-        Some(stored) => stored,
-        // The entries of a lone voter show all that it ever promised. One of several voters does not guess: it may have
-        // voted in a later term.
-        None if alone => HardState {
-            term: (recovered.entries.back()).map_or(snapshot.term, |last| last.term),
-            ..HardState::default()
-        },
-        None => HardState::default(),
-    };
+    let mut stored = recovered.hard_state.unwrap_or_default();
+    // Without checkpoints the journal may have no hard state, or an old one. The entries of a lone voter show all that
+    // it ever promised. One of several voters does not guess: it may have voted in a later term.
+    let newest = (recovered.entries.back()).map_or(snapshot.term, |last| last.term);
+    if alone && stored.term < newest {
+        (stored.term, stored.vote) = (newest, None);
+    }
     let mut last = (snapshot.index, snapshot.term);
     let mut entries = VecDeque::new();
     for entry in recovered

@@ -128,6 +128,20 @@ fn only_a_lone_voter_goes_on_without_its_hard_state() {
 }
 
 #[test]
+fn a_lone_voter_goes_on_with_the_hard_state_of_an_earlier_life() {
+    let first = Node::with_brokers(config(3), 3);
+    let old = first.disk.hard_state;
+    let mut second = Node::open(config(3), first.disk).unwrap();
+    second.flush();
+    second.ask(create(vec![topic("a", 1, 1)]));
+    assert_ne!(second.disk.hard_state.unwrap().term, old.unwrap().term);
+    second.disk.hard_state = old;
+    let mut third = Node::open(config(3), second.disk.clone()).unwrap();
+    third.flush();
+    assert_eq!(third.describe(), second.describe());
+}
+
+#[test]
 fn damage_is_refused() {
     let check = |damage: fn(&mut Disk), expected: &str| {
         let mut disk = busy(SnapshotPolicy {
@@ -149,8 +163,8 @@ fn damage_is_refused() {
         "the metadata log ends at 50, but was committed up to",
     );
     check(
-        |disk| disk.entries[1].term = 9,
-        "entry 52 of the metadata log has the impossible term 9",
+        |disk| disk.entries[0].term = 9,
+        "entry 51 of the metadata log has the impossible term 9",
     );
     check(
         |disk| disk.entries[1].data = vec![9].into(),
