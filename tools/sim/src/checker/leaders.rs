@@ -137,7 +137,9 @@ impl Leaders {
 
     /// Whether some batches were deleted before the source could copy them.
     pub(super) fn has_missed_batches(&self, place: Place, asked: Mono) -> bool {
-        self.sources(asked)
+        // A broker that is alone has no terms, and is the source of every answer.
+        let alone = (!self.terms.contains_key(&place)).then_some(BrokerId(0));
+        (self.sources(asked).chain(alone))
             .any(|source| self.latecomers.contains_key(&(place, source)))
     }
 
