@@ -35,6 +35,8 @@ pytestmark = pytest.mark.chronik_only
 
 # More than a root holds.
 OBJECTS = int(os.environ.get("CHRONIK_OBJECTS", "300"))
+# How long a GET of the slow store takes.
+GET_S = float(os.environ.get("CHRONIK_GET_SECONDS", "0.3"))
 # Fifteen rounds of each partition.
 QUIET_S = 3.0
 
@@ -70,7 +72,7 @@ def test_idle_nodes_make_no_request(cluster: Cluster, store: FakeS3):
 
 @pytest.mark.parametrize(("partitions", "bytes_each"), [(1_000, 20_000), (16, 3_000_000)])
 def test_more_readers_than_the_cache_holds_all_advance(started, store: FakeS3, partitions, bytes_each, record_property):
-    """A GET takes three times as long as a Fetch waits."""
+    """A GET takes at least three times as long as a Fetch waits."""
     small = {"chronik.remote.memory.bytes": str(8 << 20), "remote.fetch.max.wait.ms": "100"}
     broker = started(URL, small | {"remote.log.manager.task.interval.ms": "2000"})
     create_topic(broker.bootstrap, "orders", partitions, {"segment.bytes": str(1 << 20)})
@@ -80,7 +82,7 @@ def test_more_readers_than_the_cache_holds_all_advance(started, store: FakeS3, p
     wait_until("the uploads", 3 * PATIENCE_S, lambda: store.size("/log/") >= flow.acked_bytes or time.sleep(0.5))
     wait_uploaded(broker.bootstrap, "orders")
     wait_quiet(store)
-    loaded, slow = [], store.slow(0.3)
+    loaded, slow = [], store.slow(GET_S)
 
     def counted(request: Request, serve: Serve) -> Answer:
         answer = slow(request, serve)

@@ -3,6 +3,7 @@
 mod compactor;
 mod decisions;
 mod formats;
+mod history;
 mod log;
 mod reading;
 mod scenes;

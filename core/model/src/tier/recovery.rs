@@ -38,7 +38,7 @@ pub struct CatalogPartitions {
 pub enum Recovery {
     /// Stops uploads, evictions and deletions. The other steps are for a stopped cluster.
     Begin,
-    /// Takes the records of a catalog: settings, ACLs, quotas, and the producer ids that were given out.
+    /// Takes the records of a catalog: settings, ACLs and quotas.
     Records(Vec<Bytes>),
     /// Creates a topic with its id and heads, or gives them to the topic that has this id, with the settings if it is tiered.
     /// Its leader epochs rise above those of the catalog. The caller has made sure that each log continues its head.
