@@ -8,11 +8,13 @@ use chronik_messages::{Client, ConnectionId, Pieces};
 use chronik_model::{Mono, mutant};
 
 use super::departed::Departed;
+use super::fetch::share::Lent;
 use super::fetch::{FetchSlot, FollowerSession};
 use super::logins::Gate;
 use super::quotas::Meter;
 use super::refusals::Refusals;
 use super::slots::Slot;
+use super::telemetry::Reporter;
 
 /// A connection of which so much is answered, and can not be told yet, hands in no more requests.
 const MAX_READY_BYTES: usize = 64 << 10;
@@ -52,8 +54,12 @@ pub(crate) struct Connection {
     pub(super) follower: Option<Box<FollowerSession>>,
     /// A shard that has read from the bucket for it. It tells the remote machine when the connection ends.
     pub(super) bucket_shard: Option<chronik_messages::ShardId>,
+    /// Set once it has sent a ShareFetch or a ShareAcknowledge.
+    pub(super) lent: Option<Box<Lent>>,
     /// Set once there were quotas while it asked.
     pub(super) meter: Option<Box<Meter>>,
+    /// Set once the client has named its software, or has asked about its metrics.
+    pub(super) reporter: Option<Box<Reporter>>,
     slots: VecDeque<Slot>,
     /// Bytes of replies that wait for those before them.
     ready_bytes: usize,
@@ -83,7 +89,9 @@ impl Connection {
             refusals: None,
             follower: None,
             bucket_shard: None,
+            lent: None,
             meter: None,
+            reporter: None,
             slots: VecDeque::new(),
             ready_bytes: 0,
             overtaken: 0,
@@ -179,10 +187,11 @@ impl Connection {
         Some(pieces)
     }
 
-    /// The request whose turn it is, if that is a fetch which has not begun.
+    /// The request whose turn it is, if that is a fetch which may not have begun.
     pub(super) fn fetch_to_begin(&self) -> Option<u64> {
         match self.slots.front()? {
             Slot::Fetch(fetch) if fetch.deadline().is_none() => Some(self.first),
+            Slot::Share => Some(self.first),
             Slot::Fetch(_)
             | Slot::Ready(_)
             | Slot::Busy
@@ -228,6 +237,7 @@ impl Connection {
             | Slot::Sent
             | Slot::Forwarded
             | Slot::Fetch(_)
+            | Slot::Share
             | Slot::Partitions(_)
             | Slot::Controller(_)
             | Slot::ProducerId(_) => None,
@@ -240,6 +250,7 @@ impl Connection {
         numbered.filter_map(|(request, slot)| match slot {
             Slot::Fetch(fetch) => Some((request, fetch.deadline()?, &**fetch)),
             Slot::Ready(_)
+            | Slot::Share
             | Slot::Busy
             | Slot::Sent
             | Slot::Forwarded

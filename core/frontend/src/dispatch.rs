@@ -99,6 +99,7 @@ impl Frontend {
         let handled = match row.way {
             Way::Produce => self.produce(now, id, frame, &request, out)?,
             Way::Fetch => self.fetch(now, id, &request),
+            Way::Share => self.share(now, id, &request, out),
             Way::Handler(handler) => {
                 let call = self.note_call(id, &header);
                 let (view, client) = (Arc::clone(&self.view), self.client(id));
@@ -185,6 +186,13 @@ impl Frontend {
                 out.push(FrontendOutput::Loggers(changes));
                 self.start(now, id, *then, out);
             }
+            Outcome::Telemetry(answer) => {
+                if let Some(reply) = self.desk(now, id).map(answer)
+                    && let Some(ticket) = self.push(id, Slot::Busy)
+                {
+                    self.fill(ticket, reply.map(Pieces::One), out);
+                }
+            }
             Outcome::Random(then) => {
                 let random = self.logins.random();
                 self.start(now, id, then(random), out);
@@ -230,7 +238,13 @@ impl Frontend {
                 let requests = requests.into_iter().map(with_rights).collect();
                 self.start_partitions(now, id, requests, finish, out);
             }
+            Outcome::GroupThen(partition, request, then) => {
+                self.start_group_then(id, (partition, request), then, out);
+            }
             Outcome::Transactions(requests, finish) => {
+                self.start_partitions(now, id, requests, finish, out);
+            }
+            Outcome::ShareState(requests, finish) => {
                 self.start_partitions(now, id, requests, finish, out);
             }
             Outcome::ProducerId(finish) => {

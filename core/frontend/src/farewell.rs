@@ -52,6 +52,7 @@ impl Frontend {
             if let Some((request, ..)) = fetch {
                 self.fetch_expired(now, self.ticket(id, request), out);
             }
+            self.end_share_waits(now, id, None, out);
         }
     }
 

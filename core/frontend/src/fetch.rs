@@ -12,6 +12,7 @@
 mod bucket;
 mod follower;
 mod session;
+pub(crate) mod share;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -280,7 +281,7 @@ impl Frontend {
     pub(crate) fn begin_fetch(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
         let has_given = self.has_given_records(ticket.connection);
         let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
-            return;
+            return self.begin_share(now, ticket, out);
         };
         if slot.deadline.is_some() {
             // Its turn was noticed more than once in this step.

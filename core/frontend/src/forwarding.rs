@@ -201,6 +201,19 @@ impl Frontend {
         let ticket = self
             .push(id, Slot::Forwarded)
             .expect("a request has a connection");
+        self.forward_in(now, ticket, correlation_id, plan, out);
+    }
+
+    /// Sends the frames of a plan for a request that has its slot.
+    pub(super) fn forward_in(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        correlation_id: i32,
+        plan: Plan,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let id = ticket.connection;
         let (asked, answer) = (plan.asks.len(), Some((correlation_id, Some(ticket))));
         let asks = plan.asks.into_iter();
         let awaited: Vec<NodeId> = asks

@@ -24,6 +24,7 @@ mod quotas;
 mod refusals;
 mod slots;
 mod suspects;
+mod telemetry;
 mod timers;
 
 use std::collections::VecDeque;
@@ -45,6 +46,7 @@ use api::addresses::Addresses;
 use connection::Connection;
 use farewell::Farewell;
 use fetch::FetchSessions;
+use fetch::share::ShareRequests;
 use forwarding::Forwarding;
 pub use forwarding::{TunnelOrder, tunnel_listener};
 pub use io::{CloseReason, FrontendOutput, Notice, Observation};
@@ -60,6 +62,8 @@ pub use quotas::SharedLedger;
 use quotas::Throttles;
 pub(crate) use slots::Slot;
 use suspects::Suspects;
+pub use telemetry::SharedClients;
+use telemetry::Telemetry;
 use timers::Timers;
 
 /// The name of the listener through which followers fetch.
@@ -94,8 +98,10 @@ pub struct Frontend {
     suspects: Option<Suspects>,
     farewell: Option<Farewell>,
     sessions: FetchSessions,
+    shares: ShareRequests,
     forwarding: Forwarding,
     throttles: Throttles,
+    telemetry: Telemetry,
     logins: Logins,
     scratch: Decompressor,
     /// Controller answers that hold in a later view than this frontend's.
@@ -135,6 +141,7 @@ impl Frontend {
         Self {
             config,
             throttles: Throttles::new(&view),
+            telemetry: Telemetry::default(),
             view,
             served: api::served_versions(),
             connections: Vec::new(),
@@ -143,6 +150,7 @@ impl Frontend {
             suspects: None,
             farewell: None,
             sessions,
+            shares: ShareRequests::default(),
             forwarding: Forwarding::default(),
             logins: Logins::none(seed),
             scratch: Decompressor::default(),
@@ -337,6 +345,10 @@ impl Frontend {
         };
         self.forwarding.leave(id, out);
         self.throttles.leave(&connection);
+        if connection.lent.is_some() {
+            self.leave_shares(id, out);
+        }
+        self.telemetry.leave(&connection);
         if let Some((at, request)) = connection.produce_timer {
             self.timers.disarm(at, self.ticket(id, request));
         }
@@ -459,6 +471,10 @@ impl Frontend {
             ShardReply::Unanswered { ticket, error } => self.unanswered(ticket, error, out),
             ShardReply::Fetched { ticket, parts } => self.fetched(now, ticket, parts, out),
             ShardReply::Fed { ticket, parts } => self.fed(now, ticket, parts, out),
+            ShardReply::Share { ticket, reply } => self.share_reply(now, ticket, *reply, out),
+            ShardReply::ShareSession { ticket, reply } => {
+                self.session_reply(now, ticket, *reply, out);
+            }
             ShardReply::FetchReady(ticket) => self.fetch_ready(now, ticket, out),
             ShardReply::Partition { ticket, answer } if self.schemas.awaits(ticket) => {
                 self.schemas_answered(now, ticket, answer, out);

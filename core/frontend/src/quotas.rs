@@ -220,7 +220,24 @@ impl Frontend {
         may_leave
     }
 
-    /// Counts a reply that other nodes have made, if it is to a Fetch. An account in debt gets one without partitions
+    /// Whether the connection has fetched more than its quota allows.
+    pub(super) fn is_in_debt(&mut self, now: Now, id: ConnectionId) -> bool {
+        let is_late = |tally: &mut Tally<'_>| !tally.delay(0.0).is_zero();
+        self.throttles.is_on && self.tally(now, id, Key::ConsumerByteRate, is_late) == Some(true)
+    }
+
+    /// Counts the batches of a ShareFetch. They are locked for the member, so they leave in any case.
+    #[cold]
+    pub(super) fn count_lent(&mut self, now: Now, ticket: Ticket, version: i16, bytes: usize) {
+        let delay = self.tally(now, ticket.connection, Key::ConsumerByteRate, |tally| {
+            tally.add(bytes as f64);
+            tally.impose(0.0)
+        });
+        let api = (ApiKey::ShareFetch, version);
+        self.throttle(now, ticket, api, delay.unwrap_or_default());
+    }
+
+    /// Counts a reply that other nodes have made, if it has records. An account in debt gets a Fetch without partitions
     /// instead, as from Kafka.
     #[cold]
     pub(super) fn count_forwarded(
@@ -231,7 +248,10 @@ impl Frontend {
         reply: &mut Bytes,
     ) {
         let meter = self.meter(ticket.connection);
-        if let Some((ApiKey::Fetch, version)) = meter.and_then(|it| it.api_of(ticket.request))
+        let api = meter.and_then(|it| it.api_of(ticket.request));
+        if let Some((ApiKey::ShareFetch, version)) = api {
+            self.count_lent(now, ticket, version, reply.len());
+        } else if let Some((ApiKey::Fetch, version)) = api
             && !self.count_fetched(now, ticket, version, reply.len())
         {
             *reply = super::fetch::empty_reply(correlation_id, version);

@@ -44,6 +44,8 @@ impl Frontend {
         while let Some(ticket) = self.timers.pop_due(now.mono) {
             if matches!(self.slot(ticket), Some(Slot::Fetch(_))) {
                 self.fetch_expired(now, ticket, out);
+            } else if matches!(self.slot(ticket), Some(Slot::Share)) {
+                self.share_expired(now, ticket, out);
             } else {
                 self.time_produces(now, ticket.connection, out);
             }

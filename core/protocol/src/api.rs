@@ -32,7 +32,20 @@ use crate::messages::{
     UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
     UpdateFeaturesResponse,
 };
+use crate::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsResponse, GetTelemetrySubscriptionsRequest,
+    GetTelemetrySubscriptionsResponse, ListConfigResourcesRequest, ListConfigResourcesResponse,
+    PushTelemetryRequest, PushTelemetryResponse, ReadShareGroupStateRequest,
+    ReadShareGroupStateResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+};
 use crate::own::{OwnRequest, OwnResponse};
+use crate::share::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+    ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse, ShareAcknowledgeRequest,
+    ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
+};
 
 /// A request together with its answer.
 pub trait Api: Encodable + HeaderVersion {
@@ -137,6 +150,18 @@ apis! {
     DescribeLogDirsRequest => DescribeLogDirsResponse, reads DescribeLogDirs 1..=4;
     DescribeConfigsRequest => DescribeConfigsResponse, reads DescribeConfigs 1..=4;
     IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse, changes IncrementalAlterConfigs 0..=1;
+    ListConfigResourcesRequest => ListConfigResourcesResponse, reads ListConfigResources 1..=1;
+    GetTelemetrySubscriptionsRequest => GetTelemetrySubscriptionsResponse, reads GetTelemetrySubscriptions 0..=0;
+    PushTelemetryRequest => PushTelemetryResponse, changes PushTelemetry 0..=0;
+    ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse, reads ShareGroupHeartbeat 1..=1;
+    ShareGroupDescribeRequest => ShareGroupDescribeResponse, reads ShareGroupDescribe 1..=1;
+    ShareFetchRequest => ShareFetchResponse, changes ShareFetch 1..=2;
+    ShareAcknowledgeRequest => ShareAcknowledgeResponse, changes ShareAcknowledge 1..=2;
+    ReadShareGroupStateRequest => ReadShareGroupStateResponse, reads ReadShareGroupState 0..=0;
+    ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse, reads ReadShareGroupStateSummary 0..=1;
+    DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse, reads DescribeShareGroupOffsets 0..=1;
+    AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse, changes AlterShareGroupOffsets 0..=0;
+    DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, changes DeleteShareGroupOffsets 0..=0;
 }
 
 /// Chronik's own requests may all be repeated.

@@ -1,22 +1,26 @@
 //! The requests that a node sends to other nodes for transactions, and their answers.
 
 use bytes::Bytes;
-use chronik_model::{ErrorCode, ProducerEpoch, ProducerId};
+use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 
 use crate::markers::{self, AddressedMarker};
 use crate::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
+use crate::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::messages::{
-    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, StrBytes, WriteTxnMarkersResponse,
-    decode_response, encode_request,
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ListOffsetsRequest, ListOffsetsResponse,
+    StrBytes, WriteTxnMarkersResponse, decode_response, encode_request,
 };
 use crate::{ApiKey, RequestHeader};
 
 /// What nodes call themselves in these requests.
 const CLIENT_ID: &str = "transactions";
+/// What they call themselves in requests for the state of share groups.
+pub const SHARE_CLIENT_ID: &str = "shares";
 const MARKERS: (ApiKey, i16) = (ApiKey::WriteTxnMarkers, markers::PROTOCOL_VERSION);
 const QUESTIONS: (ApiKey, i16) = (ApiKey::AddPartitionsToTxn, 5);
+const ENDS: (ApiKey, i16) = (ApiKey::ListOffsets, 7);
 
 /// What a leader asks the coordinator of a transaction.
 #[derive(Debug)]
@@ -33,13 +37,17 @@ pub struct TxnQuestion<'a> {
     pub partitions: Vec<(&'a str, i32)>,
 }
 
-/// Whether a request looks like one of these.
+/// Whether a request looks like one of these, or like one for the state of share groups.
 #[inline]
 pub fn is_call(header: &RequestHeader<'_>) -> bool {
     let is = |(key, version): (ApiKey, i16)| {
         (header.api_key, header.api_version) == (key.code(), version)
     };
+    let about_state =
+        ApiKey::InitializeShareGroupState.code()..=ApiKey::ReadShareGroupStateSummary.code();
     (is(MARKERS) || is(QUESTIONS)) && header.client_id == Some(CLIENT_ID)
+        || (is(ENDS) || about_state.contains(&header.api_key))
+            && header.client_id == Some(SHARE_CLIENT_ID)
 }
 
 /// The whole frame of a WriteTxnMarkers.
@@ -93,6 +101,39 @@ pub fn question_results(frame: Option<&Bytes>, count: usize) -> Vec<ErrorCode> {
         partitions.map(|it| it.partition_error_code).collect()
     });
     all_or_none(codes, count)
+}
+
+/// The whole frame of a ListOffsets that asks for the high watermarks of these partitions.
+pub fn ends_frame<'a>(number: i32, partitions: impl Iterator<Item = (&'a str, i32)>) -> Bytes {
+    let topics = partitions.map(|(name, index)| {
+        let latest = ListOffsetsPartition::default().with_timestamp(-1);
+        ListOffsetsTopic::default()
+            .with_name(text(name).into())
+            .with_partitions(vec![latest.with_partition_index(index)])
+    });
+    let request = ListOffsetsRequest::default().with_replica_id((-1).into());
+    let header = RequestHeader {
+        client_id: Some(SHARE_CLIENT_ID),
+        ..header(ENDS, number)
+    };
+    let frame = encode_request(&header, &request.with_topics(topics.collect()));
+    frame.expect("the version has all of these fields")
+}
+
+/// The high watermark of each of `count` partitions. A leader that can not be reached is LEADER_NOT_AVAILABLE.
+pub fn end_results(frame: Option<&Bytes>, count: usize) -> Vec<Result<Offset, ErrorCode>> {
+    let read = |frame| decode_response(frame, ENDS.0.code(), ENDS.1).ok();
+    let ends = frame.and_then(read).map(|(_, response)| {
+        let response: ListOffsetsResponse = response;
+        let partitions = response.topics.into_iter().flat_map(|it| it.partitions);
+        let ends = partitions.map(|it| match ErrorCode::from_code(it.error_code) {
+            Some(ErrorCode::None) => Ok(Offset(it.offset)),
+            error => Err(error.unwrap_or(ErrorCode::UnknownServerError)),
+        });
+        ends.collect::<Vec<_>>()
+    });
+    let ends = ends.filter(|ends| ends.len() == count);
+    ends.unwrap_or_else(|| vec![Err(ErrorCode::LeaderNotAvailable); count])
 }
 
 /// An answer with another number of entries counts as none.

@@ -60,6 +60,11 @@ fn position(frame: &Bytes, key: ApiKey, version: i16) -> Option<usize> {
         | ApiKey::SaslHandshake
         | ApiKey::SaslAuthenticate
         | ApiKey::WriteTxnMarkers
+        | ApiKey::InitializeShareGroupState
+        | ApiKey::ReadShareGroupState
+        | ApiKey::WriteShareGroupState
+        | ApiKey::DeleteShareGroupState
+        | ApiKey::ReadShareGroupStateSummary
         | ApiKey::DescribeQuorum
         | ApiKey::Envelope => (0, None),
         _ => (0, (!key.is_own()).then_some(body)),

@@ -27,11 +27,12 @@ use super::offset_fetch::MANY_GROUPS;
 use super::support::{ReplyTo, decode, find_topic};
 use super::{Context, HandlerError, Outcome, Request, Way};
 use entries::{Entries, List, OffsetsById};
+pub(crate) use records::MAX_FETCH_BYTES;
 pub(super) use records::{fetch_leaders, produce_leaders};
 pub(crate) use ways::Ways;
 
 /// Time for an answer, beyond what its request asks to wait. A leader gives its own disk 30 s.
-const ANSWER_MS: i64 = 35_000;
+pub(crate) const ANSWER_MS: i64 = 35_000;
 /// A rebalance lasts as long as its slowest member may take, which only the coordinator knows.
 const REBALANCE_MS: i64 = 3_600_000;
 const PREFIX_BYTES: usize = 4;
@@ -140,6 +141,13 @@ pub(super) fn named_node(incoming: Incoming<'_>) -> Planned {
         None => reply.encode(&DescribeConfigsResponse::default()),
     };
     incoming.plan(named.into_iter().collect(), ANSWER_MS, Box::new(merge))
+}
+
+/// The node whose id is the first field of one of Chronik's own requests.
+pub(super) fn node_first(incoming: Incoming<'_>) -> Planned {
+    let named = NodeId(Reader::new(incoming.request.body, false).i32()?);
+    let is_live = incoming.context.view.image.live_epoch(named).is_some();
+    incoming.for_one(is_live.then_some(named), ANSWER_MS)
 }
 
 /// The leader of the schema registry's topic, for the steps of nodes.

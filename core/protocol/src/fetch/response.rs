@@ -273,6 +273,19 @@ pub enum FetchPiece {
 }
 
 impl FetchResponseFrame {
+    /// `cuts` has the position in `own` and the length of each gap.
+    pub(crate) fn around(own: Bytes, cuts: &[(usize, usize)]) -> Self {
+        let cut = |&(position, records_len): &(usize, usize)| Cut {
+            position,
+            records_len,
+        };
+        Self {
+            own,
+            cuts: cuts.iter().map(cut).collect(),
+            records_bytes: cuts.iter().map(|cut| cut.1).sum(),
+        }
+    }
+
     /// Bytes on the wire, with the prefix and the records.
     #[must_use]
     pub fn wire_bytes(&self) -> usize {

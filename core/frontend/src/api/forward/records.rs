@@ -26,7 +26,7 @@ use crate::api::{Context, HandlerError, Request};
 use crate::refuse_whole;
 
 /// Bytes of records that one Fetch asks of one node. The answers wait in this node's memory.
-const MAX_FETCH_BYTES: i32 = 1 << 20;
+pub(crate) const MAX_FETCH_BYTES: i32 = 1 << 20;
 
 /// The leader of each partition in a Produce.
 pub(in crate::api) fn produce_leaders(incoming: Incoming<'_>) -> Planned {

@@ -1,0 +1,226 @@
+//! What a shard lends is locked, so all of it has to be sent. A fetch therefore asks one shard after another for what is left
+//! of its limits, and asks none while its quota is used up. Any record ends its wait, whatever MinBytes says.
+
+use chronik_messages::{Acquire, AcquiredPart, ConnectionId, ShardId, ShareRequest, Ticket};
+use chronik_model::{Mono, Now, TopicPartition};
+
+use super::asked::Wants;
+use super::{Answer, Asked, Pending, Stage, to_shard};
+use crate::{Frontend, FrontendOutput};
+
+/// The shortest wait of a fetch whose member holds records.
+const HOLDING_WAIT_MS: i64 = 10;
+
+/// A fetch that goes round its shards.
+#[derive(Debug)]
+pub(super) struct Acquiring {
+    /// In the order in which they are asked.
+    sources: Vec<Source>,
+    pub(super) left: Wants,
+    pub(super) has_begun: bool,
+    /// A shard has yet to answer.
+    is_asking: bool,
+    has_records: bool,
+    has_error: bool,
+}
+
+#[derive(Debug)]
+struct Source {
+    shard: ShardId,
+    partitions: Vec<TopicPartition>,
+    /// It was not asked yet, or has news since.
+    is_due: bool,
+    /// It has the fetch in its line.
+    is_watching: bool,
+}
+
+/// What the members of a connection hold, as far as the connection has seen.
+///
+/// Clients send no acknowledgement while a fetch of theirs waits, and a fetch may be sent ahead. So the fetch of a member that
+/// holds records waits only as long as the member has had them. That costs a few empty replies.
+#[derive(Debug, Default)]
+pub(crate) struct Lent {
+    records: u64,
+    /// When it last got some.
+    at: Mono,
+}
+
+impl Lent {
+    pub(super) fn take_back(&mut self, asked: &Asked) {
+        let acks = asked.acks.values().flat_map(|acks| acks.as_slice());
+        for ack in acks.filter(|_| !asked.is_renewal) {
+            let count = ack.last.0.abs_diff(ack.first.0).saturating_add(1);
+            self.records = self.records.saturating_sub(count);
+        }
+    }
+
+    pub(super) fn add(&mut self, now: Now, records: u64, lock_ms: i32) {
+        if self.at.plus_ms(lock_ms.into()) <= now.mono {
+            self.records = 0;
+        }
+        (self.records, self.at) = (self.records + records, now.mono);
+    }
+
+    fn longest_wait_ms(&self, now: Now) -> i64 {
+        let held_ms = i64::try_from(now.mono.since(self.at).as_millis()).ok();
+        let held_ms = held_ms.filter(|_| self.records > 0);
+        held_ms.map_or(i64::MAX, |ms| ms.max(HOLDING_WAIT_MS))
+    }
+}
+
+impl Acquiring {
+    pub(super) fn new(partitions: Vec<TopicPartition>, shard_count: u16, left: Wants) -> Self {
+        let mut sources: Vec<Source> = Vec::new();
+        for partition in partitions {
+            let shard = ShardId::of(partition, shard_count);
+            match sources.iter_mut().find(|it| it.shard == shard) {
+                Some(source) => source.partitions.push(partition),
+                None => sources.push(Source {
+                    shard,
+                    partitions: vec![partition],
+                    is_due: true,
+                    is_watching: false,
+                }),
+            }
+        }
+        Self {
+            sources,
+            left,
+            has_begun: false,
+            is_asking: false,
+            has_records: false,
+            has_error: false,
+        }
+    }
+
+    /// Takes the answer of the shard with this number.
+    pub(super) fn take(&mut self, shard: u32, parts: Vec<AcquiredPart>, answer: &mut Answer) {
+        assert!(self.is_asking, "a shard answers once");
+        self.is_asking = false;
+        if !parts.is_empty() {
+            // A reply has one run of batches for each partition.
+            self.source(shard).is_due = false;
+        }
+        for part in parts {
+            self.has_records |= part.count > 0;
+            self.has_error |= !part.error.is_none();
+            self.left.max_records = self.left.max_records.saturating_sub(part.count);
+            self.left.max_bytes = self.left.max_bytes.saturating_sub(part.bytes);
+            answer.take(part);
+        }
+    }
+
+    /// The shard with this number has records. If it is not asked again, it wakes another fetch at the end of this one.
+    pub(super) fn wake(&mut self, shard: u32) {
+        if self.waits() {
+            self.source(shard).is_due = true;
+        }
+    }
+
+    /// No shard is asked any more.
+    pub(super) const fn stop(&mut self) {
+        self.left.max_records = 0;
+    }
+
+    const fn waits(&self) -> bool {
+        self.left.max_wait_ms > 0 && !self.has_records && !self.has_error
+    }
+
+    const fn is_full(&self) -> bool {
+        self.left.max_records == 0 || (self.has_records && self.left.max_bytes == 0)
+    }
+
+    fn source(&mut self, shard: u32) -> &mut Source {
+        let mut sources = self.sources.iter_mut();
+        let source = sources.find(|it| u32::from(it.shard.0) == shard);
+        source.expect("only shards that were asked answer")
+    }
+}
+
+impl Frontend {
+    pub(super) fn begin_acquiring(&mut self, now: Now, ticket: Ticket, pending: &mut Pending) {
+        let Stage::Acquiring(acquiring) = &mut pending.stage else {
+            return;
+        };
+        acquiring.has_begun = true;
+        let left = &mut acquiring.left;
+        left.max_bytes = left.max_bytes.min(self.most_bytes(ticket.connection));
+        let connection = self.connection(ticket.connection);
+        if let Some(lent) = connection.and_then(|it| it.lent.as_ref()) {
+            left.max_wait_ms = left.max_wait_ms.min(lent.longest_wait_ms(now));
+        }
+    }
+
+    /// Bytes of records that one reply may have.
+    pub(super) fn most_bytes(&mut self, id: ConnectionId) -> usize {
+        let allowance = self.fetch_allowance(id);
+        allowance.min(self.view.broker.network.fetch_max_bytes)
+    }
+
+    /// Asks the next shard, if the request is at that. Ends the stage if there is nothing to wait for.
+    pub(super) fn acquire(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        pending: &mut Pending,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let Stage::Acquiring(it) = &mut pending.stage else {
+            return;
+        };
+        if !it.has_begun || it.is_asking {
+            return;
+        }
+        let (watch, is_full) = (it.waits(), it.is_full());
+        let due = it.sources.iter_mut().find(|source| source.is_due);
+        if is_full || (due.is_none() && !watch) || self.is_in_debt(now, ticket.connection) {
+            return self.end_acquiring(ticket, pending, out);
+        }
+        let Some(source) = due else {
+            if pending.deadline.is_none() {
+                let deadline = now.mono.plus_ms(it.left.max_wait_ms);
+                self.arm(*pending.deadline.insert(deadline), ticket);
+            }
+            return;
+        };
+        source.is_due = false;
+        source.is_watching |= watch;
+        it.is_asking = true;
+        let acquire = Acquire {
+            ticket: ticket.of_part(source.shard.0.into()),
+            who: pending.asked.who.clone(),
+            partitions: source.partitions.clone(),
+            max_records: it.left.max_records,
+            is_record_limit: it.left.is_record_limit,
+            max_bytes: it.left.max_bytes,
+            at_least_one: !it.has_records,
+            watch,
+        };
+        out.push(to_shard(source.shard, ShareRequest::Acquire(acquire)));
+    }
+
+    /// Takes the fetch out of all lines. A shard that is still at work for a closed connection stops.
+    pub(super) fn end_acquiring(
+        &mut self,
+        ticket: Ticket,
+        pending: &mut Pending,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        if let Some(deadline) = pending.deadline.take() {
+            self.disarm(deadline, ticket);
+        }
+        let Stage::Acquiring(it) = std::mem::replace(&mut pending.stage, Stage::Done) else {
+            return;
+        };
+        let told = it
+            .sources
+            .iter()
+            .filter(|source| source.is_watching || it.is_asking);
+        for shard in told.map(|source| source.shard) {
+            out.push(to_shard(
+                shard,
+                ShareRequest::Cancel(ticket.of_part(shard.0.into())),
+            ));
+        }
+    }
+}

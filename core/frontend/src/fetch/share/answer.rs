@@ -1,0 +1,260 @@
+//! The reply to a request of either API.
+
+use std::collections::BTreeMap;
+
+use chronik_messages::{
+    AcquiredPart, Noted, NotedTraffic, Piece, Pieces, ShardId, ShardRequest, Ticket,
+};
+use chronik_model::{ErrorCode, Now, TopicId, TopicPartition};
+use chronik_protocol::fetch::FetchPiece;
+use chronik_protocol::messages::encode_response;
+use chronik_protocol::share::{
+    AcknowledgedPartition, AcknowledgedTopic, AcquiredRecords, FetchedPartition, FetchedTopic,
+    ShareAcknowledgeResponse, ShareEndpoint, ShareFetchResponse, ShareLeader,
+};
+use chronik_protocol::{ApiKey, NodeEndpoint};
+
+use super::Pending;
+use crate::api::addresses::Addresses;
+use crate::api::{HandlerError, Request};
+use crate::{Frontend, FrontendOutput, Observation};
+
+/// A reply that is being gathered.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) api_key: ApiKey,
+    pub(super) version: i16,
+    pub(super) correlation_id: i32,
+    error: ErrorCode,
+    message: Option<&'static str>,
+    /// `share.record.lock.duration.ms` of the group.
+    pub(super) lock_ms: i32,
+    entries: BTreeMap<TopicPartition, Entry>,
+}
+
+/// One partition of a reply.
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) error: ErrorCode,
+    pub(super) acknowledge_error: ErrorCode,
+    pub(super) records: Vec<Piece>,
+    pub(super) acquired: Vec<AcquiredRecords>,
+}
+
+impl Entry {
+    fn bytes(&self) -> usize {
+        self.records.iter().map(Piece::len).sum()
+    }
+
+    /// The error that sends the client to another leader.
+    fn moved(&self) -> Option<ErrorCode> {
+        let moves = [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch];
+        let mut errors = [self.error, self.acknowledge_error].into_iter();
+        errors.find(|error| moves.contains(error))
+    }
+}
+
+impl Answer {
+    pub(super) const fn new(request: &Request<'_>) -> Self {
+        Self {
+            api_key: request.api_key,
+            version: request.version,
+            correlation_id: request.correlation_id,
+            error: ErrorCode::None,
+            message: None,
+            lock_ms: 0,
+            entries: BTreeMap::new(),
+        }
+    }
+
+    /// The reply has nothing but this error.
+    pub(super) fn refuse(&mut self, error: ErrorCode, message: Option<&'static str>) {
+        (self.error, self.message, self.lock_ms) = (error, message, 0);
+        self.entries.clear();
+    }
+
+    /// Puts a partition into the reply.
+    pub(super) fn entry(&mut self, partition: TopicPartition) -> &mut Entry {
+        self.entries.entry(partition).or_insert_with(|| Entry {
+            error: ErrorCode::None,
+            acknowledge_error: ErrorCode::None,
+            records: Vec::new(),
+            acquired: Vec::new(),
+        })
+    }
+
+    pub(super) fn take(&mut self, part: AcquiredPart) {
+        let entry = self.entry(part.partition);
+        assert!(entry.acquired.is_empty(), "a partition lends once");
+        let acquired = part.acquired.iter().map(|it| AcquiredRecords {
+            first_offset: it.first.0,
+            last_offset: it.last.0,
+            delivery_count: it.delivery_count,
+        });
+        (entry.error, entry.records) = (part.error, part.records);
+        entry.acquired = acquired.collect();
+    }
+
+    /// The whole frame. Without `addresses` it names no leaders.
+    pub(super) fn encode(self, addresses: Option<Addresses<'_>>) -> Result<Pieces, HandlerError> {
+        let mut endpoints = Vec::new();
+        let mut topics: Vec<(TopicId, Vec<FetchedPartition>)> = Vec::new();
+        let mut records = Vec::with_capacity(self.entries.len());
+        for (partition, entry) in self.entries {
+            let fetched = FetchedPartition {
+                partition_index: partition.partition.0,
+                error_code: entry.error.code(),
+                acknowledge_error_code: entry.acknowledge_error.code(),
+                current_leader: leader(addresses, partition, &entry, &mut endpoints),
+                ..FetchedPartition::default()
+            };
+            records.push((entry.bytes(), entry.records));
+            let fetched = FetchedPartition {
+                acquired_records: entry.acquired,
+                ..fetched
+            };
+            match topics.last_mut() {
+                Some((id, partitions)) if *id == partition.topic_id => partitions.push(fetched),
+                Some(_) | None => topics.push((partition.topic_id, vec![fetched])),
+            }
+        }
+        let topics = topics
+            .into_iter()
+            .map(|(topic_id, partitions)| FetchedTopic {
+                topic_id,
+                partitions,
+            });
+        let response = ShareFetchResponse {
+            throttle_time_ms: 0,
+            error_code: self.error.code(),
+            error_message: self.message.map(str::to_owned),
+            acquisition_lock_timeout_ms: self.lock_ms,
+            responses: topics.collect(),
+            node_endpoints: endpoints.iter().map(endpoint).collect(),
+        };
+        let (version, correlation_id) = (self.version, self.correlation_id);
+        if self.api_key == ApiKey::ShareAcknowledge {
+            let frame = encode_response(1, correlation_id, version, &acknowledged(response))?;
+            return Ok(Pieces::One(frame));
+        }
+        let frame = response.frame(version, correlation_id, records.iter().map(|it| it.0))?;
+        let mut records = records.into_iter().filter(|it| it.0 > 0);
+        let mut pieces = Vec::new();
+        for piece in frame.pieces() {
+            match piece {
+                FetchPiece::Own(bytes) => pieces.push(Piece::Memory(bytes)),
+                FetchPiece::Records(_) => {
+                    pieces.extend(records.next().into_iter().flat_map(|it| it.1));
+                }
+            }
+        }
+        Ok(Pieces::Many(pieces))
+    }
+}
+
+impl Frontend {
+    /// Counts what is sent, and sends it.
+    pub(super) fn answer_share(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        mut pending: Pending,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        self.end_acquiring(ticket, &mut pending, out);
+        let (id, answer) = (ticket.connection, pending.answer);
+        if pending.asked.fetches {
+            self.count_share(now, ticket, &answer, out);
+        }
+        let entries = answer.entries.iter();
+        let refused = entries.filter(|it| it.1.moved() == Some(ErrorCode::NotLeaderOrFollower));
+        let refused: Vec<_> = refused.map(|it| *it.0).collect();
+        if !refused.is_empty() {
+            self.note_refusals(now, id, &refused);
+        }
+        let reply = self.with_context(now, id, None, |it| answer.encode(Some(it.addresses())));
+        self.fill(ticket, reply, out);
+        if pending.client_id.is_some() {
+            self.lower_barrier(now, id, out);
+        }
+    }
+
+    fn count_share(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        answer: &Answer,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let (mut bytes, mut records) = (0, 0);
+        for (&partition, entry) in answer.entries.iter().filter(|it| !it.1.acquired.is_empty()) {
+            bytes += entry.bytes();
+            let ranges = entry.acquired.iter();
+            records += ranges
+                .map(|it| it.last_offset.abs_diff(it.first_offset) + 1)
+                .sum::<u64>();
+            let what = NotedTraffic::Sent(entry.bytes() as u64);
+            let sent = ShardRequest::Count(vec![Noted { partition, what }]);
+            let shard = ShardId::of(partition, self.config.shard_count);
+            out.push(FrontendOutput::Shard(shard, sent));
+        }
+        if let Some(connection) = self.connection(ticket.connection).filter(|_| records > 0) {
+            let lent = connection.lent.get_or_insert_default();
+            lent.add(now, records, answer.lock_ms);
+        }
+        if self.throttles.is_on {
+            self.count_lent(now, ticket, answer.version, bytes);
+        }
+        self.observe(Observation::Fetched {
+            bytes: bytes as u64,
+            failed: answer.entries.values().any(|it| !it.error.is_none()),
+        });
+    }
+}
+
+fn leader<'a>(
+    addresses: Option<Addresses<'a>>,
+    partition: TopicPartition,
+    entry: &Entry,
+    endpoints: &mut Vec<NodeEndpoint<'a>>,
+) -> ShareLeader {
+    let Some(error) = entry.moved() else {
+        return ShareLeader::default();
+    };
+    let hint = addresses.and_then(|it| it.leader_hint(partition, error, endpoints));
+    ShareLeader {
+        leader_id: hint.map_or(-1, |it| it.leader_id.0),
+        leader_epoch: hint.map_or(-1, |it| it.leader_epoch.0),
+    }
+}
+
+fn endpoint(node: &NodeEndpoint<'_>) -> ShareEndpoint {
+    ShareEndpoint {
+        node_id: node.node_id.0,
+        host: node.host.to_owned(),
+        port: node.port,
+        rack: node.rack.map(str::to_owned),
+    }
+}
+
+/// The reply to a ShareAcknowledge is a part of that to a ShareFetch.
+fn acknowledged(response: ShareFetchResponse) -> ShareAcknowledgeResponse {
+    let partition = |it: FetchedPartition| AcknowledgedPartition {
+        partition_index: it.partition_index,
+        error_code: it.acknowledge_error_code,
+        error_message: None,
+        current_leader: it.current_leader,
+    };
+    let topics = response.responses.into_iter().map(|it| AcknowledgedTopic {
+        topic_id: it.topic_id,
+        partitions: it.partitions.into_iter().map(partition).collect(),
+    });
+    ShareAcknowledgeResponse {
+        throttle_time_ms: 0,
+        error_code: response.error_code,
+        error_message: response.error_message,
+        acquisition_lock_timeout_ms: response.acquisition_lock_timeout_ms,
+        responses: topics.collect(),
+        node_endpoints: response.node_endpoints,
+    }
+}

@@ -1,0 +1,231 @@
+//! Share requests on a forwarding listener. The member's session is here. Each leader gets a ShareFetch with [`FORWARDED_TAG`],
+//! which needs no epoch: the tunnels of two connections would not keep one in order.
+//!
+//! The leaders are asked at once, and each for a part of the limits, since nothing that they lend may be left out.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use chronik_messages::{Piece, ShareMember, Ticket};
+use chronik_model::{ErrorCode, NodeId, Now, TopicPartition};
+use chronik_protocol::messages::{decode_response, encode_request};
+use chronik_protocol::share::{
+    AcknowledgementBatch, CLOSING_EPOCH, FORWARDED_TAG, ForgottenTopic, OPENING_EPOCH,
+    ShareFetchRequest, ShareFetchResponse, SharePartition, ShareTopic,
+};
+use chronik_protocol::{ApiKey, RequestHeader};
+use chronik_share::partition::Acks;
+use chronik_share::session::Stepped;
+
+use super::asked::{Wants, partition};
+use super::{Answer, Asked, Pending};
+use crate::api::HandlerError;
+use crate::api::forward::{ANSWER_MS, Frames, MAX_FETCH_BYTES, Manner, Plan};
+use crate::{Frontend, FrontendOutput};
+
+const VERSION: i16 = 2;
+/// The longest wait of a fetch that wants fewer records than it has leaders. The next fetch asks those that it leaves out.
+const PARTIAL_WAIT_MS: i64 = 50;
+
+/// What one leader is asked.
+#[derive(Debug, Default)]
+struct Part {
+    fetched: Vec<TopicPartition>,
+    acks: BTreeMap<TopicPartition, Acks>,
+    max_records: u32,
+}
+
+impl Frontend {
+    /// Whether another node leads a partition that the request is about.
+    pub(super) fn leads_not_all(&self, session: &Stepped, asked: &Asked) -> bool {
+        let of_session = (session.partitions.iter()).filter(|_| asked.fetches || asked.is_last);
+        let mut partitions = of_session.chain(asked.acks.keys());
+        partitions.any(|it| self.leader_of(*it) != self.view.node_id)
+    }
+
+    pub(super) fn forward_share(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        mut pending: Pending,
+        (session, readable): (&Stepped, Vec<TopicPartition>),
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let asked = &mut pending.asked;
+        let mut parts: BTreeMap<NodeId, Part> = BTreeMap::new();
+        if !self.is_in_debt(now, ticket.connection) {
+            for partition in readable {
+                let part = parts.entry(self.leader_of(partition)).or_default();
+                part.fetched.push(partition);
+            }
+        }
+        asked.wants.max_bytes = asked
+            .wants
+            .max_bytes
+            .min(self.most_bytes(ticket.connection));
+        divide(&mut parts, &mut asked.wants, session.turn);
+        for (partition, acks) in std::mem::take(&mut asked.acks) {
+            let part = parts.entry(self.leader_of(partition)).or_default();
+            part.acks.insert(partition, acks);
+        }
+        if asked.is_last {
+            for partition in session.partitions.iter() {
+                parts.entry(self.leader_of(*partition)).or_default();
+            }
+            if !parts.contains_key(&self.view.node_id) {
+                self.release(&asked.who, out);
+            }
+        }
+        if parts.is_empty() {
+            return self.answer_share(now, ticket, pending, out);
+        }
+        let correlation_id = pending.answer.correlation_id;
+        match plan(pending, parts) {
+            Ok(plan) => self.forward_in(now, ticket, correlation_id, plan, out),
+            Err(error) => self.fill(ticket, Err(error), out),
+        }
+    }
+
+    /// This node refuses a partition that has no leader.
+    fn leader_of(&self, partition: TopicPartition) -> NodeId {
+        let state = self.view.image.partition(partition);
+        state.and_then(|it| it.leader).unwrap_or(self.view.node_id)
+    }
+}
+
+/// Gives each leader its share of the records, and leaves out those that get none. `wants` gets the limits of one leader.
+fn divide(parts: &mut BTreeMap<NodeId, Part>, wants: &mut Wants, turn: usize) {
+    let (count, records) = (parts.len(), wants.max_records as usize);
+    for (place, part) in parts.values_mut().enumerate() {
+        let gets_more = (place + turn % count) % count < records % count;
+        let share = records / count + usize::from(gets_more);
+        part.max_records = u32::try_from(share).unwrap_or(0);
+    }
+    parts.retain(|_, part| part.max_records > 0);
+    if parts.len() < count {
+        wants.max_wait_ms = wants.max_wait_ms.min(PARTIAL_WAIT_MS);
+    }
+    wants.max_bytes /= parts.len().max(1);
+}
+
+fn plan(pending: Pending, parts: BTreeMap<NodeId, Part>) -> Result<Plan, HandlerError> {
+    let (asked, mut answer) = (pending.asked, pending.answer);
+    let header = RequestHeader {
+        api_key: ApiKey::ShareFetch.code(),
+        api_version: VERSION,
+        correlation_id: answer.correlation_id,
+        client_id: pending.client_id.as_deref(),
+    };
+    let frame = |(node, part): (&NodeId, &Part)| {
+        Ok((*node, encode_request(&header, &request(&asked, part))?))
+    };
+    let asks: Result<Frames, HandlerError> = parts.iter().map(frame).collect();
+    let manner = if asked.fetches {
+        Manner::Fetch(encode_request(&header, &empty_request(&asked.who))?)
+    } else {
+        Manner::Other
+    };
+    let merge = move |answers: Frames| {
+        for (node, part) in parts {
+            let frame = answers.iter().find(|it| it.0 == node);
+            let response =
+                frame.map(|it| decode_response(&it.1, ApiKey::ShareFetch.code(), VERSION));
+            take(&mut answer, &part, response.transpose()?.map(|it| it.1));
+        }
+        let frame = answer.encode(None)?.joined();
+        Ok(frame.expect("answers of nodes are in memory"))
+    };
+    Ok(Plan {
+        asks: asks?,
+        wait_ms: asked.wants.max_wait_ms + ANSWER_MS,
+        manner,
+        merge: Box::new(merge),
+    })
+}
+
+/// It fetches nothing. Like any request, it ends the wait of the one before it.
+fn empty_request(who: &ShareMember) -> ShareFetchRequest {
+    ShareFetchRequest {
+        group_id: Some(who.group.to_string()),
+        member_id: Some(who.member.to_string()),
+        share_session_epoch: OPENING_EPOCH,
+        max_bytes: 0,
+        tags: [(FORWARDED_TAG, Bytes::new())].into(),
+        ..ShareFetchRequest::default()
+    }
+}
+
+fn request(asked: &Asked, part: &Part) -> ShareFetchRequest {
+    let mut request = empty_request(&asked.who);
+    request.is_renew_ack = asked.is_renewal;
+    if asked.is_last {
+        request.share_session_epoch = CLOSING_EPOCH;
+    }
+    if part.max_records > 0 {
+        let (wants, most) = (asked.wants, i32::MAX);
+        request.max_wait_ms = wants.max_wait_ms.try_into().unwrap_or(most);
+        request.max_records = part.max_records.try_into().unwrap_or(most);
+        request.max_bytes = MAX_FETCH_BYTES.min(wants.max_bytes.try_into().unwrap_or(most));
+        request.share_acquire_mode = wants.is_record_limit.into();
+    }
+    // Each partition, whether it is fetched, and its acknowledgements.
+    let mut named: BTreeMap<_, _> = part.fetched.iter().map(|it| (*it, (true, None))).collect();
+    for (partition, acks) in &part.acks {
+        named.entry(*partition).or_insert((false, None)).1 = Some(acks);
+    }
+    for (partition, (is_fetched, acks)) in named {
+        let (topic_id, partition_index) = (partition.topic_id, partition.partition.0);
+        let acks = acks.into_iter().flat_map(Acks::as_slice);
+        let batches = acks.map(|ack| AcknowledgementBatch {
+            first_offset: ack.first.0,
+            last_offset: ack.last.0,
+            acknowledge_types: vec![ack.kind as i8],
+        });
+        let partition = SharePartition {
+            partition_index,
+            acknowledgement_batches: batches.collect(),
+        };
+        match request.topics.last_mut() {
+            Some(topic) if topic.topic_id == topic_id => topic.partitions.push(partition),
+            Some(_) | None => request.topics.push(ShareTopic {
+                topic_id,
+                partitions: vec![partition],
+            }),
+        }
+        if !is_fetched {
+            request.forgotten_topics_data.push(ForgottenTopic {
+                topic_id,
+                partitions: vec![partition_index],
+            });
+        }
+    }
+    request
+}
+
+/// Puts the answer of one leader into the reply. A leader that does not answer may have applied the acknowledgements.
+fn take(answer: &mut Answer, part: &Part, response: Option<ShareFetchResponse>) {
+    for partition in part.acks.keys() {
+        answer.entry(*partition).acknowledge_error = ErrorCode::RequestTimedOut;
+    }
+    let Some(response) = response.filter(|it| it.error_code == ErrorCode::None.code()) else {
+        for partition in &part.fetched {
+            answer.entry(*partition).error = ErrorCode::NotLeaderOrFollower;
+        }
+        return;
+    };
+    let known = |code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+    for topic in response.responses {
+        for fetched in topic.partitions {
+            let partition = partition(topic.topic_id, fetched.partition_index);
+            let entry = answer.entry(partition);
+            if part.acks.contains_key(&partition) {
+                entry.acknowledge_error = known(fetched.acknowledge_error_code);
+            }
+            if entry.error.is_none() {
+                entry.error = known(fetched.error_code);
+            }
+            entry.records = vec![Piece::Memory(fetched.records)];
+            entry.acquired = fetched.acquired_records;
+        }
+    }
+}
