@@ -14,12 +14,12 @@
 mod group;
 mod machine;
 mod outcome;
-mod pattern;
 mod record;
 mod topics;
 mod transaction;
 mod warrant;
 
+pub use chronik_streams::used_topics;
 pub use group::config::GroupConfig;
 pub use group::coordinator::GroupCoordinator;
 pub use group::mirrored::{MirrorGroup, MirrorStage, MirroredGroup};
@@ -33,7 +33,12 @@ pub use group::response::{
     ConsumerHeartbeatResponse, ConsumerMemberDescription, FetchedOffset, FetchedTopic,
     GroupResponse, JoinResponse, LeftMember, ListedGroup, SyncResponse,
 };
+pub use group::share::api::{
+    Intention, ShareDescription, ShareGroupRequest, ShareGroupResponse, ShareHeartbeat,
+    ShareMemberDescription, SharePosition, ShareStart, StateAction, StateOrder,
+};
 pub use group::status::{CommittedOffset, GroupStatus, StoredOffset};
+pub use group::streams::{StreamsHeartbeat, StreamsRequest, StreamsResponse};
 pub use machine::{Appends, Coordinator};
 pub use outcome::{Outcome, Record, Waiter};
 pub use topics::{NoTopics, TopicInfo, Topics};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_model::config::ConsumerTimes;
+use chronik_model::config::{ConsumerTimes, StreamsSettings};
 
 /// Settings that groups obey. Times are in ms.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +36,20 @@ pub struct GroupConfig {
     pub allow_downgrade: bool,
     /// `group.consumer.regex.refresh.interval.ms`.
     pub regex_refresh_interval_ms: i32,
+    /// Times of share groups that have none of their own.
+    pub share_times: ConsumerTimes,
+    /// Share groups that have, by id.
+    pub own_share_times: Arc<BTreeMap<String, ConsumerTimes>>,
+    /// `group.share.max.size`.
+    pub share_max_size: usize,
+    /// `share.coordinator.write.timeout.ms`: how long a request waits for state coordinators.
+    pub share_wait_ms: i64,
+    /// Settings of streams groups that have none of their own.
+    pub streams: StreamsSettings,
+    /// Streams groups that have, by id.
+    pub own_streams: Arc<BTreeMap<String, StreamsSettings>>,
+    /// `group.streams.max.size`.
+    pub streams_max_size: usize,
     /// Largest batch of records that the coordinator's partition takes, in bytes.
     pub max_batch_bytes: usize,
 }
@@ -44,6 +58,17 @@ impl GroupConfig {
     /// Whether a member of the classic protocol may have this session timeout.
     pub(crate) fn allows_session(&self, timeout_ms: i32) -> bool {
         (self.min_session_timeout_ms..=self.max_session_timeout_ms).contains(&timeout_ms)
+    }
+
+    /// Settings of a streams group.
+    pub(crate) fn streams(&self, group_id: &str) -> &StreamsSettings {
+        self.own_streams.get(group_id).unwrap_or(&self.streams)
+    }
+
+    /// Times of a share group.
+    pub(crate) fn share_times(&self, group_id: &str) -> &ConsumerTimes {
+        let own = self.own_share_times.get(group_id);
+        own.unwrap_or(&self.share_times)
     }
 
     /// Times of a group of the consumer protocol.
@@ -56,6 +81,11 @@ impl GroupConfig {
 impl Default for GroupConfig {
     /// Kafka's defaults.
     fn default() -> Self {
+        let times = ConsumerTimes {
+            assignment_interval_ms: 1_000,
+            heartbeat_interval_ms: 5_000,
+            session_timeout_ms: 45_000,
+        };
         Self {
             min_session_timeout_ms: 6_000,
             max_session_timeout_ms: 1_800_000,
@@ -64,17 +94,20 @@ impl Default for GroupConfig {
             offset_metadata_max_length: 4_096,
             offsets_retention_ms: 7 * 24 * 3_600_000,
             offsets_retention_check_interval_ms: 600_000,
-            consumer_times: ConsumerTimes {
-                assignment_interval_ms: 1_000,
-                heartbeat_interval_ms: 5_000,
-                session_timeout_ms: 45_000,
-            },
+            consumer_times: times,
             own_times: Arc::default(),
             consumer_max_size: usize::MAX,
             consumer_assignors: vec!["uniform".to_owned(), "range".to_owned()],
             allow_upgrade: true,
             allow_downgrade: true,
             regex_refresh_interval_ms: 600_000,
+            share_times: times,
+            own_share_times: Arc::default(),
+            share_max_size: 200,
+            share_wait_ms: 5_000,
+            streams: StreamsSettings::default(),
+            own_streams: Arc::default(),
+            streams_max_size: usize::MAX,
             max_batch_bytes: 1 << 20,
         }
     }

@@ -12,6 +12,7 @@ use super::consumer::ConsumerGroup;
 use super::request::{GroupRequest, LeaveGroup, ListGroups};
 use super::response::{GroupResponse, ListedGroup, Refusal, SyncResponse};
 use super::step::batch_bytes;
+use super::streams::StreamsGroup;
 use super::sweep::{Sweep, schedule_retention};
 use super::timers::TimerKey;
 use super::{CoordinatorRecord, Groups, Step, Timers};
@@ -136,6 +137,10 @@ impl Coordinator for GroupCoordinator {
         for group in groups.all_of::<ConsumerGroup>() {
             group.start_timers(step);
         }
+        groups.resume_share_groups(step);
+        for group in groups.all_of::<StreamsGroup>() {
+            group.start_timers(step);
+        }
         schedule_retention(step);
         assert!(
             step.out.records.is_empty() && step.out.replies.is_empty(),
@@ -190,6 +195,7 @@ impl Coordinator for GroupCoordinator {
                         groups.settle(step, &group_id);
                     }
                 }
+                TimerKey::Share(group_id) => groups.share_due(step, &group_id),
                 TimerKey::Retention => groups.retention_due(step),
                 // A sweep that goes on is due at once, and has filled the batch.
                 TimerKey::Sweep => return groups.sweep(step),
@@ -272,6 +278,12 @@ impl Groups {
                 let result = self.consumer_heartbeat(step, request);
                 GroupResponse::ConsumerHeartbeat(result.map_err(Refusal::into_parts))
             }
+            GroupRequest::Share { group_id, request } => {
+                self.serve_share(step, waiter, group_id, request)?
+            }
+            GroupRequest::Streams(request) => {
+                GroupResponse::Streams(self.serve_streams(step, request))
+            }
             GroupRequest::Mirror(request) => match self.mirror_group(step, request) {
                 Ok(mark) => GroupResponse::Mirrored(mark.into_iter().collect()),
                 Err(error) => GroupResponse::Unavailable(error),
@@ -307,5 +319,7 @@ impl Groups {
 const fn changes_members(request: &GroupRequest, has_written: bool) -> bool {
     use GroupRequest::{ConsumerHeartbeat, Heartbeat, Join, Leave, Sync};
     matches!(request, Join(_) | Sync(_) | Leave(_))
+        || (has_written && matches!(request, GroupRequest::Share { .. }))
+        || (has_written && matches!(request, GroupRequest::Streams(_)))
         || (has_written && matches!(request, Heartbeat(_) | ConsumerHeartbeat(_)))
 }

@@ -12,12 +12,38 @@ use super::consumer::record::{ConsumerChange, ConsumerRecord};
 use super::mirrored::Mark;
 use super::offsets::{Offsets, Pending};
 use super::response::Refusal;
+use super::share::record::{ShareChange, ShareRecord};
+use super::share::{Orders, ShareGroup};
+use super::streams::StreamsGroup;
+use super::streams::record::StreamsChange;
 use super::sweep::Sweep;
 use super::{ClassicApi, CoordinatorRecord, Group, Step, Timers};
 use crate::outcome::Record;
 
 /// Larger groups do not check their invariants. Each check looks at every member, so a rebalance would take quadratic time.
 const MAX_CHECKED_MEMBERS: usize = 64;
+
+/// What a record does to a group with epochs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    /// It has a value.
+    Sets,
+    /// It is the tombstone of a part, such as a member.
+    RemovesPart,
+    /// It is the tombstone of the group epoch, which is written last.
+    RemovesGroup,
+}
+
+impl Effect {
+    /// Of a record that is a tombstone or not, and has the key of the group epoch or not.
+    const fn of(is_tombstone: bool, is_of_epoch: bool) -> Self {
+        match (is_tombstone, is_of_epoch) {
+            (false, _) => Self::Sets,
+            (true, false) => Self::RemovesPart,
+            (true, true) => Self::RemovesGroup,
+        }
+    }
+}
 
 /// All groups and their offsets.
 #[derive(Debug)]
@@ -28,6 +54,7 @@ pub(crate) struct Groups {
     /// Of the groups that a mirror holds or has opened.
     pub(super) marks: BTreeMap<Arc<str>, Mark>,
     pub(super) sweeps: VecDeque<Sweep>,
+    pub(super) orders: Orders,
     /// See [`crate::Coordinator::expire_by`].
     pub(super) expiry_ms: i64,
 }
@@ -40,6 +67,7 @@ impl Groups {
             pending: Pending::default(),
             marks: BTreeMap::new(),
             sweeps: VecDeque::new(),
+            orders: Orders::default(),
             expiry_ms: i64::MAX,
         }
     }
@@ -138,25 +166,58 @@ impl Groups {
                 None => self.forget(&group_id, timers),
             },
             CoordinatorRecord::Mark { group_id, value } => self.apply_mark(group_id, value),
-            CoordinatorRecord::Consumer(ConsumerRecord { group_id, change }) => {
-                if self.of::<ConsumerGroup>(&group_id).is_none() {
-                    if change.is_tombstone() {
-                        return Ok(());
-                    }
-                    // A group that only keeps offsets gives way: it need not have a record to remove.
-                    if self.get(&group_id).and_then(Group::protocol_type).is_some() {
-                        return Err(format!("group {group_id} is not a consumer group"));
-                    }
+            CoordinatorRecord::StateEpoch { value, .. } => self.orders.state_epoch = value,
+            CoordinatorRecord::Share(ShareRecord { group_id, change }) => {
+                let is_of_epoch = matches!(change, ShareChange::Epoch(_));
+                let effect = Effect::of(change.is_tombstone(), is_of_epoch);
+                if let Some(group) = self.subject(&group_id, effect, ShareGroup::new, timers)? {
+                    group.apply(change, written_ms, timers);
                 }
-                if matches!(change, ConsumerChange::Epoch(None)) {
-                    self.forget(&group_id, timers);
-                } else {
-                    let group = self.make(&group_id, ConsumerGroup::new, timers);
+            }
+            CoordinatorRecord::Streams(group_id, change) => {
+                let is_of_epoch = matches!(change, StreamsChange::Epoch(_));
+                let effect = Effect::of(change.is_tombstone(), is_of_epoch);
+                if let Some(group) = self.subject(&group_id, effect, StreamsGroup::new, timers)? {
+                    group.apply(change, written_ms, timers);
+                }
+            }
+            CoordinatorRecord::Consumer(ConsumerRecord { group_id, change }) => {
+                let is_of_epoch = matches!(change, ConsumerChange::Epoch(_));
+                let effect = Effect::of(change.is_tombstone(), is_of_epoch);
+                if let Some(group) = self.subject(&group_id, effect, ConsumerGroup::new, timers)? {
                     group.apply(change, written_ms, timers);
                 }
             }
         }
         Ok(())
+    }
+
+    /// The `G` that has to take in a record with that effect, if anything is left to do. `new` makes a missing one.
+    ///
+    /// # Errors
+    /// A group of another protocol is in its place.
+    fn subject<G: Group>(
+        &mut self,
+        group_id: &Arc<str>,
+        effect: Effect,
+        new: fn(Arc<str>) -> G,
+        timers: &mut Timers,
+    ) -> Result<Option<&mut G>, String> {
+        if self.of::<G>(group_id).is_none() {
+            if effect != Effect::Sets {
+                return Ok(None);
+            }
+            // A group that only keeps offsets gives way: it need not have a record to remove.
+            if self.get(group_id).and_then(Group::protocol_type).is_some() {
+                let type_name = new(Arc::clone(group_id)).type_name();
+                return Err(format!("group {group_id} is not a {type_name} group"));
+            }
+        }
+        if effect == Effect::RemovesGroup {
+            self.forget(group_id, timers);
+            return Ok(None);
+        }
+        Ok(Some(self.make(group_id, new, timers)))
     }
 
     /// The id as its group has it. If there is no such group, one is made that only keeps offsets.
@@ -189,6 +250,7 @@ impl Groups {
     }
 }
 
-fn downcast<G: Group>(group: &mut dyn Group) -> Option<&mut G> {
+/// The group as a `G`, if it is one.
+pub(super) fn downcast<G: Group>(group: &mut dyn Group) -> Option<&mut G> {
     (group as &mut dyn Any).downcast_mut()
 }

@@ -167,6 +167,8 @@ impl Groups {
             let mirror = &mark.value.mirror;
             let message = format!("The group lives at the source of mirror {mirror}.");
             GroupResponse::ConsumerHeartbeat(Err((WAIT, message)))
+        } else if matches!(request, GroupRequest::Streams(it) if it.joins()) {
+            GroupResponse::Unavailable(WAIT)
         } else {
             // A member of the source's group is unknown here, and has to hear that.
             let commit = commit.filter(|it| it.fence.generation_or_epoch < 0)?;
@@ -211,7 +213,7 @@ impl Groups {
     /// Whether the mirror may write to the group.
     fn gives_way(&self, step: &Step<'_>, request: &MirrorGroup) -> bool {
         let group_id = request.group_id.as_str();
-        let is_idle = self.get(group_id).is_none_or(Group::is_empty)
+        let is_idle = self.get(group_id).is_none_or(Group::is_disposable)
             && self.pending.of_group(group_id).is_none();
         let is_free = match self.marks.get(group_id).filter(|mark| mark.counts(step)) {
             Some(Mark { value, .. }) => {

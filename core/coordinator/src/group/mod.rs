@@ -18,8 +18,10 @@ mod offsets;
 mod record;
 pub(crate) mod request;
 pub(crate) mod response;
+pub(crate) mod share;
 pub(crate) mod status;
 mod step;
+pub(crate) mod streams;
 mod sweep;
 mod timers;
 
@@ -43,7 +45,7 @@ pub(crate) trait Group: OffsetRules + Any + Debug + Send + Sync {
     /// The group id.
     fn id(&self) -> &Arc<str>;
 
-    /// The type in ListGroups: "classic" or "consumer".
+    /// The type in ListGroups: "classic", "consumer", "share" or "streams".
     fn type_name(&self) -> &'static str;
 
     /// The state in ListGroups: "Empty", "Stable", ...
@@ -57,6 +59,11 @@ pub(crate) trait Group: OffsetRules + Any + Debug + Send + Sync {
 
     /// Whether it has no members and waits for none.
     fn is_empty(&self) -> bool;
+
+    /// Whether it may expire, or give way to a group of another protocol. Its offsets are all that it has then.
+    fn is_disposable(&self) -> bool {
+        self.is_empty()
+    }
 
     /// The records that remove it, its offsets excepted.
     fn tombstones(&self) -> Vec<CoordinatorRecord>;

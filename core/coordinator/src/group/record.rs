@@ -12,6 +12,8 @@ use super::classic::record::{self as classic, GroupMetadataValue};
 use super::consumer::record::ConsumerRecord;
 use super::mirrored::{MARK_KEY, MarkValue};
 use super::offsets::record::{self as offset, OffsetValue};
+use super::share::record::{self as share, ShareRecord};
+use super::streams::record::{self as streams, StreamsChange};
 use crate::outcome::Record;
 use crate::record::{RecordError, decode_value};
 
@@ -43,6 +45,17 @@ pub(crate) enum CoordinatorRecord {
     },
     /// Of the consumer protocol.
     Consumer(ConsumerRecord),
+    /// Of a share group.
+    Share(ShareRecord),
+    /// Of the streams group with this id.
+    Streams(Arc<str>, StreamsChange),
+    /// The highest state epoch that share groups have used. Kafka has no such record.
+    StateEpoch {
+        /// Empty: the record is of no group.
+        group_id: Arc<str>,
+        /// The epoch.
+        value: i32,
+    },
     /// A mirror holds a group, or has opened it. Kafka has no such record.
     Mark {
         /// The group.
@@ -59,6 +72,9 @@ impl CoordinatorRecord {
             Self::OffsetCommit { group_id, .. }
             | Self::GroupMetadata { group_id, .. }
             | Self::Mark { group_id, .. }
+            | Self::Streams(group_id, _)
+            | Self::StateEpoch { group_id, .. }
+            | Self::Share(ShareRecord { group_id, .. })
             | Self::Consumer(ConsumerRecord { group_id, .. }) => group_id,
         }
     }
@@ -77,6 +93,9 @@ impl CoordinatorRecord {
             },
             Self::GroupMetadata { group_id, value } => classic::encode(group_id, value.as_ref()),
             Self::Mark { group_id, value } => MarkValue::encode(group_id, value.as_ref()),
+            Self::Share(record) => record.change.encode(&record.group_id),
+            Self::StateEpoch { value, .. } => share::encode_state_epoch(*value),
+            Self::Streams(group_id, change) => change.encode(group_id),
             Self::Consumer(record) => record.change.encode(&record.group_id),
         }
     }
@@ -100,6 +119,18 @@ impl CoordinatorRecord {
             return Ok(Self::GroupMetadata {
                 group_id: group_id.into(),
                 value: decode_value(version, record, GroupMetadataValue::decode)?,
+            });
+        }
+        if streams::KEYS.contains(&version) {
+            return streams::decode(version, key, record);
+        }
+        if share::KEYS.contains(&version) {
+            return ShareRecord::decode(version, key, record).map(Self::Share);
+        }
+        if version == share::STATE_EPOCH_KEY {
+            return Ok(Self::StateEpoch {
+                group_id: Arc::default(),
+                value: share::decode_state_epoch(record)?,
             });
         }
         if version == MARK_KEY {

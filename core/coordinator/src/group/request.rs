@@ -6,6 +6,8 @@ use bytes::Bytes;
 use chronik_model::{Offset, ProducerEpoch, ProducerId, TopicId};
 
 use crate::group::mirrored::MirrorGroup;
+use crate::group::share::api::ShareGroupRequest;
+use crate::group::streams::StreamsRequest;
 use crate::machine::Appends;
 
 /// What a group is asked.
@@ -46,6 +48,15 @@ pub enum GroupRequest {
         /// The group.
         group_id: String,
     },
+    /// A request about a share group (KIP-932).
+    Share {
+        /// The group.
+        group_id: String,
+        /// What it is asked.
+        request: ShareGroupRequest,
+    },
+    /// A request about a streams group (KIP-1071).
+    Streams(StreamsRequest),
     /// A mirror holds or opens one group, or stores its offsets.
     Mirror(MirrorGroup),
     /// All groups of this partition that a mirror holds or has opened.
@@ -69,8 +80,10 @@ impl GroupRequest {
             Self::DeleteOffsets(request) => &request.group_id,
             Self::ConsumerHeartbeat(request) => &request.group_id,
             Self::Mirror(request) => &request.group_id,
+            Self::Streams(request) => request.group_id(),
             Self::DescribeClassic { group_id }
             | Self::DescribeConsumer { group_id }
+            | Self::Share { group_id, .. }
             | Self::Delete { group_id } => group_id,
             Self::List(_) | Self::ListMirrored { .. } => return None,
         };
@@ -88,6 +101,8 @@ impl GroupRequest {
             | Self::CommitTransactional(_)
             | Self::Mirror(_)
             | Self::DeleteOffsets(_) => Appends::Records,
+            Self::Streams(request) => request.appends(),
+            Self::Share { request, .. } => request.appends(),
             Self::ConsumerHeartbeat(request) if request.member_epoch == 0 => Appends::Records,
             Self::ConsumerHeartbeat(_) | Self::Heartbeat(_) => Appends::Little,
             Self::DescribeClassic { .. }

@@ -5,6 +5,8 @@ use chronik_model::{ErrorCode, Offset, TopicId};
 
 use crate::group::mirrored::MirroredGroup;
 use crate::group::request::{LeavingMember, TopicAssignment};
+use crate::group::share::api::ShareGroupResponse;
+use crate::group::streams::StreamsResponse;
 
 /// The answer to a [`crate::GroupRequest`], of the same name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +35,10 @@ pub enum GroupResponse {
     ConsumerHeartbeat(Result<ConsumerHeartbeatResponse, (ErrorCode, String)>),
     /// ConsumerGroupDescribe.
     DescribeConsumer(Result<ConsumerDescription, (ErrorCode, String)>),
+    /// About a share group.
+    Share(ShareGroupResponse),
+    /// About a streams group.
+    Streams(StreamsResponse),
     /// To a mirror: those of the groups that it has asked about which have its mark.
     Mirrored(Vec<MirroredGroup>),
     /// The coordinator of this partition can not answer at all: it loads, is not here, or knows another version of the mirror.

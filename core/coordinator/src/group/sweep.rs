@@ -92,7 +92,7 @@ impl Groups {
             if self.emit_until_full(step, expired) == Progress::Full {
                 return Progress::Full;
             }
-            let is_over = (self.get(&group_id)).is_some_and(Group::is_empty)
+            let is_over = (self.get(&group_id)).is_some_and(Group::is_disposable)
                 && self.offsets.of_group(&group_id).is_none()
                 && self.pending.of_group(&group_id).is_none();
             if is_over && self.remove_group(step, &group_id) == Progress::Full {
@@ -110,6 +110,7 @@ impl Groups {
         done: &mut Option<Arc<str>>,
     ) -> Progress {
         while let Some(group_id) = self.next_group(done.as_ref()) {
+            self.check_share_topics(step, &group_id);
             let topics = step.topics;
             let gone = self.tombstones_where(&group_id, |topic, _, value| match value.topic_id {
                 TopicId::ZERO => deleted.contains(topic),
@@ -129,6 +130,9 @@ impl Groups {
         group_id: &Arc<str>,
         waiter: Waiter,
     ) -> Progress {
+        if self.delete_state_first(step, waiter, group_id) {
+            return Progress::Done;
+        }
         let error = match self.get(group_id) {
             None => ErrorCode::GroupIdNotFound,
             Some(group) if !group.is_empty() => ErrorCode::NonEmptyGroup,

@@ -14,6 +14,8 @@ use crate::group::epochs::heartbeat::MemberTimer;
 pub(crate) enum TimerKey {
     /// A timer of the group with this id.
     Group(Arc<str>, GroupTimer),
+    /// The share group with this id has heard from state coordinators, or has waited long enough.
+    Share(Arc<str>),
     /// Expired offsets are looked for.
     Retention,
     /// Work that did not fit into one batch goes on.

@@ -240,13 +240,23 @@ impl World {
     /// A restart: a new coordinator is fed the log, and shows the same groups.
     pub(crate) fn restart(&mut self) {
         let before = self.picture();
+        self.crash(self.log.len());
+        assert_eq!(self.picture(), before);
+    }
+
+    /// A crash after which the log has only its first `records`. If it loses any, the replies are lost too.
+    pub(crate) fn crash(&mut self, records: usize) {
+        if records < self.log.len() {
+            self.late.clear();
+        }
+        self.log.truncate(records);
+        self.written_ms.truncate(records);
         self.coordinator = GroupCoordinator::new(self.config.clone(), 8);
         for (record, written_ms) in self.log.iter().zip(&self.written_ms) {
             self.coordinator.replay(record, *written_ms).unwrap();
         }
         self.coordinator.loaded(self.now, &self.topics);
         self.advance(0);
-        assert_eq!(self.picture(), before);
     }
 }
 

@@ -24,7 +24,7 @@ impl Groups {
     pub(crate) fn join(&mut self, step: &mut Step<'_>, waiter: Waiter, request: &JoinGroup) {
         let (group_id, member_id) = (request.group_id.as_str(), request.member_id.as_str());
         let is_classic = self.of::<ClassicGroup>(group_id).is_some();
-        if !is_classic && self.get(group_id).is_none_or(Group::is_empty) {
+        if !is_classic && self.get(group_id).is_none_or(Group::is_disposable) {
             if !step.config.allows_session(request.session_timeout_ms) {
                 return refuse_join(step, waiter, member_id, ErrorCode::InvalidSessionTimeout);
             }

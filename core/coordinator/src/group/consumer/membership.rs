@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_model::{ErrorCode, mutant};
+use chronik_model::{ErrorCode, Pattern, mutant};
 
 use super::heartbeat::Admission;
 use super::reconcile::{Goal, reconcile};
@@ -14,7 +14,6 @@ use crate::group::Step;
 use crate::group::epochs::heartbeat::MemberTimer;
 use crate::group::epochs::metadata_hash::metadata_hash;
 use crate::group::request::TopicAssignment;
-use crate::pattern::Pattern;
 
 /// Topics that are made one after the other are not all matched at once: as many ms pass between two
 /// looks at all topics.
@@ -135,11 +134,14 @@ impl ConsumerGroup {
     }
 
     fn resolve_regex(&mut self, step: &mut Step<'_>, regex: Arc<str>) -> bool {
+        let mut topics = BTreeSet::new();
         // Only a log of another broker can hold what does not compile here; it matches nothing.
-        let pattern = Pattern::new(&regex).ok();
-        let topics = pattern
-            .map(|pattern| pattern.resolve(step.topics))
-            .unwrap_or_default();
+        if let Ok(pattern) = Pattern::new(&regex) {
+            // Internal topics are matched like others, as in Kafka.
+            step.topics.for_each(&mut |topic| {
+                topics.extend(pattern.matches(topic.name).then(|| topic.name.to_owned()));
+            });
+        }
         let known = self.regexes.get(&regex);
         if known.is_some_and(|known| known.topics == topics) {
             return false;

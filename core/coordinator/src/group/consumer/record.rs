@@ -13,16 +13,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use chronik_model::TopicId;
 use chronik_model::codec::wire::{Reader, WireError, Writer};
 
 use crate::group::consumer::{
     ClassicMetadata, CurrentAssignment, MemberMetadata, MemberState, Owned, Target,
 };
+use crate::group::epochs::record::{
+    PRESENT, TOPIC_BYTES, encode_key, encode_value, key_part, list, read_target, read_target_epoch,
+    tag_zero, text, value, write_numbers, write_target, write_target_epoch, write_texts,
+};
 use crate::group::epochs::{GroupEpoch, TargetEpoch};
 use crate::outcome::Record;
-use crate::record::{RecordError, copied_bytes, decode_value, versioned};
+use crate::record::{RecordError, copied_bytes};
 
 const EPOCH: i16 = 3;
 const PARTITION_METADATA: i16 = 4;
@@ -31,12 +35,6 @@ const TARGET_EPOCH: i16 = 6;
 const TARGET_MEMBER: i16 = 7;
 const CURRENT_MEMBER: i16 = 8;
 const REGEX: i16 = 16;
-
-/// All values are flexible.
-const FLEXIBLE: bool = true;
-
-/// The only version that values have had so far.
-const VALUE_VERSION: i16 = 0;
 
 /// What a regular expression matched.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,10 +82,7 @@ impl ConsumerRecord {
         mut key: Reader<'_>,
         record: &Record,
     ) -> Result<Self, RecordError> {
-        let mut part = || -> Result<Arc<str>, RecordError> {
-            let part = key.string().map_err(RecordError::Key)?;
-            Ok(part.into())
-        };
+        let mut part = || key_part(&mut key);
         let group_id = match key_type {
             EPOCH..=CURRENT_MEMBER | REGEX => part()?,
             unknown => return Err(RecordError::UnknownKey(unknown)),
@@ -120,14 +115,8 @@ impl ConsumerChange {
     /// As a record of that group.
     pub(crate) fn encode(&self, group_id: &str) -> Record {
         let (key_type, second) = self.key();
-        let key = versioned(key_type, false, |key| {
-            key.string(group_id);
-            if let Some(second) = second {
-                key.string(second);
-            }
-        });
         Record {
-            key,
+            key: encode_key(key_type, group_id, second),
             value: self.encode_value(),
         }
     }
@@ -159,73 +148,19 @@ impl ConsumerChange {
     }
 
     fn encode_value(&self) -> Option<Bytes> {
-        let mut bytes = BytesMut::new();
-        let mut out = Writer::new(&mut bytes, FLEXIBLE);
-        out.i16(VALUE_VERSION);
         match self {
-            Self::Epoch(epoch) => write_epoch(&mut out, epoch.as_ref()?),
-            Self::PartitionMetadata(present) => {
-                let () = (*present)?;
+            Self::Epoch(epoch) => encode_value(epoch.as_ref(), write_epoch),
+            Self::PartitionMetadata(present) => encode_value(present.as_ref(), |out, ()| {
                 out.long_length(0);
                 out.tag_count(0);
-            }
-            Self::Member(_, metadata) => write_member(&mut out, metadata.as_deref()?),
-            Self::TargetEpoch(epoch) => write_target_epoch(&mut out, epoch.as_ref()?),
-            Self::TargetMember(_, target) => write_target(&mut out, target.as_ref()?),
-            Self::CurrentMember(_, current) => write_current(&mut out, current.as_ref()?),
-            Self::Regex(_, resolved) => write_regex(&mut out, resolved.as_ref()?),
+            }),
+            Self::Member(_, metadata) => encode_value(metadata.as_deref(), write_member),
+            Self::TargetEpoch(epoch) => encode_value(epoch.as_ref(), write_target_epoch),
+            Self::TargetMember(_, target) => encode_value(target.as_ref(), write_target),
+            Self::CurrentMember(_, current) => encode_value(current.as_ref(), write_current),
+            Self::Regex(_, resolved) => encode_value(resolved.as_ref(), write_regex),
         }
-        Some(bytes.freeze())
     }
-}
-
-fn value<T>(
-    key_type: i16,
-    record: &Record,
-    body: impl FnOnce(&mut Reader<'_>) -> Result<T, WireError>,
-) -> Result<Option<T>, RecordError> {
-    decode_value(key_type, record, |version, reader| match version {
-        VALUE_VERSION => body(&mut reader.with_flexible(FLEXIBLE)).map(Some),
-        _ => Ok(None),
-    })
-}
-
-/// Elements of an array, each at least `least` bytes long.
-fn list<'a, T>(
-    reader: &mut Reader<'a>,
-    least: usize,
-    mut element: impl FnMut(&mut Reader<'a>) -> Result<T, WireError>,
-) -> Result<Vec<T>, WireError> {
-    let count = reader.array_len(least)?;
-    let mut list = Vec::new();
-    for _ in 0..count {
-        list.push(element(reader)?);
-    }
-    Ok(list)
-}
-
-fn text(reader: &mut Reader<'_>) -> Result<String, WireError> {
-    reader.string().map(str::to_owned)
-}
-
-fn write_texts(out: &mut Writer<'_>, texts: &BTreeSet<String>) {
-    out.long_length(texts.len());
-    for text in texts {
-        out.string(text);
-    }
-}
-
-fn write_numbers<'a>(out: &mut Writer<'_>, numbers: impl ExactSizeIterator<Item = &'a i32>) {
-    out.long_length(numbers.len());
-    for number in numbers {
-        out.i32(*number);
-    }
-}
-
-/// The one tagged field with number 0.
-fn tag_zero(out: &mut Writer<'_>, write: impl FnOnce(&mut Writer<'_>)) {
-    out.tag_count(1);
-    out.tag(0, write);
 }
 
 fn write_epoch(out: &mut Writer<'_>, value: &GroupEpoch) {
@@ -314,55 +249,6 @@ fn read_classic(reader: &mut Reader<'_>) -> Result<Option<ClassicMetadata>, Wire
         session_timeout_ms,
         protocols,
     }))
-}
-
-fn write_target_epoch(out: &mut Writer<'_>, value: &TargetEpoch) {
-    out.i32(value.epoch);
-    match value.timestamp_ms {
-        0 => out.tag_count(0),
-        timestamp_ms => tag_zero(out, |out| out.i64(timestamp_ms)),
-    }
-}
-
-fn read_target_epoch(reader: &mut Reader<'_>) -> Result<TargetEpoch, WireError> {
-    let epoch = reader.i32()?;
-    let mut timestamp_ms = 0;
-    reader.visit_tags(|tag, mut field| {
-        if tag == 0 {
-            timestamp_ms = field.i64()?;
-        }
-        Ok(())
-    })?;
-    Ok(TargetEpoch {
-        epoch,
-        timestamp_ms,
-    })
-}
-
-fn write_target(out: &mut Writer<'_>, value: &Target) {
-    out.long_length(value.len());
-    for (topic, partitions) in value {
-        out.uuid(topic.0);
-        write_numbers(out, partitions.iter());
-        out.tag_count(0);
-    }
-    out.tag_count(0);
-}
-
-fn read_target(reader: &mut Reader<'_>) -> Result<Target, WireError> {
-    let topics = list(reader, TOPIC_BYTES, |reader| {
-        let topic = (TopicId(reader.uuid()?), list(reader, 4, Reader::i32)?);
-        reader.skip_tags()?;
-        Ok(topic)
-    })?;
-    reader.skip_tags()?;
-    let mut target = Target::new();
-    for (topic, partitions) in topics {
-        if !partitions.is_empty() {
-            target.entry(topic).or_default().extend(partitions);
-        }
-    }
-    Ok(target)
 }
 
 fn write_current(out: &mut Writer<'_>, value: &CurrentAssignment) {
@@ -456,12 +342,6 @@ fn read_regex(reader: &mut Reader<'_>) -> Result<ResolvedRegex, WireError> {
     reader.skip_tags()?;
     Ok(resolved)
 }
-
-/// Least bytes of a topic with its partitions: id, count and tagged fields.
-const TOPIC_BYTES: usize = 18;
-
-/// Marks a nullable structure that is there.
-const PRESENT: i8 = 1;
 
 #[cfg(test)]
 #[path = "record_tests.rs"]

@@ -1,7 +1,7 @@
 //! What is wrong with a ConsumerGroupHeartbeat, as far as the request itself and the member's own
 //! state tell.
 
-use chronik_model::ErrorCode;
+use chronik_model::{ErrorCode, Pattern};
 
 use crate::group::Step;
 use crate::group::config::GroupConfig;
@@ -10,10 +10,9 @@ use crate::group::consumer::partitions::is_subset;
 use crate::group::consumer::record::ConsumerChange;
 use crate::group::consumer::{ConsumerGroup, Refusal, TYPE_NAME};
 use crate::group::epochs::heartbeat::{
-    LEAVE_EPOCH, STATIC_LEAVE_EPOCH, check_id, check_member_epoch,
+    LEAVE_EPOCH, STATIC_LEAVE_EPOCH, check_capacity, check_fits, check_id, check_member_epoch,
 };
 use crate::group::request::{ConsumerHeartbeat, TopicAssignment};
-use crate::pattern::Pattern;
 
 /// Checks what holds for every group.
 ///
@@ -112,17 +111,13 @@ pub(super) fn check_epoch(
     })
 }
 
-/// Refuses a change that no batch has room for, as Kafka does: a group can hold more than one record.
+/// Refuses a change that no batch has room for.
 pub(super) fn check_size(
     step: &Step<'_>,
     group_id: &str,
     change: &ConsumerChange,
 ) -> Result<(), Refusal> {
-    if step.fits(&change.encode(group_id)) {
-        return Ok(());
-    }
-    let message = format!("What a member of group {group_id} says is larger than a record.");
-    Err(Refusal::new(ErrorCode::UnknownServerError, message))
+    check_fits(step, group_id, &change.encode(group_id))
 }
 
 /// Checks that a group has room for `member_id`.
@@ -131,14 +126,8 @@ pub(super) fn check_room(
     is_member: bool,
     config: &GroupConfig,
 ) -> Result<(), Refusal> {
-    if members < config.consumer_max_size || is_member {
+    if is_member {
         return Ok(());
     }
-    Err(Refusal::new(
-        ErrorCode::GroupMaxSizeReached,
-        format!(
-            "The consumer group has reached its maximum capacity of {} members.",
-            config.consumer_max_size
-        ),
-    ))
+    check_capacity(TYPE_NAME, members, config.consumer_max_size)
 }

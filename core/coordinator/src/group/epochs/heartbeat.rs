@@ -6,8 +6,10 @@ use chronik_model::ErrorCode;
 use chronik_model::ids::base64_url;
 use chronik_model::rng::Rng;
 
+use crate::group::Step;
 use crate::group::response::Refusal;
 use crate::group::timers::{GroupTimer, TimerKey};
+use crate::outcome::Record;
 
 /// Epoch in heartbeats of members that leave.
 pub(crate) const LEAVE_EPOCH: i32 = -1;
@@ -82,6 +84,25 @@ pub(crate) fn check_member_epoch(
              by the group coordinator ({current}). The member must abandon all its partitions and rejoin."
         ),
     ))
+}
+
+/// Refuses a record that no batch has room for, as Kafka does: a group can hold more than one record.
+pub(crate) fn check_fits(step: &Step<'_>, group_id: &str, record: &Record) -> Result<(), Refusal> {
+    if step.fits(record) {
+        return Ok(());
+    }
+    let message = format!("What a member of group {group_id} says is larger than a record.");
+    Err(Refusal::new(ErrorCode::UnknownServerError, message))
+}
+
+/// Checks that a group of that type with so many `members` has room for one more.
+pub(crate) fn check_capacity(type_name: &str, members: usize, most: usize) -> Result<(), Refusal> {
+    if members < most {
+        return Ok(());
+    }
+    let message =
+        format!("The {type_name} group has reached its maximum capacity of {most} members.");
+    Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message))
 }
 
 /// The refusal after which a member joins again.

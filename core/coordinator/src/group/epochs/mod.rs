@@ -8,6 +8,7 @@
 
 pub(super) mod heartbeat;
 pub(super) mod metadata_hash;
+pub(super) mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -63,6 +64,11 @@ impl<T> Epochs<T> {
     /// When the group epoch last grew, in ms since the Unix epoch.
     pub(crate) const fn written_ms(&self) -> i64 {
         self.written_ms
+    }
+
+    /// When the targets were computed, in ms since the Unix epoch.
+    pub(crate) const fn assigned_ms(&self) -> i64 {
+        self.target.timestamp_ms
     }
 
     /// The targets by member id.

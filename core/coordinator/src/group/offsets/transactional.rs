@@ -9,6 +9,7 @@ use crate::group::Groups;
 use crate::group::record::CoordinatorRecord;
 use crate::group::request::{CommitOffsets, TransactionalCommit};
 use crate::group::response::GroupResponse;
+use crate::group::share::ShareGroup;
 use crate::group::step::Step;
 
 impl Groups {
@@ -97,6 +98,9 @@ impl Groups {
             _ if chronik_model::mutant!(ZombieCommitsOffsets) => Ok(()),
             None if generation < 0 => Ok(()),
             None => Err(ErrorCode::IllegalGeneration),
+            Some(_) if self.of::<ShareGroup>(&request.group_id).is_some() => {
+                Err(ErrorCode::GroupIdNotFound)
+            }
             Some(group) if is_anonymous || (generation < 0 && group.is_empty()) => Ok(()),
             Some(group) => group.check_transactional_commit(fence),
         }

@@ -1,0 +1,160 @@
+//! The assignor `simple`.
+//!
+//! Topics with the same subscribers are shared out together. Each of their partitions goes to members / partitions of the
+//! subscribers, rounded up. The subscribers get equally many, give or take one. Within that, a member keeps what it has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_model::TopicPartition;
+
+use super::ledger::partition_of;
+use crate::group::epochs::Target;
+
+/// Its name in `group.share.assignors`.
+pub(super) const NAME: &str = "simple";
+
+/// Partitions, by the positions of the members that subscribe to them.
+pub(super) type Pools = BTreeMap<Vec<usize>, Vec<TopicPartition>>;
+
+/// A target for each member. `previous` has the last target of each.
+pub(super) fn assign(pools: &Pools, previous: &[Option<&Target>]) -> Vec<Target> {
+    let mut targets = vec![Target::new(); previous.len()];
+    for (members, partitions) in pools.iter().filter(|(_, it)| !it.is_empty()) {
+        let seats = members.iter().filter_map(|at| {
+            Some(Seat {
+                member: *at,
+                previous: *previous.get(*at)?,
+                load: targets.get(*at)?.values().map(BTreeSet::len).sum(),
+                given: Vec::new(),
+            })
+        });
+        let mut seats: Vec<Seat<'_>> = seats.collect();
+        seats.sort_by_key(|seat| seat.load);
+        share_out(&mut seats, partitions);
+        for seat in seats {
+            let target = targets.get_mut(seat.member).expect("it has a seat");
+            for it in seat.given {
+                let of_topic = target.entry(it.topic_id).or_default();
+                of_topic.insert(it.partition.0);
+            }
+        }
+    }
+    targets
+}
+
+/// One member in one pool.
+struct Seat<'a> {
+    member: usize,
+    previous: Option<&'a Target>,
+    /// Partitions that it has from earlier pools.
+    load: usize,
+    given: Vec<TopicPartition>,
+}
+
+/// How many more members each partition needs. Those that need none are left out.
+type Vacancies = BTreeMap<TopicPartition, usize>;
+
+fn share_out(seats: &mut [Seat<'_>], partitions: &[TopicPartition]) {
+    let sharing = seats.len().div_ceil(partitions.len());
+    let places = sharing * partitions.len();
+    let (least, mut extra) = (places / seats.len(), places % seats.len());
+    let mut open: Vacancies = partitions.iter().map(|it| (*it, sharing)).collect();
+    for seat in &mut *seats {
+        seat.keep(&mut open, least);
+    }
+    for seat in seats.iter_mut().filter(|seat| seat.given.len() == least) {
+        if extra > 0 {
+            seat.keep(&mut open, least + 1);
+            extra -= seat.given.len() - least;
+        }
+    }
+    for seat in &mut *seats {
+        seat.fill(&mut open, least);
+    }
+    for seat in seats {
+        seat.fill(&mut open, least + 1);
+    }
+    assert!(open.is_empty(), "a partition lacks members");
+}
+
+impl Seat<'_> {
+    /// Takes what it had before, until it has `most`.
+    fn keep(&mut self, open: &mut Vacancies, most: usize) {
+        for (topic_id, indexes) in self.previous.into_iter().flatten() {
+            for index in indexes {
+                let partition = partition_of(*topic_id, *index);
+                if self.given.len() < most && self.may_take(open, partition) {
+                    self.take(open, partition);
+                }
+            }
+        }
+    }
+
+    /// Takes any partitions, until it has `most`.
+    fn fill(&mut self, open: &mut Vacancies, most: usize) {
+        while self.given.len() < most
+            && let Some(partition) = open.keys().copied().find(|it| self.may_take(open, *it))
+        {
+            self.take(open, partition);
+        }
+    }
+
+    /// Where partitions are shared a member gets two at most. So only its last one could be taken twice.
+    fn may_take(&self, open: &Vacancies, partition: TopicPartition) -> bool {
+        open.contains_key(&partition) && self.given.last() != Some(&partition)
+    }
+
+    fn take(&mut self, open: &mut Vacancies, partition: TopicPartition) {
+        let left = open.get_mut(&partition).expect("it is open");
+        *left -= 1;
+        if *left == 0 {
+            open.remove(&partition);
+        }
+        self.given.push(partition);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::TopicId;
+    use chronik_model::rng::Rng;
+
+    use super::*;
+
+    const TOPIC: TopicId = TopicId([1; 16]);
+
+    fn assigned(partitions: usize, previous: &[Target]) -> Vec<Target> {
+        let all = (0..).take(partitions).map(|it| partition_of(TOPIC, it));
+        let pools = Pools::from([((0..previous.len()).collect(), all.collect())]);
+        assign(&pools, &previous.iter().map(Some).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn each_partition_has_its_share_of_members_and_members_are_balanced() {
+        let (mut rng, mut targets) = (Rng::new(1), Vec::new());
+        let mut draw = || usize::try_from(rng.next_u64() % 12).unwrap() + 1;
+        for _ in 0..2_000 {
+            let (members, partitions) = (draw(), draw());
+            targets.reverse();
+            targets.resize(members, Target::new());
+            targets = assigned(partitions, &targets);
+            for index in (0..).take(partitions) {
+                let readers = targets.iter().filter(|it| it[&TOPIC].contains(&index));
+                assert_eq!(readers.count(), members.div_ceil(partitions));
+            }
+            let sizes = || targets.iter().map(|it| it[&TOPIC].len());
+            assert!(sizes().max().unwrap() - sizes().min().unwrap() <= 1);
+        }
+    }
+
+    #[test]
+    fn a_new_member_takes_only_its_share_from_the_others() {
+        let mut before = assigned(12, &vec![Target::new(); 3]);
+        before.push(Target::new());
+        let after = assigned(12, &before);
+        for (before, after) in before.iter().zip(&after).take(3) {
+            assert!(after[&TOPIC].is_subset(&before[&TOPIC]));
+        }
+        assert_eq!(assigned(12, &after), after);
+    }
+}

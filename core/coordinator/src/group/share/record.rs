@@ -1,0 +1,306 @@
+//! Records of share groups (KIP-932): Kafka's `ShareGroup*` formats, each of version 0, and one that Kafka does not have.
+//!
+//! | key | holds | per |
+//! | --- | --- | --- |
+//! | 10 | what a member said of itself | member |
+//! | 11 | group epoch, metadata hash | group |
+//! | 12 | epoch and time of the target assignment | group |
+//! | 13 | what a member shall read | member |
+//! | 14 | what a member was told to read | member |
+//! | 15 | the partitions that have a state, are getting one or are losing it | group |
+//! | 10,001 | the highest state epoch so far | partition of `__consumer_offsets` |
+//!
+//! Each topic in record 15 has two tagged fields that Kafka passes over: [`WIDTH_TAG`] and [`INTENTIONS_TAG`].
+
+use std::sync::Arc;
+
+use chronik_model::codec::wire::{Reader, WireError, Writer};
+use chronik_model::{Offset, TopicId};
+
+use super::api::{Intention, ShareStart};
+use super::ledger::{Ledger, partition_of};
+use super::{CurrentAssignment, MemberMetadata};
+use crate::group::epochs::record::{
+    TOPIC_BYTES, encode_key, encode_value, key_part, list, read_target, read_target_epoch, text,
+    value, write_numbers, write_target, write_target_epoch, write_texts,
+};
+use crate::group::epochs::{GroupEpoch, Target, TargetEpoch};
+use crate::outcome::Record;
+use crate::record::{RecordError, copied_bytes, versioned};
+
+const MEMBER: i16 = 10;
+const EPOCH: i16 = 11;
+const TARGET_EPOCH: i16 = 12;
+const TARGET_MEMBER: i16 = 13;
+const CURRENT_MEMBER: i16 = 14;
+const LEDGER: i16 = 15;
+
+/// The types of keys that [`ShareRecord::decode`] takes.
+pub(crate) const KEYS: std::ops::RangeInclusive<i16> = MEMBER..=LEDGER;
+
+/// Key of the highest state epoch. The record outlives the groups, so a group that is made anew goes on counting.
+pub(crate) const STATE_EPOCH_KEY: i16 = 10_001;
+
+/// The number of partitions with which the group began to read the topic.
+const WIDTH_TAG: u32 = 10_000;
+/// Index, state epoch, start offset or -1, and ranges of each partition that is changed.
+const INTENTIONS_TAG: u32 = 10_001;
+const INTENTION_BYTES: usize = 17;
+
+/// The only state that a member of a share group has.
+const STABLE: i8 = 0;
+
+/// A record of a share group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ShareRecord {
+    /// The group.
+    pub(crate) group_id: Arc<str>,
+    /// What is said of it.
+    pub(crate) change: ShareChange,
+}
+
+/// What one record says of a group; a value of none removes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ShareChange {
+    /// The group itself.
+    Epoch(Option<GroupEpoch>),
+    /// A member joins, changes or is removed.
+    Member(Arc<str>, Option<MemberMetadata>),
+    /// The target assignment is complete for an epoch.
+    TargetEpoch(Option<TargetEpoch>),
+    /// Target of one member.
+    TargetMember(Arc<str>, Option<Target>),
+    /// What one member was told.
+    CurrentMember(Arc<str>, Option<CurrentAssignment>),
+    /// The partitions with a state.
+    Ledger(Option<Ledger>),
+}
+
+/// The three lists of topics in a ledger's record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum List {
+    Initializing,
+    Initialized,
+    Deleting,
+}
+
+const LISTS: [List; 3] = [List::Initializing, List::Initialized, List::Deleting];
+
+impl ShareRecord {
+    /// From bytes: a key, of which the type `key_type` was read, and the value that `record` has.
+    pub(crate) fn decode(
+        key_type: i16,
+        mut key: Reader<'_>,
+        record: &Record,
+    ) -> Result<Self, RecordError> {
+        let group_id = key_part(&mut key)?;
+        let mut member = || key_part(&mut key);
+        let change = match key_type {
+            MEMBER => ShareChange::Member(member()?, value(key_type, record, read_member)?),
+            EPOCH => ShareChange::Epoch(value(key_type, record, read_epoch)?),
+            TARGET_EPOCH => ShareChange::TargetEpoch(value(key_type, record, read_target_epoch)?),
+            TARGET_MEMBER => {
+                ShareChange::TargetMember(member()?, value(key_type, record, read_target)?)
+            }
+            CURRENT_MEMBER => {
+                ShareChange::CurrentMember(member()?, value(key_type, record, read_current)?)
+            }
+            LEDGER => ShareChange::Ledger(value(key_type, record, read_ledger)?),
+            unknown => return Err(RecordError::UnknownKey(unknown)),
+        };
+        Ok(Self { group_id, change })
+    }
+}
+
+impl ShareChange {
+    /// As a record of that group.
+    pub(crate) fn encode(&self, group_id: &str) -> Record {
+        let (key_type, member, value) = match self {
+            Self::Epoch(it) => (EPOCH, None, encode_value(it.as_ref(), write_epoch)),
+            Self::Member(id, it) => (MEMBER, Some(id), encode_value(it.as_ref(), write_member)),
+            Self::TargetEpoch(it) => {
+                let value = encode_value(it.as_ref(), write_target_epoch);
+                (TARGET_EPOCH, None, value)
+            }
+            Self::TargetMember(id, it) => {
+                let value = encode_value(it.as_ref(), write_target);
+                (TARGET_MEMBER, Some(id), value)
+            }
+            Self::CurrentMember(id, it) => {
+                let value = encode_value(it.as_ref(), write_current);
+                (CURRENT_MEMBER, Some(id), value)
+            }
+            Self::Ledger(it) => (LEDGER, None, encode_value(it.as_ref(), write_ledger)),
+        };
+        let key = encode_key(key_type, group_id, member);
+        Record { key, value }
+    }
+
+    /// Whether it removes.
+    pub(crate) const fn is_tombstone(&self) -> bool {
+        matches!(
+            self,
+            Self::Epoch(None)
+                | Self::Member(_, None)
+                | Self::TargetEpoch(None)
+                | Self::TargetMember(_, None)
+                | Self::CurrentMember(_, None)
+                | Self::Ledger(None)
+        )
+    }
+}
+
+/// The record of the highest state epoch.
+pub(crate) fn encode_state_epoch(state_epoch: i32) -> Record {
+    Record {
+        key: versioned(STATE_EPOCH_KEY, false, |_| {}),
+        value: encode_value(Some(&state_epoch), |out, state_epoch| {
+            out.i32(*state_epoch);
+            out.tag_count(0);
+        }),
+    }
+}
+
+/// Reads what [`encode_state_epoch`] wrote.
+pub(crate) fn decode_state_epoch(record: &Record) -> Result<i32, RecordError> {
+    value(STATE_EPOCH_KEY, record, |reader| reader.i32()).map(Option::unwrap_or_default)
+}
+
+fn write_epoch(out: &mut Writer<'_>, value: &GroupEpoch) {
+    out.i32(value.epoch);
+    out.i64(value.metadata_hash);
+    out.tag_count(0);
+}
+
+fn read_epoch(reader: &mut Reader<'_>) -> Result<GroupEpoch, WireError> {
+    Ok(GroupEpoch {
+        epoch: reader.i32()?,
+        metadata_hash: reader.i64()?,
+    })
+}
+
+fn write_member(out: &mut Writer<'_>, value: &MemberMetadata) {
+    out.nullable_string(value.rack_id.as_deref());
+    out.string(&value.client_id);
+    out.string(&value.client_host);
+    write_texts(out, &value.topic_names);
+    out.tag_count(0);
+}
+
+fn read_member(reader: &mut Reader<'_>) -> Result<MemberMetadata, WireError> {
+    Ok(MemberMetadata {
+        rack_id: reader.nullable_string()?.map(str::to_owned),
+        client_id: text(reader)?,
+        client_host: text(reader)?,
+        topic_names: list(reader, 1, text)?.into_iter().collect(),
+    })
+}
+
+fn write_current(out: &mut Writer<'_>, value: &CurrentAssignment) {
+    out.i32(value.epoch);
+    out.i32(value.previous_epoch);
+    out.i8(STABLE);
+    write_target(out, &value.assigned);
+}
+
+fn read_current(reader: &mut Reader<'_>) -> Result<CurrentAssignment, WireError> {
+    let (epoch, previous_epoch, _state) = (reader.i32()?, reader.i32()?, reader.i8()?);
+    Ok(CurrentAssignment {
+        epoch,
+        previous_epoch,
+        assigned: read_target(reader)?,
+    })
+}
+
+fn write_ledger(out: &mut Writer<'_>, ledger: &Ledger) {
+    for list in LISTS {
+        let topics = ledger.topics.iter().filter_map(|(topic_id, topic)| {
+            let all = topic.partitions.iter().map(|index| {
+                let partition = partition_of(*topic_id, *index);
+                (index, ledger.intentions.get(&partition))
+            });
+            let listed: Vec<_> = all.filter(|(_, it)| list_of(*it) == list).collect();
+            (!listed.is_empty()).then_some((topic_id, topic, listed))
+        });
+        let topics: Vec<_> = topics.collect();
+        out.long_length(topics.len());
+        for (topic_id, topic, listed) in topics {
+            out.uuid(topic_id.0);
+            out.string(&topic.name);
+            if list != List::Deleting {
+                write_numbers(out, listed.iter().map(|(index, _)| *index));
+            }
+            let changed = listed.iter().filter_map(|(at, it)| Some((**at, (*it)?)));
+            let changed: Vec<_> = changed.collect();
+            out.tag_count(2);
+            out.tag(WIDTH_TAG, |out| out.i32(topic.first_width));
+            out.tag(INTENTIONS_TAG, |out| write_intentions(out, &changed));
+        }
+    }
+    out.tag_count(0);
+}
+
+const fn list_of(intention: Option<&Intention>) -> List {
+    match intention {
+        Some(Intention { start: Some(_), .. }) => List::Initializing,
+        Some(Intention { start: None, .. }) => List::Deleting,
+        None => List::Initialized,
+    }
+}
+
+fn write_intentions(out: &mut Writer<'_>, intentions: &[(i32, &Intention)]) {
+    out.long_length(intentions.len());
+    for (index, intention) in intentions {
+        let start = intention.start.clone().unwrap_or_default();
+        out.i32(*index);
+        out.i32(intention.state_epoch);
+        out.i64(start.offset.map_or(-1, |offset| offset.0));
+        out.bytes(&start.ranges);
+    }
+}
+
+/// A partition that is changed counts by its intention. Kafka writes none: such a partition is initialized anew.
+fn read_ledger(reader: &mut Reader<'_>) -> Result<Ledger, WireError> {
+    let mut ledger = Ledger::default();
+    for kind in LISTS {
+        for _ in 0..reader.array_len(TOPIC_BYTES)? {
+            let (topic_id, name) = (TopicId(reader.uuid()?), reader.string()?);
+            let mut partitions = Vec::new();
+            if kind != List::Deleting {
+                partitions = list(reader, 4, Reader::i32)?;
+            }
+            if kind == List::Initializing {
+                partitions.clear();
+            }
+            let mut first_width = i32::MAX;
+            reader.visit_tags(|tag, mut field| {
+                if tag == WIDTH_TAG {
+                    first_width = field.i32()?;
+                } else if tag == INTENTIONS_TAG {
+                    for _ in 0..field.array_len(INTENTION_BYTES)? {
+                        let (index, intention) = read_intention(&mut field, kind)?;
+                        partitions.push(index);
+                        (ledger.intentions).insert(partition_of(topic_id, index), intention);
+                    }
+                }
+                Ok(())
+            })?;
+            if !partitions.is_empty() {
+                let topic = ledger.topic(topic_id, name);
+                topic.first_width = first_width;
+                topic.partitions.extend(partitions);
+            }
+        }
+    }
+    Ok(ledger)
+}
+
+fn read_intention(reader: &mut Reader<'_>, kind: List) -> Result<(i32, Intention), WireError> {
+    let (index, state_epoch, offset) = (reader.i32()?, reader.i32()?, reader.i64()?);
+    let start = ShareStart {
+        offset: (offset >= 0).then_some(Offset(offset)),
+        ranges: copied_bytes(reader)?,
+    };
+    let start = (kind != List::Deleting).then_some(start);
+    Ok((index, Intention { state_epoch, start }))
+}
