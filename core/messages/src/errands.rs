@@ -1,4 +1,4 @@
-//! What shards ask of each other for transactions, on one node and between nodes.
+//! What shards ask of each other for transactions and share groups, on one node and between nodes.
 
 use std::sync::Arc;
 
@@ -6,6 +6,7 @@ use chronik_coordinator::TxnRequest;
 use chronik_model::TopicPartition;
 use chronik_model::batch::Marker;
 use chronik_protocol::markers::Dispatch;
+use chronik_share::state::StateRequest;
 
 use crate::{Asker, PartitionAnswer};
 
@@ -16,6 +17,12 @@ pub enum Errand {
     Marker(Asker, TopicPartition, SentMarker),
     /// Ask the coordinator of a partition of `__transaction_state`.
     Question(Asker, TopicPartition, Box<TxnRequest>),
+    /// Ask the coordinator of a partition of `__share_group_state`.
+    ShareState(Asker, TopicPartition, Box<StateRequest>),
+    /// Name the high watermark of a partition.
+    End(Asker, TopicPartition),
+    /// Append a batch of dead letters to a partition.
+    DeadLetters(Asker, TopicPartition, bytes::Bytes),
     /// What came of the errand with this number; see [`Asker::Errand`].
     Answer(i32, PartitionAnswer),
 }
@@ -35,8 +42,14 @@ pub struct SentMarker {
 pub enum CallKind {
     /// WriteTxnMarkers.
     Markers,
+    /// Produce, for the dead letters of share groups.
+    DeadLetters,
     /// AddPartitionsToTxn.
     Questions,
+    /// The requests for the state of share groups.
+    ShareState,
+    /// ListOffsets, for the lag of share groups.
+    Ends,
 }
 
 /// From this version of Produce on, a partition joins a transaction by its first batch (KIP-890).

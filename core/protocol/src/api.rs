@@ -42,8 +42,7 @@ use crate::messages::{
 };
 use crate::own::{OwnRequest, OwnResponse};
 use crate::share::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
-    ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse, ShareAcknowledgeRequest,
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ShareAcknowledgeRequest,
     ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
 };
 
@@ -158,7 +157,6 @@ apis! {
     ShareFetchRequest => ShareFetchResponse, changes ShareFetch 1..=2;
     ShareAcknowledgeRequest => ShareAcknowledgeResponse, changes ShareAcknowledge 1..=2;
     ReadShareGroupStateRequest => ReadShareGroupStateResponse, reads ReadShareGroupState 0..=0;
-    ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse, reads ReadShareGroupStateSummary 0..=1;
     DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse, reads DescribeShareGroupOffsets 0..=1;
     AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse, changes AlterShareGroupOffsets 0..=0;
     DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, changes DeleteShareGroupOffsets 0..=0;

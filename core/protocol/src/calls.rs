@@ -1,16 +1,18 @@
-//! The requests that a node sends to other nodes for transactions, and their answers.
+//! The requests that a node sends to other nodes for transactions and share groups, and their answers.
 
 use bytes::Bytes;
-use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId};
+use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, TopicPartition};
 
 use crate::markers::{self, AddressedMarker};
 use crate::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
 use crate::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use crate::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ListOffsetsRequest, ListOffsetsResponse,
-    StrBytes, WriteTxnMarkersResponse, decode_response, encode_request,
+    ProduceRequest, ProduceResponse, StrBytes, WriteTxnMarkersResponse, decode_response,
+    encode_request, uuid,
 };
 use crate::{ApiKey, RequestHeader};
 
@@ -18,6 +20,7 @@ use crate::{ApiKey, RequestHeader};
 const CLIENT_ID: &str = "transactions";
 /// What they call themselves in requests for the state of share groups.
 pub const SHARE_CLIENT_ID: &str = "shares";
+const LETTERS: (ApiKey, i16) = (ApiKey::Produce, 13);
 const MARKERS: (ApiKey, i16) = (ApiKey::WriteTxnMarkers, markers::PROTOCOL_VERSION);
 const QUESTIONS: (ApiKey, i16) = (ApiKey::AddPartitionsToTxn, 5);
 const ENDS: (ApiKey, i16) = (ApiKey::ListOffsets, 7);
@@ -134,6 +137,37 @@ pub fn end_results(frame: Option<&Bytes>, count: usize) -> Vec<Result<Offset, Er
     });
     let ends = ends.filter(|ends| ends.len() == count);
     ends.unwrap_or_else(|| vec![Err(ErrorCode::LeaderNotAvailable); count])
+}
+
+/// The whole frame of a Produce with `acks=all`, for one batch of dead letters.
+pub fn letters_frame(number: i32, partition: TopicPartition, batch: Bytes) -> Bytes {
+    /// The answer has to come before the caller gives up the connection.
+    const TIMEOUT_MS: i32 = 5_000;
+    let data = PartitionProduceData::default().with_index(partition.partition.0);
+    let topic = TopicProduceData::default()
+        .with_topic_id(uuid(partition.topic_id))
+        .with_partition_data(vec![data.with_records(Some(batch))]);
+    let request = ProduceRequest::default()
+        .with_transactional_id(None)
+        .with_acks(-1)
+        .with_timeout_ms(TIMEOUT_MS);
+    let header = RequestHeader {
+        client_id: Some(SHARE_CLIENT_ID),
+        ..header(LETTERS, number)
+    };
+    let frame = encode_request(&header, &request.with_topic_data(vec![topic]));
+    frame.expect("the version has all of these fields")
+}
+
+/// The code for the batch of a [`letters_frame`].
+pub fn letters_result(frame: Option<&Bytes>) -> ErrorCode {
+    let read = |frame| decode_response(frame, LETTERS.0.code(), LETTERS.1).ok();
+    let codes = frame.and_then(read).map(|(_, response)| {
+        let response: ProduceResponse = response;
+        let partitions = (response.responses.into_iter()).flat_map(|it| it.partition_responses);
+        partitions.map(|it| it.error_code).collect()
+    });
+    all_or_none(codes, 1).remove(0)
 }
 
 /// An answer with another number of entries counts as none.

@@ -1,13 +1,13 @@
 //! The requests of share groups (KIP-932) that have a version which the generated structs lack.
 //!
 //! ShareFetch and ShareAcknowledge v2 bring renewal (KIP-1222) and the mode of acquiring (KIP-1206). Version 1 of
-//! WriteShareGroupState, ReadShareGroupStateSummary and DescribeShareGroupOffsets brings the lag (KIP-1226).
+//! DescribeShareGroupOffsets brings the lag (KIP-1226).
 
 mod consuming;
-mod state;
+mod offsets;
 
 pub use consuming::*;
-pub use state::*;
+pub use offsets::*;
 
 pub use crate::schema::Tags;
 

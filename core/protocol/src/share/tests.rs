@@ -91,23 +91,7 @@ fn the_requests_of_members_have_kafkas_form() {
 }
 
 #[test]
-fn the_requests_about_state_have_kafkas_form() {
-    let mut write = WriteShareGroupStateRequest::default();
-    write.topics.push(WriteStateTopic {
-        topic_id: TOPIC,
-        partitions: vec![WriteStatePartition {
-            state_batches: vec![StateBatch::default()],
-            tags: [(10_000, Bytes::from_static(b"tag"))].into(),
-            ..WriteStatePartition::default()
-        }],
-    });
-    check::<generated::WriteShareGroupStateRequest, _>(&write, 0, 4);
-    let results = vec![SummarizedTopic {
-        topic_id: TOPIC,
-        partitions: vec![SummarizedPartition::default()],
-    }];
-    let summary = ReadShareGroupStateSummaryResponse { results };
-    check::<generated::ReadShareGroupStateSummaryResponse, _>(&summary, 0, 4);
+fn the_offsets_of_a_group_have_kafkas_form() {
     let (mut group, mut topic) = (DescribedGroup::default(), DescribedTopic::default());
     topic.partitions.push(DescribedPartition::default());
     group.topics.push(topic);

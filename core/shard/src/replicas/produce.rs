@@ -2,7 +2,8 @@
 
 use chronik_messages::setbacks::{Setback, Setbacks, Stream, TopicKey};
 use chronik_messages::{
-    Acks, Noted, NotedTraffic, ProducePart, ProduceRun, Produced, ShardReply, error_code,
+    Acks, Asker, Noted, NotedTraffic, PartitionAnswer, ProducePart, ProduceRun, Produced,
+    ShardReply, error_code,
 };
 use chronik_model::{ErrorCode, Now, Offset, mutant};
 use chronik_storage::LogSlot;
@@ -14,7 +15,7 @@ use chronik_storage::store::Append;
 use super::Replicas;
 use crate::ShardOutputs;
 use crate::mirror::LedMirror;
-use crate::parked::Parked;
+use crate::parked::{Parked, ParkedAnswer};
 use crate::partition::ParkedProduce;
 
 /// A batch that stands in the log, now or since an earlier try.
@@ -54,6 +55,30 @@ impl Replicas {
             let result = Ok(safe);
             out.replies.push(ShardReply::Produced { run, result });
         }
+    }
+
+    /// Appends a batch of the node's own, and answers when it is committed.
+    pub(crate) fn produce_for(
+        &mut self,
+        now: Now,
+        asker: Asker,
+        part: &ProducePart,
+        out: &mut ShardOutputs,
+    ) {
+        self.store.end_run();
+        let appended = match self.append(now, part) {
+            Ok(appended) => appended,
+            Err(error) => return out.answer(asker, PartitionAnswer::Failed(error)),
+        };
+        self.store.end_run();
+        let until = appended.last_offset.next();
+        let answer = ParkedAnswer {
+            asker,
+            answer: PartitionAnswer::LogEnd(until),
+            until,
+            deadline: None,
+        };
+        (self.led_mut(appended.slot).parked).park(Parked::Answer(answer));
     }
 
     #[cold]

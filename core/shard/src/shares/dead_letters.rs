@@ -1,0 +1,334 @@
+//! A record that is durable as *archiving* gets its dead letter, and is finished when that is committed.
+//!
+//! ```text
+//!  Idle --> Reading --> Sent --> Idle        one batch of a share-partition at a time
+//!              '---------'--> Resting --'    after a failure, for 10 ms to 1 s
+//! ```
+//!
+//! A letter is written at least once: a failure, or a change of leader, may repeat one that is in its topic already.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_messages::{
+    Acks, Asker, CallKind, ClusterView, ConnectionId, Errand, FetchedPart, PartitionAnswer, Piece,
+    ProducePart, Ticket,
+};
+use chronik_model::batch::BatchHeader;
+use chronik_model::config::{DeadLetters, TimestampType};
+use chronik_model::{ErrorCode, Mono, Now, Offset, PartitionIndex, TopicPartition, mutant};
+use chronik_protocol::calls::{letters_frame, letters_result};
+use chronik_share::letters::{self, Letters, Sender};
+use chronik_share::partition::Span;
+use chronik_share::state::ShareKey;
+
+use super::window::batches_of;
+use super::{Hosted, Loaded, OWN_FRONTEND};
+use crate::calls::{Call, CallAnswer, Flight, Leader};
+use crate::{Shard, ShardOutputs};
+
+/// Bytes that one read asks for.
+const READ_BYTES: usize = 256 << 10;
+/// The first pause after a failure. It doubles with each further one.
+const FIRST_PAUSE_MS: i64 = 10;
+const LONGEST_PAUSE_MS: i64 = 1_000;
+/// A failure that may pass by itself is told after so many in a row: about 15 s of trying. Until then the share-partition
+/// stays in memory, even without members.
+const FAILURES_TO_TELL: u32 = 20;
+
+/// The dead letters of one share-partition.
+#[derive(Debug, Default)]
+pub(super) struct Mail {
+    stage: Stage,
+    /// In a row.
+    failures: u32,
+    /// The operator has heard of them.
+    is_told: bool,
+}
+
+#[derive(Debug, Default)]
+enum Stage {
+    #[default]
+    Idle,
+    /// The question with this number is under way.
+    Reading(u64),
+    /// So is the call with this number, for these offsets.
+    Sent(u64, Vec<Span>),
+    Resting(Mono),
+}
+
+/// Why letters are not written.
+enum Failure {
+    /// Somebody has to change a topic or a setting.
+    Lasting(String),
+    Passing(ErrorCode),
+}
+
+/// Names a batch of letters on its way.
+#[derive(Debug)]
+pub(crate) struct Posted(ShareKey, u64);
+
+struct LettersCall(Posted, Bytes);
+
+impl Call for LettersCall {
+    const KIND: CallKind = CallKind::DeadLetters;
+
+    fn errand(self, leader: Leader, asker: Asker, _serial: u64) -> (Errand, Flight) {
+        let errand = Errand::DeadLetters(asker, leader.partition, self.1);
+        (errand, Flight::DeadLetters(self.0))
+    }
+
+    fn frame(mut calls: Vec<(Leader, Self)>, number: i32, _serial: u64) -> (Bytes, Flight) {
+        let only = calls.pop().filter(|_| calls.is_empty());
+        let (leader, call) = only.expect("each batch is sent by itself");
+        let frame = letters_frame(number, leader.partition, call.1);
+        (frame, Flight::DeadLetters(call.0))
+    }
+}
+
+impl Mail {
+    /// When its pause ends.
+    pub(super) const fn deadline(&self) -> Option<Mono> {
+        match self.stage {
+            Stage::Resting(until) => Some(until),
+            Stage::Idle | Stage::Reading(_) | Stage::Sent(..) => None,
+        }
+    }
+}
+
+impl Loaded {
+    fn finish_letters(&mut self, spans: Vec<Span>) {
+        self.mail = Mail::default();
+        for span in spans {
+            self.machine.dead_letters_written(span);
+        }
+    }
+
+    fn fail_letters(
+        &mut self,
+        now: Mono,
+        key: &ShareKey,
+        failure: Failure,
+        out: &mut ShardOutputs,
+    ) {
+        let mail = &mut self.mail;
+        let pause_ms = LONGEST_PAUSE_MS.min(FIRST_PAUSE_MS << mail.failures.min(16));
+        mail.stage = Stage::Resting(now.plus_ms(pause_ms));
+        mail.failures = mail.failures.saturating_add(1);
+        let why = match failure {
+            Failure::Lasting(why) => why,
+            Failure::Passing(_) if mail.failures < FAILURES_TO_TELL => return,
+            Failure::Passing(error) => error.name().to_owned(),
+        };
+        let Some(DeadLetters { topic, .. }) = &self.machine.config().dead_letters else {
+            return;
+        };
+        let reason = format!("topic {} does not take dead letters: {why}", topic.as_str());
+        if !std::mem::replace(&mut mail.is_told, true) {
+            let group = &key.group;
+            let line = format!("records of share group {group:?} stay unfinished, as {reason}");
+            out.warnings.push(line);
+        }
+        self.machine.dead_letters_failed(reason.into());
+    }
+}
+
+impl Shard {
+    /// Reads the records of the next letters, if any are due and none are under way.
+    pub(super) fn review_letters(&mut self, now: Now, key: &ShareKey, out: &mut ShardOutputs) {
+        while let Some(loaded) = self.shares.hosted.get_mut(key).and_then(Hosted::loaded_mut) {
+            if loaded.mail.deadline().is_some_and(|at| at <= now.mono) {
+                loaded.mail.stage = Stage::Idle;
+            }
+            let machine = &mut loaded.machine;
+            let config = machine.config().dead_letters.as_ref();
+            let Some(config) = config.filter(|_| matches!(loaded.mail.stage, Stage::Idle)) else {
+                return;
+            };
+            let Some(first) = machine.dead_letters().next() else {
+                return;
+            };
+            let bounds = target(self.replicas.view(), key, config).and_then(|_| {
+                let bounds = self.replicas.share_bounds(key.partition);
+                bounds.map_err(Failure::Passing)
+            });
+            match bounds {
+                Err(failure) => loaded.fail_letters(now.mono, key, failure, out),
+                Ok(it) if first.span.start < it.log_start => machine.follow_log_start(it.log_start),
+                Ok(_) => {
+                    let read = (first.span.start, false);
+                    let ticket = self.shares.ask_for_letters(key, read);
+                    let loaded = self.mailing(key).expect("it has asked");
+                    loaded.mail.stage = Stage::Reading(ticket.request);
+                    self.read_own(now, (ticket, key.partition), read, READ_BYTES, out);
+                }
+            }
+        }
+    }
+
+    /// The question with this number has read the log from an offset.
+    pub(super) fn letters_read(
+        &mut self,
+        now: Now,
+        (key, number): (&ShareKey, u64),
+        (from, found): (Offset, FetchedPart),
+        out: &mut ShardOutputs,
+    ) {
+        let view = Arc::clone(self.replicas.view());
+        let is_awaited =
+            |it: &&mut Loaded| matches!(it.mail.stage, Stage::Reading(n) if n == number);
+        let Some(loaded) = self.mailing(key).filter(is_awaited) else {
+            return;
+        };
+        match compose(now, &view, (key, loaded), from, found) {
+            Err(failure) => loaded.fail_letters(now.mono, key, failure, out),
+            Ok((_, Letters { batch: None, spans })) => loaded.finish_letters(spans),
+            Ok((
+                leader,
+                Letters {
+                    batch: Some(batch),
+                    spans,
+                },
+            )) => {
+                if mutant!(FinishedBeforeDeadLetter) {
+                    loaded.finish_letters(spans);
+                } else {
+                    loaded.mail.stage = Stage::Sent(number, spans);
+                }
+                let call = LettersCall(Posted(key.clone(), number), batch.into());
+                self.calls.send(view.node_id, vec![(leader, call)], out);
+            }
+        }
+    }
+
+    /// The leader of the letters' partition has answered, or can not be reached.
+    pub(crate) fn letters_answered(
+        &mut self,
+        now: Now,
+        Posted(key, number): &Posted,
+        answer: CallAnswer<'_>,
+        out: &mut ShardOutputs,
+    ) {
+        let error = match answer {
+            CallAnswer::Errand(PartitionAnswer::Failed(error)) => error,
+            CallAnswer::Errand(_) => ErrorCode::None,
+            CallAnswer::Frame(frame) => letters_result(frame),
+        };
+        let Some(loaded) = self.mailing(key) else {
+            return;
+        };
+        let spans = match &mut loaded.mail.stage {
+            Stage::Sent(awaited, spans) if awaited == number => std::mem::take(spans),
+            Stage::Sent(..) | Stage::Idle | Stage::Reading(_) | Stage::Resting(_) => return,
+        };
+        if error.is_none() {
+            loaded.finish_letters(spans);
+        } else if error == ErrorCode::TopicAuthorizationFailed {
+            let failure = Failure::Lasting("nodes need the right to write to it".to_owned());
+            loaded.fail_letters(now.mono, key, failure, out);
+        } else {
+            loaded.fail_letters(now.mono, key, Failure::Passing(error), out);
+        }
+    }
+
+    /// Appends a batch that a shard of this node has made, as a Produce with `acks=all` would.
+    pub(crate) fn append_letters(
+        &mut self,
+        now: Now,
+        asker: Asker,
+        (partition, batch): (TopicPartition, Bytes),
+        out: &mut ShardOutputs,
+    ) {
+        if self.replicas.led_slot(partition).is_none() {
+            return out.answer(
+                asker,
+                PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower),
+            );
+        }
+        let config = self.replicas.view().topic_config(partition.topic_id);
+        let part = ProducePart {
+            ticket: Ticket {
+                frontend: OWN_FRONTEND,
+                connection: ConnectionId {
+                    index: 0,
+                    generation: 0,
+                },
+                request: 0,
+                part: 0,
+            },
+            acks: Acks::All,
+            partition,
+            header: BatchHeader::parse(&batch).expect("a shard has made it"),
+            batch,
+            append_time: config.message_timestamp_type == TimestampType::LogAppendTime,
+            claim: None,
+        };
+        self.replicas.produce_for(now, asker, &part, out);
+    }
+
+    /// A share-partition whose letters have news, unless it was dropped since.
+    fn mailing(&mut self, key: &ShareKey) -> Option<&mut Loaded> {
+        self.shares.touch(key).and_then(Hosted::loaded_mut)
+    }
+}
+
+/// Where the letters of a share-partition go.
+fn target(view: &ClusterView, key: &ShareKey, config: &DeadLetters) -> Result<Leader, Failure> {
+    let lasting = |why: &str| Failure::Lasting(why.to_owned());
+    let name = config.topic.as_str();
+    let topic = view.image.topic_by_name(name);
+    let topic = topic.ok_or_else(|| lasting("it does not exist"))?;
+    let prefix = &view.broker.shares.dead_letter_prefix;
+    if let Some(why) = letters::refusal(name, view.topic_config(topic.id), prefix) {
+        return Err(Failure::Lasting(why));
+    }
+    if topic.is_mirrored() || topic.is_fenced || view.image.attachment(topic.id).is_some() {
+        return Err(lasting("it takes no records from producers"));
+    }
+    if topic.id == key.partition.topic_id {
+        return Err(lasting("the records are its own, and would go round"));
+    }
+    let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+    let index = PartitionIndex(key.partition.partition.0 % count.max(1));
+    Leader::of(topic, index).map_err(Failure::Passing)
+}
+
+fn compose(
+    now: Now,
+    view: &ClusterView,
+    (key, loaded): (&ShareKey, &Loaded),
+    from: Offset,
+    found: FetchedPart,
+) -> Result<(Leader, Letters), Failure> {
+    // The settings may have changed during the read.
+    let config = loaded.machine.config().dead_letters.as_ref();
+    let config = config.ok_or(Failure::Passing(ErrorCode::InvalidConfig))?;
+    let leader = target(view, key, config)?;
+    let topic = view.image.topic(key.partition.topic_id);
+    let topic = topic.ok_or(Failure::Passing(ErrorCode::UnknownTopicId))?;
+    let pieces = found.records.into_iter().map(|piece| match piece {
+        Piece::Memory(bytes) => bytes,
+        Piece::File(_) => panic!("the shard's own reads ask for no range of a file"),
+    });
+    let pieces: Vec<Bytes> = pieces.collect();
+    let sender = Sender {
+        group: &key.group,
+        topic: topic.name.as_str(),
+        partition: key.partition.partition,
+        copies_record: config.copies_record,
+        target: view.topic_config(leader.partition.topic_id),
+        now_ms: now.wall_ms,
+    };
+    let dead: Vec<_> = loaded.machine.dead_letters().collect();
+    let batches = batches_of(&pieces).into_iter().map(|it| it.2);
+    let letters = sender.write(&dead, from, batches);
+    let letters = letters.map_err(Failure::Lasting)?;
+    if letters.spans.is_empty() {
+        // The bucket is being read, or the high watermark of a new leader is behind.
+        let error = Some(found.error).filter(|it| !it.is_none());
+        return Err(Failure::Passing(
+            error.unwrap_or(ErrorCode::OffsetNotAvailable),
+        ));
+    }
+    Ok((leader, letters))
+}
