@@ -12,6 +12,9 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The topic in which transactional ids are kept.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
+/// The topic in which the state of share-partitions is kept.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+
 /// `__consumer_offsets`.
 pub fn offsets_topic(view: &ClusterView, brokers: usize) -> NewTopic {
     let settings = &view.broker.groups;
@@ -43,6 +46,27 @@ pub fn transactions_topic(view: &ClusterView, brokers: usize) -> NewTopic {
         ("unclean.leader.election.enable", "false"),
     ];
     compacted(view, brokers, TRANSACTIONS_TOPIC, layout, &configs)
+}
+
+/// `__share_group_state`. Unlike Kafka's it is compacted. An unclean election could take acknowledgements back.
+///
+/// # Panics
+/// The cluster has no [share groups](ClusterView::has_share_groups).
+pub fn share_state_topic(view: &ClusterView, brokers: usize) -> NewTopic {
+    let settings = &view.broker.shares;
+    let layout = (
+        settings.topic_num_partitions,
+        settings.topic_replication_factor,
+    );
+    let segment_bytes = settings.topic_segment_bytes.to_string();
+    let min_isr = settings.topic_min_isr.to_string();
+    let configs = [
+        ("compression.type", "producer"),
+        ("min.insync.replicas", &min_isr),
+        ("segment.bytes", &segment_bytes),
+        ("unclean.leader.election.enable", "false"),
+    ];
+    compacted(view, brokers, SHARE_STATE_TOPIC, layout, &configs)
 }
 
 fn compacted(

@@ -5,5 +5,6 @@
 #![warn(clippy::indexing_slicing)]
 
 pub mod field;
+pub mod flexible;
 pub mod little_endian;
 pub mod wire;

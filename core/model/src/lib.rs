@@ -12,9 +12,11 @@ pub mod level;
 pub mod mirror;
 pub mod mutant;
 pub mod offset;
+mod pattern;
 pub mod principal;
 pub mod rights;
 pub mod rng;
+pub mod streams;
 pub mod tier;
 pub mod time;
 
@@ -25,5 +27,6 @@ pub use ids::{
 };
 pub use level::{Form, Level};
 pub use offset::Offset;
+pub use pattern::Pattern;
 pub use principal::Principal;
 pub use time::{Mono, Now};

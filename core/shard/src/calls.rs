@@ -10,13 +10,17 @@ mod tries;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_controller::TopicImage;
+use chronik_controller::{ControllerRequest, CreateTopics, NewTopic, TopicImage};
 use chronik_messages::{
-    Asker, CallKind, Errand, Message, PartitionAnswer, PeersInput, ShardId, ShardInput,
+    Asker, CallKind, ClusterView, Errand, Message, PartitionAnswer, PeersInput, QuorumInput,
+    ShardId, ShardInput,
 };
-use chronik_model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicPartition};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, PartitionIndex, TopicPartition};
+use chronik_share::state::StateApi;
 use rustc_hash::FxHashMap;
 
+use super::coordinators::Look;
+use super::state_calls::StateTry;
 use super::transactions::{Asked, Parcel};
 use super::{ShardConfig, ShardOutputs};
 pub(crate) use tries::{Tries, Try};
@@ -24,6 +28,8 @@ pub(crate) use tries::{Tries, Try};
 /// Most calls of one request. So it is seldom one of the large ones, which wait for memory behind batches
 /// that may be waiting for it.
 const MAX_PER_CALL: usize = 64;
+/// Time between two requests of a shard for the topic of a coordinator, in ms.
+const WANT_TOPIC_EVERY_MS: i64 = 1_000;
 
 /// The flights of one shard that have no answer yet.
 #[derive(Debug)]
@@ -53,6 +59,9 @@ pub(crate) trait Call: Sized {
 pub(crate) enum Flight {
     Markers(Vec<Parcel>),
     Questions(Vec<Asked>),
+    DeadLetters(crate::shares::Posted),
+    Ends(Vec<Look>),
+    ShareState(StateApi, Vec<StateTry>),
 }
 
 /// What comes back for a flight.
@@ -150,6 +159,31 @@ impl Calls {
         self.sent += 1;
         i32::try_from(self.sent % (1 << 31)).expect("31 bits fit")
     }
+}
+
+/// Has the topic of a coordinator created if there is none, unless it is too soon to ask again. `make` describes it for a
+/// number of brokers.
+pub(crate) fn want_topic(
+    now: Mono,
+    again_at: &mut Mono,
+    view: &ClusterView,
+    (name, make): (&str, fn(&ClusterView, usize) -> NewTopic),
+    out: &mut ShardOutputs,
+) {
+    if view.image.topic_by_name(name).is_some() || now < *again_at {
+        return;
+    }
+    *again_at = now.plus_ms(WANT_TOPIC_EVERY_MS);
+    let brokers = view
+        .listed_brokers()
+        .unwrap_or_else(|| view.voters.len().max(1));
+    let request = ControllerRequest::CreateTopics(CreateTopics {
+        topics: vec![make(view, brokers)],
+        validate_only: false,
+    });
+    let asker = Asker::Nobody;
+    out.messages
+        .push(Message::Quorum(QuorumInput::Request { asker, request }));
 }
 
 impl ShardOutputs {

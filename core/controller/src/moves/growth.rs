@@ -20,6 +20,7 @@ pub(crate) struct Factors {
     default: usize,
     internal: usize,
     transactions: usize,
+    shares: usize,
 }
 
 impl Factors {
@@ -29,12 +30,15 @@ impl Factors {
             default: count(settings.default_replication_factor),
             internal: count(settings.offsets_replication_factor),
             transactions: count(settings.transactions_replication_factor),
+            shares: count(settings.shares_replication_factor),
         }
     }
 
     pub(crate) fn of(self, topic: &TopicName) -> usize {
         if topic.as_str() == "__transaction_state" {
             self.transactions
+        } else if topic.as_str() == "__share_group_state" {
+            self.shares
         } else if topic.is_internal() {
             self.internal
         } else {

@@ -1,21 +1,26 @@
-//! FindCoordinator (API 10), v0 to v6: which broker coordinates groups and transactions.
+//! FindCoordinator (API 10), v0 to v6: which broker coordinates groups, transactions and the state of share groups.
 //!
 //! - v0 knows groups only, v1 adds key types, v4 takes many keys (KIP-699), v6 share groups.
 //! - A group's coordinator is the leader of its partition of `__consumer_offsets`, and that of a transactional id the leader of
 //!   its partition of `__transaction_state`. The first request for either creates the topic and is answered once it is there.
 //! - A leader that has resigned names its heir (rule L3).
-//! - Share groups and unknown key types are INVALID_REQUEST.
+//! - The key of a share-partition is `group:topic id:partition`. Its coordinator leads a partition of `__share_group_state`,
+//!   which needs level 1. Other keys of that type, and unknown key types, are INVALID_REQUEST.
 
-use chronik_messages::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, offsets_topic, transactions_topic};
+use chronik_messages::{
+    OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, offsets_topic, share_state_topic,
+    transactions_topic,
+};
 use chronik_model::batch::partition_for_group;
 use chronik_model::rights::Operation::{ClusterAction, Describe};
-use chronik_model::{ErrorCode, TopicPartition};
+use chronik_model::{ErrorCode, Form, TopicPartition};
 use chronik_protocol::NodeEndpoint;
 use chronik_protocol::messages::find_coordinator_response::Coordinator;
 use chronik_protocol::messages::{
     BrokerId, FindCoordinatorRequest, FindCoordinatorResponse, StrBytes,
 };
 use chronik_security::authorizer::Resource;
+use chronik_share::state::ShareKey;
 
 use super::access::NOT_ALLOWED;
 use super::support::{ReplyTo, decode, text};
@@ -25,6 +30,7 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 const FIRST_VERSION_WITH_MANY_KEYS: i16 = 4;
+const FIRST_VERSION_WITH_SHARES: i16 = 6;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -63,6 +69,10 @@ pub(super) fn handle(
             let brokers = context.view.nodes(context.identity);
             Some(transactions_topic(context.view, brokers))
         }
+        SHARE if is_missing(SHARE_STATE_TOPIC) && question.names_a_share(context) => {
+            let brokers = context.view.nodes(context.identity);
+            Some(share_state_topic(context.view, brokers))
+        }
         _ => None,
     };
     Ok(match missing {
@@ -90,11 +100,16 @@ struct Question {
 }
 
 impl Question {
+    fn names_a_share(&self, context: &Context<'_>) -> bool {
+        let mut keys = self.keys.iter();
+        keys.any(|(key, _)| share_key(context, self.reply.version, key).is_ok())
+    }
+
     fn answer(self, context: &Context<'_>) -> Result<bytes::Bytes, HandlerError> {
         let found = self
             .keys
             .into_iter()
-            .map(|key| find(context, self.key_type, key));
+            .map(|key| find(context, self.reply.version, self.key_type, key));
         let mut response = FindCoordinatorResponse::default().with_error_message(None);
         if self.many {
             response.coordinators = found.collect();
@@ -113,6 +128,7 @@ impl Question {
 
 fn find(
     context: &Context<'_>,
+    version: i16,
     key_type: i8,
     (key, allowed): (StrBytes, Result<(), ErrorCode>),
 ) -> Coordinator {
@@ -120,10 +136,9 @@ fn find(
         _ if let Err(error) = allowed => Err((error, NOT_ALLOWED.to_owned())),
         GROUP => leader(context, OFFSETS_TOPIC, "group", &key),
         TRANSACTION => leader(context, TRANSACTIONS_TOPIC, "transaction", &key),
-        SHARE => Err((
-            ErrorCode::InvalidRequest,
-            "share groups are not supported".to_owned(),
-        )),
+        SHARE => share_key(context, version, &key)
+            .map_err(|message| (ErrorCode::InvalidRequest, message))
+            .and_then(|key| leader(context, SHARE_STATE_TOPIC, "share group", &key.to_string())),
         unknown => Err((
             ErrorCode::InvalidRequest,
             format!("unknown key type {unknown}"),
@@ -144,6 +159,14 @@ fn find(
             .with_error_code(error.code())
             .with_error_message(Some(text(message))),
     }
+}
+
+/// The share-partition that a key names, or why it is refused.
+fn share_key(context: &Context<'_>, version: i16, key: &str) -> Result<ShareKey, String> {
+    let needed = Form::InternalTopic(SHARE_STATE_TOPIC).level();
+    context.view.image.level().allows("a share group", needed)?;
+    let key = ShareKey::parse(key).filter(|_| version >= FIRST_VERSION_WITH_SHARES);
+    key.ok_or_else(|| "a share-partition is named group:topic id:partition, from v6 on".to_owned())
 }
 
 /// `kind` is what the topic keeps, for the message.

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use super::group_keys::group_number;
 use super::layers::lookup;
+use super::share::ShareSettings;
+use super::streams::StreamsSettings;
 use super::topic_config::number;
 use super::{Layers, RemoteSettings, broker_key, validate};
 
@@ -53,6 +55,8 @@ pub struct BrokerConfig {
     pub verifies_transactions: bool,
     /// Groups and their offsets.
     pub groups: GroupSettings,
+    /// Share groups and the topic of their state.
+    pub shares: ShareSettings,
     /// Transactional ids and their topic.
     pub transactions: TransactionSettings,
     /// Sockets and requests.
@@ -101,6 +105,8 @@ pub struct NetworkSettings {
     pub max_request_partition_size_limit: usize,
     /// Largest request in bytes.
     pub socket_request_max_bytes: usize,
+    /// Largest push of client metrics in bytes.
+    pub telemetry_max_bytes: usize,
 }
 
 /// Which protocols a group with members may change between (`group.consumer.migration.policy`,
@@ -202,6 +208,10 @@ pub struct GroupSettings {
     pub offsets_topic_replication_factor: i16,
     /// Segment size of the offsets topic.
     pub offsets_topic_segment_bytes: u64,
+    /// Settings of streams groups that have none of their own.
+    pub streams: StreamsSettings,
+    /// Members of a streams group.
+    pub streams_max_size: usize,
 }
 
 /// Transactional ids and their topic.
@@ -258,6 +268,7 @@ impl BrokerConfig {
                 == Some("RackAwareReplicaSelector"),
             verifies_transactions: broker.flag("transaction.partition.verification.enable"),
             groups: groups(&broker),
+            shares: shares(&broker),
             transactions: transactions(&broker),
             network: network(&broker),
             cluster: cluster(&broker),
@@ -314,6 +325,7 @@ fn network(broker: &Broker<'_>) -> NetworkSettings {
             .number("max.incremental.fetch.session.cache.slots"),
         max_request_partition_size_limit: broker.number("max.request.partition.size.limit"),
         socket_request_max_bytes: broker.number("socket.request.max.bytes"),
+        telemetry_max_bytes: broker.number("telemetry.max.bytes"),
     }
 }
 
@@ -328,6 +340,23 @@ fn transactions(broker: &Broker<'_>) -> TransactionSettings {
         topic_segment_bytes: (broker.number::<u64>("transaction.state.log.segment.bytes"))
             .max(super::key::MIN_SEGMENT_BYTES.unsigned_abs()),
         two_phase_commit: broker.flag("transaction.two.phase.commit.enable"),
+    }
+}
+
+fn shares(broker: &Broker<'_>) -> ShareSettings {
+    let segment_bytes: u64 = broker.number("share.coordinator.state.topic.segment.bytes");
+    ShareSettings {
+        dead_letter_prefix: broker
+            .text("errors.deadletterqueue.topic.name.prefix")
+            .into(),
+        defaults: super::ShareConfig::resolve(&BTreeMap::new(), broker.layers),
+        max_sessions: broker.number("group.share.max.share.sessions"),
+        max_size: broker.number("group.share.max.size"),
+        topic_min_isr: broker.number("share.coordinator.state.topic.min.isr"),
+        topic_num_partitions: broker.number("share.coordinator.state.topic.num.partitions"),
+        topic_replication_factor: broker.number("share.coordinator.state.topic.replication.factor"),
+        topic_segment_bytes: segment_bytes.max(super::key::MIN_SEGMENT_BYTES.unsigned_abs()),
+        write_timeout_ms: broker.number("share.coordinator.write.timeout.ms"),
     }
 }
 
@@ -360,6 +389,8 @@ fn groups(broker: &Broker<'_>) -> GroupSettings {
         offsets_topic_num_partitions: broker.number("offsets.topic.num.partitions"),
         offsets_topic_replication_factor: broker.number("offsets.topic.replication.factor"),
         offsets_topic_segment_bytes: broker.number("offsets.topic.segment.bytes"),
+        streams: StreamsSettings::resolve(&BTreeMap::new(), broker.layers),
+        streams_max_size: broker.number("group.streams.max.size"),
     }
 }
 
@@ -465,6 +496,7 @@ mod tests {
             max_incremental_fetch_session_cache_slots: 1000,
             max_request_partition_size_limit: 2000,
             socket_request_max_bytes: 100 << 20,
+            telemetry_max_bytes: 1 << 20,
         };
         assert_eq!(network(&broker), expected);
         let expected = GroupSettings {
@@ -488,6 +520,8 @@ mod tests {
             offsets_topic_num_partitions: 50,
             offsets_topic_replication_factor: 3,
             offsets_topic_segment_bytes: 100 << 20,
+            streams: StreamsSettings::default(),
+            streams_max_size: 2_147_483_647,
         };
         assert_eq!(groups(&broker), expected);
     }

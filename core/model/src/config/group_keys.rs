@@ -29,6 +29,7 @@ pub fn validate_group(
     for (name, value) in overrides {
         let key = group_key(name).ok_or_else(|| ConfigError::UnknownGroupKey(name.clone()))?;
         validate(key, value)?;
+        super::share::check_group_value(name, value)?;
         let value: i64 = value.trim().parse().unwrap_or_default();
         for (bound, broker_name) in bounds(key, layers) {
             let rule = match bound {
@@ -159,6 +160,11 @@ const BOUNDS: &[(&str, &str, &str)] = &[
         "group.streams.max.heartbeat.interval.ms",
     ),
     (
+        "streams.num.standby.replicas",
+        "",
+        "group.streams.max.standby.replicas",
+    ),
+    (
         "streams.session.timeout.ms",
         "group.streams.min.session.timeout.ms",
         "group.streams.max.session.timeout.ms",
@@ -171,6 +177,10 @@ static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> =
 const ISOLATION_LEVELS: &[&str] = &["read_committed", "read_uncommitted"];
 
 config_keys! { KEYS:
+    "chronik.share.redelivery.backoff.max.ms" Int ["60000"] at_least(0), PerTopic Honoured
+        "Longest time in milliseconds that a released record waits for its next delivery.";
+    "chronik.share.redelivery.backoff.ms" Int ["0"] at_least(0), PerTopic Honoured
+        "Milliseconds that a released record waits for its second delivery to a share group. The time doubles with each attempt.";
     "consumer.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Minimum milliseconds between two assignments of the group."
         <- "group.consumer.assignment.interval.ms" Same;
@@ -180,43 +190,47 @@ config_keys! { KEYS:
     "consumer.session.timeout.ms" Int ["45000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds without a heartbeat after which a member of the group is removed."
         <- "group.consumer.session.timeout.ms" Same;
-    "share.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic AcceptedNoEffect
+    "errors.deadletterqueue.copy.record.enable" Boolean ["false"] ANY, PerTopic Honoured
+        "Whether a dead letter has the key and the value of its record.";
+    "errors.deadletterqueue.topic.name" String [""] ANY, PerTopic Honoured
+        "The topic that takes the records which a share group rejects or gives up; empty for none.";
+    "share.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Milliseconds between two assignments of a share group (KIP-932)."
         <- "group.share.assignment.interval.ms" Same;
-    "share.auto.offset.reset" String ["latest"] ANY, PerTopic AcceptedNoEffect
-        "Where a share group begins to read.";
-    "share.delivery.count.limit" Int ["5"] at_least(2), PerTopic AcceptedNoEffect
+    "share.auto.offset.reset" String ["latest"] ANY, PerTopic Honoured
+        "Where a share group begins to read: latest, earliest, or by_duration: with a duration such as PT1H.";
+    "share.delivery.count.limit" Int ["5"] at_least(2), PerTopic Honoured
         "How often a record is delivered to a share group at most."
         <- "group.share.delivery.count.limit" Same;
-    "share.heartbeat.interval.ms" Int ["5000"] at_least(1), PerTopic AcceptedNoEffect
+    "share.heartbeat.interval.ms" Int ["5000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds between heartbeats in a share group."
         <- "group.share.heartbeat.interval.ms" Same;
-    "share.isolation.level" String ["read_uncommitted"] Validator::OneOf(ISOLATION_LEVELS), PerTopic AcceptedNoEffect
+    "share.isolation.level" String ["read_uncommitted"] Validator::OneOf(ISOLATION_LEVELS), PerTopic Honoured
         "Whether a share group reads records of open transactions.";
-    "share.partition.max.record.locks" Int ["2000"] at_least(100), PerTopic AcceptedNoEffect
-        "Records of a partition that a share group may hold at a time."
+    "share.partition.max.record.locks" Int ["2000"] at_least(100), PerTopic Honoured
+        "Unfinished records of one partition that a share group may have in flight."
         <- "group.share.partition.max.record.locks" Same;
-    "share.record.lock.duration.ms" Int ["30000"] at_least(1000), PerTopic AcceptedNoEffect
+    "share.record.lock.duration.ms" Int ["30000"] at_least(1000), PerTopic Honoured
         "Milliseconds for which a share group may hold a record."
         <- "group.share.record.lock.duration.ms" Same;
-    "share.renew.acknowledge.enable" Boolean ["true"] ANY, PerTopic AcceptedNoEffect
+    "share.renew.acknowledge.enable" Boolean ["true"] ANY, PerTopic Honoured
         "Whether members of a share group may hold a record for longer.";
-    "share.session.timeout.ms" Int ["45000"] at_least(1), PerTopic AcceptedNoEffect
+    "share.session.timeout.ms" Int ["45000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds without heartbeat after which a share member is dropped."
         <- "group.share.session.timeout.ms" Same;
-    "streams.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic AcceptedNoEffect
+    "streams.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Milliseconds between two assignments of a streams group (KIP-1071)."
         <- "group.streams.assignment.interval.ms" Same;
-    "streams.heartbeat.interval.ms" Int ["5000"] at_least(1), PerTopic AcceptedNoEffect
+    "streams.heartbeat.interval.ms" Int ["5000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds between heartbeats in a streams group."
         <- "group.streams.heartbeat.interval.ms" Same;
-    "streams.initial.rebalance.delay.ms" Int ["3000"] at_least(0), PerTopic AcceptedNoEffect
+    "streams.initial.rebalance.delay.ms" Int ["3000"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Milliseconds that a new streams group waits for more members."
         <- "group.streams.initial.rebalance.delay.ms" Same;
-    "streams.num.standby.replicas" Int ["0"] at_least(0), PerTopic AcceptedNoEffect
+    "streams.num.standby.replicas" Int ["0"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Standby replicas of each task of a streams group."
         <- "group.streams.num.standby.replicas" Same;
-    "streams.session.timeout.ms" Int ["45000"] at_least(1), PerTopic AcceptedNoEffect
+    "streams.session.timeout.ms" Int ["45000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds without heartbeat after which a streams member is dropped."
         <- "group.streams.session.timeout.ms" Same;
 }

@@ -34,11 +34,17 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
         AT_THE_START,
     ),
     ("segment.bytes", "rule", SMALL_SEGMENTS),
+    (
+        "share.coordinator.state.topic.segment.bytes",
+        "default",
+        SHORT_LOAD,
+    ),
 ];
 const AT_THE_START: &str = "sockets are opened once";
 const BESIDE_THE_RULES: &str = "Kafka has this rule too, in code that its tables do not show";
 const CHOSEN: &str = "-1 takes the number of the data directory";
 const NO_REPLICAS: &str = "Kafka takes 0 and then creates no topic";
+const SHORT_LOAD: &str = "the open segment is not compacted, and a new coordinator reads all of it";
 const SMALL_SEGMENTS: &str = "Kafka 3 took smaller ones, and so do suites made for it";
 const SYNCED: &str = "what is acknowledged is on disk";
 const TAIL: &str = "a new replica needs only what the bucket lacks";

@@ -21,6 +21,8 @@ pub struct TopicConfig {
     pub compression_zstd_level: i32,
     /// Time that compaction keeps tombstones.
     pub delete_retention_ms: i64,
+    /// Share groups may write dead letters to it (`errors.deadletterqueue.group.enable`).
+    pub takes_dead_letters: bool,
     /// Records between two syncs; 1 syncs before each acknowledgement.
     pub flush_messages: u64,
     /// Longest time before a sync; `None` for no limit.
@@ -107,6 +109,7 @@ impl TopicConfig {
             compression_gzip_level: topic.number("compression.gzip.level"),
             compression_zstd_level: topic.number("compression.zstd.level"),
             delete_retention_ms: topic.number("delete.retention.ms"),
+            takes_dead_letters: topic.is_on("errors.deadletterqueue.group.enable"),
             flush_messages: topic.number("flush.messages"),
             flush_ms: topic.limit("flush.ms").filter(|limit| *limit != i64::MAX),
             index_interval_bytes: topic.number("index.interval.bytes"),

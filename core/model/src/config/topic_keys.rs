@@ -58,6 +58,8 @@ config_keys! { TOPIC:
     "delete.retention.ms" Long ["86400000"] at_least(0), PerTopic Honoured(NextCompaction)
         "Milliseconds that a compacted topic keeps tombstones, so that slow readers still see them."
         <- "log.cleaner.delete.retention.ms" Same;
+    "errors.deadletterqueue.group.enable" Boolean ["false"] ANY, PerTopic Honoured
+        "Lets share groups write their dead letters to this topic.";
     "file.delete.delay.ms" Long ["60000"] at_least(0), PerTopic Honoured
         "Milliseconds that an object stays in the bucket after a tiered topic has dropped it."
         <- "log.segment.delete.delay.ms" Same;

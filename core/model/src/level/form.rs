@@ -49,6 +49,8 @@ impl Form<'_> {
             Self::Record(24 | 32 | 33, 0) => ONE,
             Self::Record(34, 0) | Self::Question(60) | Self::Request(10_008, 0) => ONE,
             Self::Record(35, 0) | Self::Question(61) | Self::Request(10_012, 0) => ONE,
+            Self::Record(36, 0) | Self::Field("subscription") => ONE,
+            Self::Request(71 | 72, 0) => ONE,
             Self::Key("chronik.remote.upload.ms") => ONE,
             Self::JournalOperation(15..=17) | Self::File("checkpoint", 6) => ONE,
             Self::JournalOperation(14) | Self::File("checkpoint", 5) => ONE,
@@ -59,6 +61,13 @@ impl Form<'_> {
             Self::Request(10_007, 0) => ONE,
             Self::Request(10_009, 0) => ONE,
             Self::Request(10_011, 0) => ONE,
+            Self::Request(88 | 89, 0) => ONE,
+            Self::Request(76 | 77, 1) | Self::Request(78 | 79, 1..=2) | Self::Request(85 | 87 | 90, 0..=1) => ONE,
+            Self::Request(83 | 84 | 86 | 91 | 92, 0) | Self::Tag(83..=86 | 91, 10_000) => ONE,
+            Self::InternalTopic("__share_group_state") => ONE,
+            Self::Key("chronik.share.redelivery.backoff.ms" | "chronik.share.redelivery.backoff.max.ms") => ONE,
+            Self::Key("errors.deadletterqueue.copy.record.enable" | "errors.deadletterqueue.group.enable") => ONE,
+            Self::Key("errors.deadletterqueue.topic.name" | "errors.deadletterqueue.topic.name.prefix") => ONE,
             Self::Key("chronik.slow.node.detection.enable") => ONE,
             Self::Key("chronik.version.initial") => ONE,
             Self::Key("chronik.schema.decode" | "chronik.schema.validation") => ONE,
@@ -163,8 +172,22 @@ mod tests {
         "rsm.config.",
     ];
 
+    /// The same holds for the keys of share groups.
+    const OF_SHARE_GROUPS: [&str; 2] = ["group.share.", "share."];
+
     fn effect_at_level_0(key: &ConfigKey) -> Effect {
+        // Level 0 has no subscriptions to client metrics.
+        if key.name == "telemetry.max.bytes" {
+            return Effect::AcceptedNoEffect;
+        }
+        if OF_SHARE_GROUPS.iter().any(|it| key.name.starts_with(it)) {
+            return Effect::AcceptedNoEffect;
+        }
         if OF_TIERED_TOPICS.iter().any(|it| key.name.starts_with(it)) {
+            return Effect::AcceptedNoEffect;
+        }
+        // Level 0 has no streams groups either.
+        if key.name.contains("streams.") {
             return Effect::AcceptedNoEffect;
         }
         key.effect

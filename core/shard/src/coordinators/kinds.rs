@@ -10,7 +10,7 @@ use crate::reads::ReadResult;
 /// The list of kinds: evaluates `$body` for the host of each, in this order, and gives the results as an array.
 macro_rules! each_kind {
     ($all:expr, |$host:ident| $body:expr) => {
-        each_kind!($all, $host, $body, [groups, transactions])
+        each_kind!($all, $host, $body, [groups, transactions, share_state])
     };
     ($all:expr, $host:ident, $body:expr, [$($kind:ident),*]) => {{
         let Coordinators { $($kind),* } = $all;

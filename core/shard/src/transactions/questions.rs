@@ -4,25 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_controller::{ControllerRequest, CreateTopics};
 use chronik_coordinator::{
     AddPartitions, Joining, Producer, TxnPartition, TxnRequest, TxnResponse,
 };
 use chronik_messages::{
-    Asker, CallKind, Claim, ClusterView, Errand, Message, QuorumInput, TRANSACTIONS_TOPIC,
-    transactions_topic,
+    Asker, CallKind, Claim, ClusterView, Errand, TRANSACTIONS_TOPIC, transactions_topic,
 };
 use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, Now};
 use chronik_protocol::calls::{self, TxnQuestion};
 
 use super::verify::Asked;
-use crate::calls::{Call, CallAnswer, Flight, Leader};
+use crate::calls::{Call, CallAnswer, Flight, Leader, want_topic};
 use crate::replicas::Replicas;
 use crate::{Shard, ShardOutputs};
-
-/// Time between two requests of a shard for the topic of transactions, in ms.
-const WANT_TOPIC_EVERY_MS: i64 = 1_000;
 
 /// One producer's question about several partitions, and the queues that wait for each.
 struct QuestionCall(AddPartitions, Vec<Asked>);
@@ -51,7 +46,16 @@ impl Shard {
             return false;
         }
         let view = Arc::clone(self.replicas.view());
-        self.want_topic(now, &view, out);
+        // A producer that began at another cluster, as before a restore, writes without FindCoordinator. Only a coordinator
+        // can tell it that its id is unknown: this view may just be late.
+        let again_at = &mut self.txn.want_topic_at;
+        want_topic(
+            now.mono,
+            again_at,
+            &view,
+            (TRANSACTIONS_TOPIC, transactions_topic),
+            out,
+        );
         // The partitions of one request join with one record of the coordinator.
         let mut by_producer: BTreeMap<(Arc<Claim>, Producer), Vec<Asked>> = BTreeMap::new();
         for asked in self.txn.waits.tries.take_due() {
@@ -78,27 +82,6 @@ impl Shard {
         let results = unasked.map(|asked| (asked, ErrorCode::CoordinatorNotAvailable));
         self.questions_answered(now, results, out);
         true
-    }
-
-    /// Has the topic of transactions created if there is none. A producer that began at another cluster, as before a restore,
-    /// writes without FindCoordinator. Only a coordinator can tell it that its id is unknown: this view may just be late.
-    fn want_topic(&mut self, now: Now, view: &ClusterView, out: &mut ShardOutputs) {
-        if view.image.topic_by_name(TRANSACTIONS_TOPIC).is_some()
-            || now.mono < self.txn.want_topic_at
-        {
-            return;
-        }
-        self.txn.want_topic_at = now.mono.plus_ms(WANT_TOPIC_EVERY_MS);
-        let brokers = view
-            .listed_brokers()
-            .unwrap_or_else(|| view.voters.len().max(1));
-        let request = ControllerRequest::CreateTopics(CreateTopics {
-            topics: vec![transactions_topic(view, brokers)],
-            validate_only: false,
-        });
-        let asker = Asker::Nobody;
-        out.messages
-            .push(Message::Quorum(QuorumInput::Request { asker, request }));
     }
 }
 

@@ -97,8 +97,6 @@ config_keys! { ACCEPTED:
         "A topic key that is found in broker files. Set it for each topic.";
     "security.providers" String [] ANY, ReadOnly AcceptedNoEffect
         "Java classes that provide security algorithms.";
-    "telemetry.max.bytes" Int ["1048576"] at_least(1), ReadOnly AcceptedNoEffect
-        "Largest push of client metrics in bytes (KIP-714).";
     "unstable.api.versions.enable" Boolean ["false"] ANY, ReadOnly AcceptedNoEffect Internal
         "Offers versions of APIs that are not finished.";
     "unstable.feature.versions.enable" Boolean ["false"] ANY, ReadOnly AcceptedNoEffect Internal

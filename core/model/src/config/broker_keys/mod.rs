@@ -7,8 +7,9 @@ mod network;
 mod remote;
 mod replication;
 mod security;
+mod share_groups;
 mod storage;
-mod unserved_groups;
+mod streams_groups;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -95,7 +96,7 @@ static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> = LazyLock:
         .collect()
 });
 
-fn tables() -> [&'static [ConfigKey]; 8] {
+fn tables() -> [&'static [ConfigKey]; 9] {
     [
         accepted::ACCEPTED,
         groups::GROUPS,
@@ -103,8 +104,9 @@ fn tables() -> [&'static [ConfigKey]; 8] {
         remote::REMOTE,
         replication::REPLICATION,
         security::SECURITY,
+        share_groups::SHARE_GROUPS,
         storage::STORAGE,
-        unserved_groups::UNSERVED_GROUPS,
+        streams_groups::STREAMS_GROUPS,
     ]
 }
 

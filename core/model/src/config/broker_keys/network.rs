@@ -102,4 +102,6 @@ config_keys! { NETWORK:
         "Largest request in bytes. If you set chronik.memory.bytes, that limits a request too.";
     "socket.send.buffer.bytes" Int ["102400"] ANY, ReadOnly AcceptedNoEffect
         "Send buffer of each socket in bytes; -1 leaves it to the operating system.";
+    "telemetry.max.bytes" Int ["1048576"] at_least(1), ReadOnly Honoured
+        "Largest push of client metrics in bytes, before and after decompression (KIP-714).";
 }

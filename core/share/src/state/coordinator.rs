@@ -1,0 +1,366 @@
+//! The state coordinator: it keeps the state of share-partitions, and lets only their newest leader change it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronik_coordinator::{Appends, Coordinator, Outcome, Record, Topics, Waiter};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, mutant};
+
+use super::ranges::{FEW_RANGES, MAX_RANGES, count_finished, merge_finished, overlay};
+use super::record::{self, RecordType, Value};
+use super::request::{StateOp, StateRequest, StateResponse, StateResult, StateWrite};
+use super::stored::{ShareKey, StateEpoch, StoredRange, StoredState};
+
+/// Most share-partitions of deleted topics that one tick removes.
+const MAX_SWEPT: usize = 1_000;
+
+/// The coordinator of one partition of `__share_group_state`.
+#[derive(Debug, Default)]
+pub struct StateCoordinator {
+    entries: BTreeMap<ShareKey, Entry>,
+    /// When to look for the state of deleted topics.
+    sweep_at: Option<Mono>,
+}
+
+/// One share-partition.
+#[derive(Debug)]
+struct Entry {
+    value: Value,
+    /// All changes since the last snapshot.
+    changes: Vec<StoredRange>,
+}
+
+/// Where the records about one share-partition go.
+struct Log<'a> {
+    key: &'a ShareKey,
+    wall_ms: i64,
+    out: &'a mut Outcome<StateResult>,
+}
+
+impl StateCoordinator {
+    /// The share-partitions behind `after`, or all, in order. Not all of what they say may be committed yet.
+    pub fn states(
+        &self,
+        after: Option<&ShareKey>,
+    ) -> impl Iterator<Item = (&ShareKey, &StoredState)> {
+        use std::ops::Bound::{Excluded, Unbounded};
+        let entries = (self.entries).range((after.map_or(Unbounded, Excluded), Unbounded));
+        entries.map(|(key, entry)| (key, &entry.value.state))
+    }
+}
+
+impl Coordinator for StateCoordinator {
+    type Config = ();
+    type Request = StateRequest;
+    type Response = StateResult;
+
+    fn configure(&mut self, (): ()) {}
+
+    fn replay(&mut self, record: &Record, _written_ms: i64) -> Result<(), String> {
+        match record::decode(record)? {
+            (RecordType::Snapshot, key, Some(value)) => {
+                self.entries.insert(key, Entry::new(value));
+            }
+            (RecordType::Snapshot, key, None) => {
+                self.entries.remove(&key);
+            }
+            (RecordType::Update, key, Some(update)) => {
+                // Compaction keeps the last update of a snapshot that it has removed.
+                let entry = self.entries.get_mut(&key);
+                let is_its = |it: &&mut Entry| it.value.snapshot_epoch == update.snapshot_epoch;
+                if let Some(entry) = entry.filter(is_its) {
+                    entry.replay_update(update);
+                }
+            }
+            (RecordType::Update, _, None) => {}
+        }
+        Ok(())
+    }
+
+    fn loaded(&mut self, now: Now, _topics: &dyn Topics) {
+        self.topics_deleted(now, Vec::new());
+    }
+
+    fn topics_deleted(&mut self, now: Now, _names: Vec<String>) {
+        self.sweep_at = (!self.entries.is_empty()).then_some(now.mono);
+    }
+
+    fn handle(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        waiter: Waiter,
+        request: StateRequest,
+        out: &mut Outcome<StateResult>,
+    ) {
+        let (key, wall_ms) = (&request.key, now.wall_ms);
+        let result = if key.partition.partition.0 < 0 {
+            Err(ErrorCode::InvalidRequest)
+        } else {
+            let log = &mut Log { key, wall_ms, out };
+            self.decide(topics, request.op, request.sequence, log)
+        };
+        out.replies.push((waiter, result));
+    }
+
+    fn tick(&mut self, now: Now, topics: &dyn Topics, out: &mut Outcome<StateResult>) {
+        if self.sweep_at.take().is_none() {
+            return;
+        }
+        let gone = self.entries.extract_if(.., |key, _| !exists(topics, key));
+        let mut count = 0;
+        for (key, _) in gone.take(MAX_SWEPT) {
+            let (key, wall_ms) = (&key, now.wall_ms);
+            Log { key, wall_ms, out }.remove();
+            count += 1;
+        }
+        self.sweep_at = (count == MAX_SWEPT).then_some(now.mono);
+    }
+
+    fn deadline(&self) -> Option<Mono> {
+        self.sweep_at
+    }
+
+    fn expire_by(&mut self, _wall_ms: i64) {}
+
+    fn subject(request: &StateRequest) -> Option<Arc<str>> {
+        Some(Arc::clone(&request.key.group))
+    }
+
+    fn appends(request: &StateRequest) -> Appends {
+        match request.op {
+            StateOp::Summary
+            | StateOp::Read {
+                leader_epoch: LeaderEpoch::NONE,
+            } => Appends::Nothing,
+            StateOp::Initialize { .. }
+            | StateOp::Read { .. }
+            | StateOp::Write(_)
+            | StateOp::Delete { .. } => Appends::Records,
+        }
+    }
+}
+
+impl StateCoordinator {
+    fn decide(
+        &mut self,
+        topics: &dyn Topics,
+        op: StateOp,
+        sequence: i64,
+        log: &mut Log<'_>,
+    ) -> StateResult {
+        match (op, self.entries.get_mut(log.key)) {
+            (StateOp::Read { .. } | StateOp::Write(_), None) => Err(ErrorCode::InvalidRequest),
+            _ if !exists(topics, log.key) => Err(ErrorCode::UnknownTopicOrPartition),
+            (StateOp::Read { leader_epoch }, Some(entry)) => {
+                entry.fence(leader_epoch, sequence, log)?;
+                Ok(StateResponse::State(entry.value.state.clone()))
+            }
+            (StateOp::Write(write), Some(entry)) => entry.write(&write, sequence, log),
+            (StateOp::Summary, entry) => {
+                let summary = |entry: &mut Entry| StoredState {
+                    ranges: Vec::new(),
+                    ..entry.value.state
+                };
+                let found = entry.map_or_else(StoredState::absent, summary);
+                Ok(StateResponse::State(found))
+            }
+            (StateOp::Delete { state_epoch }, entry) => {
+                if entry.is_some_and(|entry| !entry.is_newer_than(state_epoch)) {
+                    self.entries.remove(log.key);
+                    log.remove();
+                }
+                Ok(StateResponse::Done)
+            }
+            (
+                StateOp::Initialize {
+                    state_epoch,
+                    start_offset,
+                    ranges,
+                },
+                _,
+            ) => {
+                let state = StoredState {
+                    state_epoch,
+                    start_offset,
+                    ranges,
+                    ..StoredState::absent()
+                };
+                self.initialize(state, log)
+            }
+        }
+    }
+
+    fn initialize(&mut self, mut state: StoredState, log: &mut Log<'_>) -> StateResult {
+        let mut snapshot_epoch = -1;
+        if let Some(old) = self.entries.get(log.key) {
+            if old.is_newer_than(state.state_epoch) {
+                return Err(ErrorCode::FencedStateEpoch);
+            }
+            // The group coordinator repeats its request, and members may have acknowledged records since.
+            if old.value.state.state_epoch == state.state_epoch {
+                return Ok(StateResponse::Done);
+            }
+            state.state_epoch = state.state_epoch.max(old.value.state.state_epoch);
+            state.leader_epoch = old.value.state.leader_epoch;
+            snapshot_epoch = old.value.snapshot_epoch;
+        }
+        let mut entry = Entry::new(Value {
+            snapshot_epoch,
+            sequence: 0,
+            state,
+        });
+        if entry.value.state.ranges.len() > MAX_RANGES {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        entry.snapshot(log);
+        self.entries.insert(log.key.clone(), entry);
+        Ok(StateResponse::Done)
+    }
+}
+
+impl Entry {
+    /// The ranges of `value` may be in any order.
+    fn new(value: Value) -> Self {
+        let changes = Vec::new();
+        let mut entry = Self { value, changes };
+        let state = &entry.value.state;
+        entry.set_ranges(laid_over(&[], &state.ranges, state.start_offset));
+        entry
+    }
+
+    fn set_ranges(&mut self, ranges: Vec<StoredRange>) {
+        self.value.state.finished = count_finished(&ranges);
+        self.value.state.ranges = ranges;
+    }
+
+    fn replay_update(&mut self, update: Value) {
+        let (state, start_offset) = (&mut self.value.state, update.state.start_offset);
+        state.leader_epoch = update.state.leader_epoch;
+        state.written_epoch = update.state.written_epoch;
+        state.start_offset = start_offset;
+        let ranges = laid_over(&state.ranges, &update.state.ranges, start_offset);
+        self.set_ranges(ranges);
+        self.value.sequence = update.sequence;
+        self.changes = overlay(&[], &update.state.ranges, Offset::ZERO);
+    }
+
+    fn is_newer_than(&self, epoch: StateEpoch) -> bool {
+        epoch != StateEpoch::NONE && epoch < self.value.state.state_epoch
+    }
+
+    /// A leader reads. No earlier write counts from now on, so the answer has all that was ever confirmed.
+    fn fence(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        sequence: i64,
+        log: &mut Log<'_>,
+    ) -> Result<(), ErrorCode> {
+        let known = (self.value.state.leader_epoch, self.value.sequence);
+        if leader_epoch == LeaderEpoch::NONE || (leader_epoch, sequence) == known {
+            return Ok(());
+        }
+        if leader_epoch == known.0 && sequence == 0 {
+            return Ok(());
+        }
+        if (leader_epoch, sequence) < known {
+            return Err(ErrorCode::FencedLeaderEpoch);
+        }
+        if !(mutant!(ShareReadWithoutFence) && known.1 > 0) {
+            (self.value.state.leader_epoch, self.value.sequence) = (leader_epoch, sequence);
+            self.snapshot(log);
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, write: &StateWrite, sequence: i64, log: &mut Log<'_>) -> StateResult {
+        let (state, is_numbered) = (&self.value.state, sequence > 0);
+        if write.leader_epoch != LeaderEpoch::NONE && write.leader_epoch < state.leader_epoch {
+            return Err(ErrorCode::FencedLeaderEpoch);
+        }
+        // A state that nobody has read is not the one that the writer has in memory, whatever its epoch is.
+        let is_another = write.state_epoch != state.state_epoch || self.value.sequence == 0;
+        if self.is_newer_than(write.state_epoch) || (is_numbered && is_another) {
+            return Err(ErrorCode::FencedStateEpoch);
+        }
+        let known = (state.leader_epoch, self.value.sequence);
+        // The write with the higher number had all changes of this one, or what has become of them.
+        if is_numbered && (write.leader_epoch, sequence) <= known && !mutant!(LateShareWriteApplied)
+        {
+            return Ok(StateResponse::Done);
+        }
+        let written_start = record::offset_or_none(write.start_offset.0);
+        let (below, start_offset) = match write.whole {
+            true => (&[][..], written_start),
+            false => (&state.ranges[..], written_start.max(state.start_offset)),
+        };
+        let ranges = laid_over(below, &write.ranges, start_offset);
+        if ranges.len() > MAX_RANGES {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        self.set_ranges(ranges);
+        let state = &mut self.value.state;
+        (state.leader_epoch, self.value.sequence) = known.max((write.leader_epoch, sequence));
+        (state.start_offset, state.written_epoch) = (start_offset, write.leader_epoch);
+        if write.whole || state.ranges.len() <= FEW_RANGES {
+            self.snapshot(log);
+        } else {
+            self.update(&write.ranges, log);
+        }
+        Ok(StateResponse::Done)
+    }
+
+    fn update(&mut self, ranges: &[StoredRange], log: &mut Log<'_>) {
+        if mutant!(ShareUpdateNotCumulative) {
+            self.changes.clear();
+        }
+        let state = &self.value.state;
+        self.changes = overlay(
+            &self.changes,
+            ranges,
+            state.start_offset.unwrap_or_default(),
+        );
+        // Updates grow with each write. At this length, all of them together have cost as much as a snapshot.
+        if self.changes.len() > (2 * state.ranges.len()).isqrt() {
+            return self.snapshot(log);
+        }
+        log.emit(RecordType::Update, &self.value, &self.changes);
+    }
+
+    fn snapshot(&mut self, log: &mut Log<'_>) {
+        self.changes.clear();
+        self.value.snapshot_epoch = self.value.snapshot_epoch.wrapping_add(1);
+        log.emit(RecordType::Snapshot, &self.value, &self.value.state.ranges);
+    }
+}
+
+impl Log<'_> {
+    fn emit(&mut self, kind: RecordType, value: &Value, ranges: &[StoredRange]) {
+        let record = record::encode(kind, self.key, (value, ranges), self.wall_ms);
+        self.out.records.push(record);
+        self.out.subjects.push(Arc::clone(&self.key.group));
+    }
+
+    /// The snapshot goes first: an update alone is no state.
+    fn remove(&mut self) {
+        let kinds = [RecordType::Snapshot, RecordType::Update];
+        let tombstones = kinds.map(|kind| record::tombstone(kind, self.key));
+        self.out.records.extend(tombstones);
+        self.out.subjects.push(Arc::clone(&self.key.group));
+    }
+}
+
+fn laid_over(
+    below: &[StoredRange],
+    changes: &[StoredRange],
+    start_offset: Option<Offset>,
+) -> Vec<StoredRange> {
+    let mut ranges = overlay(below, changes, start_offset.unwrap_or_default());
+    merge_finished(&mut ranges);
+    ranges
+}
+
+fn exists(topics: &dyn Topics, key: &ShareKey) -> bool {
+    let topic = topics.by_id(key.partition.topic_id);
+    topic.is_some_and(|topic| key.partition.partition.0 < topic.partitions)
+}
