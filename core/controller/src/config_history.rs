@@ -79,8 +79,9 @@ impl ChangedKey {
         let is_of_broker = matches!(self.resource, ConfigResource::Broker(_));
         let mut is_left_out = is_of_broker && broker_key_or_other(&self.key).sensitive();
         is_left_out |= cut(&mut self.key);
-        if let ConfigResource::Group(group_id) = &mut self.resource {
-            is_left_out |= cut(group_id);
+        if let ConfigResource::Group(name) | ConfigResource::Subscription(name) = &mut self.resource
+        {
+            is_left_out |= cut(name);
         }
         cut(&mut self.user);
         let is_short =
@@ -129,7 +130,9 @@ impl ChangedKey {
 pub(crate) const fn topic_id_of(target: &ConfigTarget) -> TopicId {
     match target {
         ConfigTarget::Topic(topic_id) => *topic_id,
-        ConfigTarget::Broker(_) | ConfigTarget::Group(_) => TopicId::ZERO,
+        ConfigTarget::Broker(_) | ConfigTarget::Group(_) | ConfigTarget::Subscription(_) => {
+            TopicId::ZERO
+        }
     }
 }
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use chronik_model::config::{
     BrokerConfig, ConfigKey, ConfigType, Layers, TopicConfig, TopicTiering, UpdateScope,
     broker_key, check_dynamic_update, check_live_values, check_topic_update, group_key,
-    is_one_for_a_cluster, max_request_bytes, topic_key, validate_group, validate_topic,
+    is_one_for_a_cluster, max_request_bytes, subscription_key, topic_key, validate_group,
+    validate_topic,
 };
 use chronik_model::{ErrorCode, Level, NodeId};
 
@@ -133,6 +134,7 @@ fn key_of(scope: ConfigScope, key: &str) -> Option<&'static ConfigKey> {
         ConfigScope::Topic => topic_key(key),
         ConfigScope::Broker => broker_key(key),
         ConfigScope::Group => group_key(key),
+        ConfigScope::Subscription => subscription_key(key),
     }
 }
 
@@ -288,6 +290,7 @@ pub fn controller_settings(static_broker: &BTreeMap<String, String>) -> Controll
         default_replication_factor: broker.default_replication_factor,
         offsets_replication_factor: broker.groups.offsets_topic_replication_factor,
         transactions_replication_factor: broker.transactions.topic_replication_factor,
+        shares_replication_factor: broker.shares.topic_replication_factor,
         delete_topic_enable: broker.delete_topic_enable,
         ..Default::default()
     }

@@ -1,5 +1,6 @@
-//! AlterConfigs and IncrementalAlterConfigs (KIP-339) of topics, brokers and groups.
+//! AlterConfigs and IncrementalAlterConfigs (KIP-339) of topics, brokers, groups and client metrics.
 
+use chronik_model::config::Subscription;
 use chronik_model::{ErrorCode, NodeId, Principal};
 
 use crate::config_history::{ChangedKey, KEYS_PER_CHANGE, topic_id_of};
@@ -77,13 +78,18 @@ fn alter(
             validator.broker_as_a_whole(context.image, node_id, &altered)?;
         }
         ConfigTarget::Group(_) => validator.group(&altered).map_err(invalid)?,
+        ConfigTarget::Subscription(_) => {
+            Subscription::parse(&altered).map_err(|(code, why)| RequestError::new(code, why))?;
+        }
     }
     let of_tiering = match target {
         ConfigTarget::Topic(topic_id) => {
             let topic = context.image.topic(topic_id).expect("it was found");
             crate::tiers::switch::alter(context.image, topic, &altered)?
         }
-        ConfigTarget::Broker(_) | ConfigTarget::Group(_) => Vec::new(),
+        ConfigTarget::Broker(_) | ConfigTarget::Group(_) | ConfigTarget::Subscription(_) => {
+            Vec::new()
+        }
     };
     let sets = difference(&target, current, &altered);
     let anonymous = || Principal::ANONYMOUS.to_string();
@@ -200,6 +206,10 @@ fn find<'a>(
             let configs = context.image.group_configs(group_id).unwrap_or(NO_CONFIGS);
             Ok((ConfigTarget::Group(group_id.clone()), configs))
         }
+        ConfigResource::Subscription(name) => {
+            let configs = context.image.subscription(name).unwrap_or(NO_CONFIGS);
+            Ok((ConfigTarget::Subscription(name.clone()), configs))
+        }
     }
 }
 
@@ -251,7 +261,9 @@ fn apply(
             ErrorCode::InvalidRequest,
         ),
         // Checked with the others.
-        ConfigTarget::Group(_) => (Ok(()), ErrorCode::InvalidConfig),
+        ConfigTarget::Group(_) | ConfigTarget::Subscription(_) => {
+            (Ok(()), ErrorCode::InvalidConfig)
+        }
     };
     valid.map_err(|message| RequestError::new(code, message))?;
     altered.insert(key.clone(), value);
@@ -309,6 +321,7 @@ const fn scope_of(target: &ConfigTarget) -> ConfigScope {
         ConfigTarget::Topic(_) => ConfigScope::Topic,
         ConfigTarget::Broker(_) => ConfigScope::Broker,
         ConfigTarget::Group(_) => ConfigScope::Group,
+        ConfigTarget::Subscription(_) => ConfigScope::Subscription,
     }
 }
 

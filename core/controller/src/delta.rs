@@ -39,6 +39,8 @@ pub struct MetadataDelta {
     pub broker_configs_changed: BTreeSet<Option<NodeId>>,
     /// Groups whose overrides changed, by id.
     pub group_configs_changed: BTreeSet<String>,
+    /// The subscriptions to client metrics changed.
+    pub subscriptions_changed: bool,
 }
 
 impl MetadataDelta {

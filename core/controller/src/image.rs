@@ -53,6 +53,7 @@ pub struct MetadataImage {
     pub(crate) broker_configs: OrdMap<Option<NodeId>, ConfigMap>,
     /// By group id; only groups that have any.
     pub(crate) group_configs: OrdMap<String, ConfigMap>,
+    pub(crate) subscriptions: OrdMap<String, ConfigMap>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) history: Arc<History>,
     pub(crate) config_history: ConfigHistory,
@@ -229,6 +230,7 @@ impl Default for MetadataImage {
             collisions: OrdMap::new(),
             broker_configs: OrdMap::new(),
             group_configs: OrdMap::new(),
+            subscriptions: OrdMap::new(),
             quotas: Arc::default(),
             history: Arc::default(),
             config_history: ConfigHistory::default(),
@@ -381,6 +383,17 @@ impl MetadataImage {
     /// All groups that have overrides, by id, whether they exist or not.
     pub fn groups_with_configs(&self) -> impl Iterator<Item = (&String, &ConfigMap)> {
         self.group_configs.iter()
+    }
+
+    /// The settings of one subscription to client metrics.
+    #[must_use]
+    pub fn subscription(&self, name: &str) -> Option<&ConfigMap> {
+        self.subscriptions.get(name)
+    }
+
+    /// All subscriptions to client metrics, by name.
+    pub fn subscriptions(&self) -> impl Iterator<Item = (&String, &ConfigMap)> {
+        self.subscriptions.iter()
     }
 
     /// The users of SCRAM, and the delegation tokens.

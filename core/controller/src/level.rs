@@ -41,6 +41,7 @@ impl std::fmt::Display for DormantSetting<'_> {
             ConfigResource::Broker(Some(node_id)) => write!(f, "broker {}", node_id.0),
             ConfigResource::Broker(None) => f.write_str("all brokers"),
             ConfigResource::Group(group_id) => write!(f, "group {group_id}"),
+            ConfigResource::Subscription(name) => write!(f, "subscription {name}"),
         }
     }
 }
@@ -163,6 +164,8 @@ fn check(context: &Context<'_>, setting: &DormantSetting<'_>) -> Result<(), Stri
             let alone = ConfigMap::from([((*key).to_owned(), (*value).to_owned())]);
             context.validator.group(&alone)
         }
+        // No earlier version has stored one.
+        ConfigResource::Subscription(_) => Ok(()),
     }
 }
 

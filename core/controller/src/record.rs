@@ -194,6 +194,8 @@ pub enum ConfigTarget {
     Broker(Option<NodeId>),
     /// A group by id, whether it exists or not.
     Group(String),
+    /// A subscription to client metrics by name. It exists while it has a key. Level 1.
+    Subscription(String),
 }
 
 /// The bytes of one log entry.
@@ -301,6 +303,7 @@ const fn newest_version(kind: u8) -> Option<u8> {
         | MIRROR
         | TIER
         | GROUP_CONFIG_SET
+        | SUBSCRIPTION_SET
         | CONFIG_CHANGED
         | FIRST_LOGIN_RECORD..=LAST_LOGIN_RECORD
         | TRANSACTION_VERSION
@@ -328,6 +331,7 @@ const fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::ConfigSet(config) => match config.target {
             ConfigTarget::Topic(_) | ConfigTarget::Broker(_) => CONFIG_SET,
             ConfigTarget::Group(_) => GROUP_CONFIG_SET,
+            ConfigTarget::Subscription(_) => SUBSCRIPTION_SET,
         },
         MetadataRecord::ProducerIdsReserved { .. } => PRODUCER_IDS_RESERVED,
         MetadataRecord::PartitionChanged(_) => PARTITION_CHANGED,
@@ -427,7 +431,7 @@ fn encode_target(target: &ConfigTarget, out: &mut Writer) {
         }
         ConfigTarget::Broker(None) => out.u8(TARGET_ALL_BROKERS),
         // The kind of the record says what it belongs to.
-        ConfigTarget::Group(group_id) => out.string(group_id),
+        ConfigTarget::Group(name) | ConfigTarget::Subscription(name) => out.string(name),
     }
 }
 
@@ -493,6 +497,7 @@ fn decode_body(
         },
         CONFIG_SET => decode_config(decode_target(body)?, body)?,
         GROUP_CONFIG_SET => decode_config(ConfigTarget::Group(body.string()?.into()), body)?,
+        SUBSCRIPTION_SET => decode_config(ConfigTarget::Subscription(body.string()?.into()), body)?,
         PRODUCER_IDS_RESERVED => MetadataRecord::ProducerIdsReserved {
             node_id: NodeId(body.i32()?),
             next_producer_id: ProducerId(body.i64()?),
@@ -596,6 +601,7 @@ const LEVEL_RAISED: u8 = 32;
 const TURN: u8 = 33;
 const MIRROR: u8 = 34;
 const TIER: u8 = 35;
+const SUBSCRIPTION_SET: u8 = 36;
 const GROUP_CONFIG_SET: u8 = IGNORABLE | 1;
 const EPOCH_RETIRED: u8 = IGNORABLE | 2;
 const CONFIG_CHANGED: u8 = IGNORABLE | 3;

@@ -352,6 +352,10 @@ impl MetadataImage {
                 delta.group_configs_changed.insert(group_id.clone());
                 self.group_configs.entry(group_id.clone()).or_default()
             }
+            ConfigTarget::Subscription(name) => {
+                delta.subscriptions_changed = true;
+                self.subscriptions.entry(name.clone()).or_default()
+            }
         };
         match &config.value {
             Some(value) => overrides.insert(config.key.clone(), value.clone()),
@@ -362,6 +366,7 @@ impl MetadataImage {
                 ConfigTarget::Topic(_) => {}
                 ConfigTarget::Broker(node_id) => drop(self.broker_configs.remove(node_id)),
                 ConfigTarget::Group(group_id) => drop(self.group_configs.remove(group_id)),
+                ConfigTarget::Subscription(name) => drop(self.subscriptions.remove(name)),
             }
         }
         Ok(())

@@ -255,6 +255,8 @@ pub enum ConfigResource {
     Broker(Option<NodeId>),
     /// A group by id, whether it exists or not.
     Group(String),
+    /// A subscription to client metrics by name. Level 1.
+    Subscription(String),
 }
 
 /// One change of one key.
@@ -313,6 +315,8 @@ pub struct ControllerSettings {
     pub offsets_replication_factor: i16,
     /// `transaction.state.log.replication.factor`.
     pub transactions_replication_factor: i16,
+    /// `share.coordinator.state.topic.replication.factor`.
+    pub shares_replication_factor: i16,
     /// `delete.topic.enable`.
     pub delete_topic_enable: bool,
     /// `chronik.version.initial`.
@@ -330,6 +334,7 @@ impl Default for ControllerSettings {
             default_replication_factor: 1,
             offsets_replication_factor: 3,
             transactions_replication_factor: 3,
+            shares_replication_factor: 3,
             delete_topic_enable: true,
             initial_level: Level::NEWEST,
             max_entry_bytes: MAX_ENTRY_BYTES,
@@ -347,6 +352,8 @@ pub enum ConfigScope {
     Broker,
     /// Groups.
     Group,
+    /// Subscriptions to client metrics.
+    Subscription,
 }
 
 /// Knows the config keys. Messages name the key and what is wrong.

@@ -360,6 +360,11 @@ pub(crate) fn encode_resource(resource: &ConfigResource, out: &mut Writer) {
             out.u8(RESOURCE_GROUP);
             out.string(group_id);
         }
+        ConfigResource::Subscription(name) => {
+            out.uses(Form::Field("subscription"));
+            out.u8(RESOURCE_SUBSCRIPTION);
+            out.string(name);
+        }
     }
 }
 
@@ -369,6 +374,7 @@ pub(crate) fn decode_resource(reader: &mut Reader<'_>) -> Result<ConfigResource,
         RESOURCE_BROKER => ConfigResource::Broker(Some(NodeId(reader.i32()?))),
         RESOURCE_ALL_BROKERS => ConfigResource::Broker(None),
         RESOURCE_GROUP => ConfigResource::Group(reader.string()?.into()),
+        RESOURCE_SUBSCRIPTION => ConfigResource::Subscription(reader.string()?.into()),
         _ => return Err(DecodeError::Invalid("kind of config resource")),
     })
 }
@@ -426,3 +432,4 @@ const RESOURCE_TOPIC: u8 = 0;
 const RESOURCE_BROKER: u8 = 1;
 const RESOURCE_ALL_BROKERS: u8 = 2;
 const RESOURCE_GROUP: u8 = 3;
+const RESOURCE_SUBSCRIPTION: u8 = 4;

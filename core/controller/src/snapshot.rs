@@ -123,6 +123,10 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
         let target = ConfigTarget::Group(group_id.clone());
         write_configs(&target, configs, &mut write);
     }
+    for (name, configs) in image.subscriptions() {
+        let target = ConfigTarget::Subscription(name.clone());
+        write_configs(&target, configs, &mut write);
+    }
     for topic in image.topics() {
         write_topic(topic, &mut write);
     }

@@ -198,7 +198,7 @@ impl MetadataImage {
         deleted.map(|(topic_id, at)| (*topic_id, *at < self.tiers.published_below))
     }
 
-    /// What a catalog has beside the topics, as one entry each: settings of the cluster and of groups, ACLs and quotas.
+    /// What a catalog has beside the topics, as one entry each: settings of the cluster, of groups and of client metrics, ACLs and quotas.
     /// A key that is secret, or that may be because only a plug-in knows it, is left out.
     pub fn catalog_entries(&self) -> impl Iterator<Item = Bytes> {
         let set = |target, (key, value): (&String, &String)| {
@@ -211,8 +211,11 @@ impl MetadataImage {
         let of_groups = self.groups_with_configs().flat_map(move |(id, configs)| {
             (configs.iter()).map(move |pair| set(ConfigTarget::Group(id.clone()), pair))
         });
+        let of_clients = self.subscriptions().flat_map(move |(name, configs)| {
+            (configs.iter()).map(move |pair| set(ConfigTarget::Subscription(name.clone()), pair))
+        });
         let acls = (self.acls().iter()).map(|acl| MetadataRecord::AclCreated(acl.clone()));
-        let all = of_cluster.chain(of_groups).chain(acls);
+        let all = of_cluster.chain(of_groups).chain(of_clients).chain(acls);
         all.chain(crate::quotas::records(self.quotas()))
             .map(|record| encode_batch(&[record]))
     }

@@ -62,6 +62,8 @@ pub enum Resource {
     Broker(Option<i32>),
     /// A group.
     Group(String),
+    /// A subscription to client metrics.
+    Subscription(String),
 }
 
 /// What a change would do, as one broker sees it.

@@ -91,7 +91,7 @@ pub enum ClientCommand {
     Search(SearchArgs),
     /// Register, list, check, compare and copy the schemas of records.
     Schema(SchemaArgs),
-    /// List, describe, move and delete consumer groups.
+    /// List, describe, move and delete consumer groups, share groups and streams groups.
     #[command(subcommand)]
     Group(GroupCommand),
     /// Read and change the configuration of topics and brokers.
@@ -232,7 +232,7 @@ impl FromStr for StartOffset {
     }
 }
 
-/// What to do with consumer groups.
+/// What to do with groups.
 #[derive(Debug, Clone, Subcommand)]
 pub enum GroupCommand {
     /// List the groups of the cluster.
@@ -246,15 +246,40 @@ pub enum GroupCommand {
         /// Groups to show.
         #[arg(required = true, value_name = "GROUP")]
         groups: Vec<String>,
+        /// Of a share group, also list the unfinished records with holder, attempts and time left.
+        #[arg(long)]
+        records: bool,
     },
     /// Move the committed offsets of a group without members; without --execute, show what would be.
     ResetOffsets(GroupResetArgs),
+    /// Copy the records behind the dead letters of a share group to a topic; without --execute, count them.
+    Redrive(RedriveArgs),
     /// Delete groups without members, with their offsets.
     Delete {
         /// Groups to delete.
         #[arg(required = true, value_name = "GROUP")]
         groups: Vec<String>,
     },
+}
+
+/// Arguments of `group redrive`.
+#[derive(Debug, Clone, Args)]
+pub struct RedriveArgs {
+    /// The share group.
+    #[arg(value_parser = parse_non_empty)]
+    pub group: String,
+    /// Topic for the copies. Every group that reads it gets them.
+    #[arg(long, value_name = "TOPIC", value_parser = parse_topic)]
+    pub to: TopicName,
+    /// Topic with the dead letters [default: the one that the group's settings name].
+    #[arg(long, value_name = "TOPIC", value_parser = parse_topic)]
+    pub from: Option<TopicName>,
+    /// Also take the dead letters that an earlier redrive has taken.
+    #[arg(short = 'b', long)]
+    pub from_beginning: bool,
+    /// Do it.
+    #[arg(long)]
+    pub execute: bool,
 }
 
 /// Arguments of `group reset-offsets`.
@@ -302,6 +327,9 @@ pub struct GroupResetArgs {
         value_parser = parse_iso_duration
     )]
     pub by_duration: Option<i64>,
+    /// If the group is not there, create it as a share group.
+    #[arg(long)]
+    pub share: bool,
     /// Do it.
     #[arg(long)]
     pub execute: bool,
@@ -390,9 +418,12 @@ pub struct ResourceArgs {
     /// One broker.
     #[arg(long, value_name = "ID", value_parser = parse_node)]
     pub broker: Option<NodeId>,
-    /// A group of the consumer protocol, which need not exist yet.
+    /// A consumer, share or streams group, which need not exist yet.
     #[arg(long, value_name = "GROUP")]
     pub group: Option<String>,
+    /// A subscription to client metrics. It exists while it has a setting.
+    #[arg(long, value_name = "NAME", value_parser = parse_non_empty)]
+    pub client_metrics: Option<String>,
     /// The default of all brokers.
     #[arg(long)]
     pub broker_default: bool,
@@ -406,7 +437,8 @@ impl ResourceArgs {
             (Some(topic), ..) => ConfigResource::Topic(topic.clone()),
             (None, Some(node), _) => ConfigResource::Broker(node),
             (None, None, Some(group)) => ConfigResource::Group(group.clone()),
-            (None, None, None) => ConfigResource::BrokerDefault,
+            (None, None, None) => (self.client_metrics.clone())
+                .map_or(ConfigResource::BrokerDefault, ConfigResource::Subscription),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod args;
 mod decoding;
+mod share;
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -18,7 +19,7 @@ use chronik_search::Aborted;
 
 use crate::args::{GlobalArgs, OutputFormat, RecordFormat, StartOffset};
 use crate::record_format::write_record;
-pub use args::ConsumeArgs;
+pub use args::{Acknowledge, ConsumeArgs};
 use decoding::Decoding;
 
 /// Runs `consume` until its count, its end or its timeout is reached; for ever without any of them.
@@ -32,11 +33,23 @@ pub(crate) fn run(
         OutputFormat::Json => RecordFormat::Json,
         OutputFormat::Table => args.format,
     };
+    let decoding = Decoding::new(args, format, globals)?;
+    if let Some(group) = args.group.as_ref().filter(|_| args.share) {
+        let worker = share::Worker {
+            args,
+            client,
+            format,
+            decoding,
+            out,
+            printed: 0,
+        };
+        return worker.run(group, globals.timeout);
+    }
     let mut consumer = Consumer {
         args,
         client,
         format,
-        decoding: Decoding::new(args, format, globals)?,
+        decoding,
         out,
         positions: BTreeMap::new(),
         printed: 0,
@@ -241,7 +254,7 @@ impl Consumer<'_> {
             }
             let idle = last_record.elapsed();
             if idle_limit.is_some_and(|limit| idle >= limit) {
-                return self.ended_idle(idle_limit.unwrap_or(idle));
+                return ended_idle(self.args, self.printed, idle_limit.unwrap_or(idle));
             }
             // Brokers answer within half of the time after which they count as lost.
             let longest = MAX_WAIT.min(self.client.timeout() / 2);
@@ -261,20 +274,6 @@ impl Consumer<'_> {
     fn at_end(&self) -> bool {
         let mut positions = self.positions.values();
         self.args.exit_at_end && positions.all(Position::is_at_end)
-    }
-
-    /// Running out of time is a failure only for those who wanted a number of records.
-    fn ended_idle(&self, limit: Duration) -> ClientResult<()> {
-        let Some(count) = self.args.count else {
-            return Ok(());
-        };
-        let (printed, topic, seconds) = (self.printed, &self.args.topic, limit.as_secs_f64());
-        let next = match self.args.start() {
-            StartOffset::Latest => ". Older records need --from-beginning",
-            StartOffset::Earliest | StartOffset::At(_) => "",
-        };
-        let why = format!("{printed} arrived, and none for {seconds} s");
-        Err(ClientError::cannot(format!("read {count} records from {topic}"), why).advising(next))
     }
 
     /// Asks every leader once; whether records came.
@@ -451,6 +450,20 @@ impl Consumer<'_> {
     fn is_interrupted(&self) -> bool {
         self.is_done() || self.member.as_ref().is_some_and(Member::has_to_rejoin)
     }
+}
+
+/// Running out of time is a failure only for those who wanted a number of records.
+fn ended_idle(args: &ConsumeArgs, printed: u64, limit: Duration) -> ClientResult<()> {
+    let Some(count) = args.count else {
+        return Ok(());
+    };
+    let (topic, seconds) = (&args.topic, limit.as_secs_f64());
+    let next = match args.start() {
+        StartOffset::Latest if !args.share => ". Older records need --from-beginning",
+        StartOffset::Latest | StartOffset::Earliest | StartOffset::At(_) => "",
+    };
+    let why = format!("{printed} arrived, and none for {seconds} s");
+    Err(ClientError::cannot(format!("read {count} records from {topic}"), why).advising(next))
 }
 
 /// Makes errors about bytes that are no batches.

@@ -1,5 +1,6 @@
 //! `doctor`: tries every address as a client would, then examines the status.
 
+mod queues;
 mod registry;
 
 use std::collections::BTreeSet;
@@ -93,8 +94,10 @@ fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Ve
     }
     let best = reached.max_by_key(|(_, visit)| visit.status.as_ref().map(|it| it.current.ok));
     if let Some((address, visit)) = best {
-        let client = Client::for_brokers(vec![address.clone()], timeout);
-        findings.extend(of_status(visit, &mut client.with_login(login.clone())));
+        let mut client =
+            Client::for_brokers(vec![address.clone()], timeout).with_login(login.clone());
+        findings.extend(of_status(visit, &mut client));
+        findings.extend(queues::examine(&mut client));
         findings.extend(registry::examine(address, login, timeout));
     }
     findings

@@ -24,12 +24,12 @@ mod user;
 
 pub use args::{
     ClientCommand, ConfigCommand, GlobalArgs, GroupCommand, GroupResetArgs, OutputFormat,
-    ProduceArgs, RecordFormat, ResourceArgs, StartOffset, TopicCommand, TopicCreateArgs,
-    TopicDeleteArgs,
+    ProduceArgs, RecordFormat, RedriveArgs, ResourceArgs, StartOffset, TopicCommand,
+    TopicCreateArgs, TopicDeleteArgs,
 };
 pub use cluster::ClusterCommand;
 pub use config::{ChangeArgs, RevertArgs};
-pub use consume::ConsumeArgs;
+pub use consume::{Acknowledge, ConsumeArgs};
 pub use output::Table;
 pub use run::run;
 pub use schema::{EncodeArgs, RegistryArgs, SchemaArgs};

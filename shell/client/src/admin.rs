@@ -1,6 +1,7 @@
 //! Administrative calls. They take and return plain structs, whose fields are the keys of the JSON that commands and console show.
 
 pub mod acls;
+pub mod clients;
 pub mod configs;
 pub mod groups;
 pub mod quotas;

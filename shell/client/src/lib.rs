@@ -18,6 +18,7 @@ mod partitioner;
 mod reader;
 pub mod registry;
 mod retry;
+mod share;
 mod status;
 mod stream;
 mod time;
@@ -45,6 +46,7 @@ pub use offsets::{
 pub use output::{plain, plain_json, record_json};
 pub use reader::{Fetched, Reader, aborted_in};
 pub use retry::Retry;
+pub use share::{Lent, ShareMember};
 pub use status::{ask_status, ask_turn, name_transactions};
 pub use time::now_ms;
 pub use writer::{NewRecord, WriteOptions, Writer, Written};

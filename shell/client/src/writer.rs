@@ -93,14 +93,24 @@ impl<'a> Writer<'a> {
     /// # Errors
     /// As [`Self::send_next`].
     pub fn add(&mut self, record: &NewRecord) -> ClientResult<Option<Written>> {
-        let (mut partition, mut written) = (self.partition_of(record), None);
-        let size = self.size_bound(record);
+        self.add_parts(record.key.as_deref(), Some(&record.value), &[])
+    }
+
+    /// The same for a record that may lack a value, or has headers of its own.
+    pub(crate) fn add_parts(
+        &mut self,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        own_headers: &[Header<'_>],
+    ) -> ClientResult<Option<Written>> {
+        let (mut partition, mut written) = (self.partition_of(key), None);
+        let size = size_bound(key, value, headers(&self.options, own_headers));
         let waiting = self.pending.get(&partition);
         if waiting.is_some_and(|batch| batch.size_bytes() + size > MAX_BATCH_BYTES) {
             if let Some(batch) = self.pending.remove(&partition) {
                 written = Some(self.send(partition, batch)?);
             }
-            partition = self.partition_of(record);
+            partition = self.partition_of(key);
         }
         let spec = BatchSpec {
             codec: codec(self.options.compression),
@@ -110,38 +120,17 @@ impl<'a> Writer<'a> {
             .pending
             .entry(partition)
             .or_insert_with(|| BatchBuilder::new(spec));
-        let headers: Vec<_> = self
-            .options
-            .headers
-            .iter()
-            .map(|h| Header {
-                key: h.key.as_bytes(),
-                value: Some(h.value.as_bytes()),
-            })
-            .collect();
+        let headers = Vec::from_iter(headers(&self.options, own_headers));
         batch
-            .append(
-                now_ms(),
-                record.key.as_deref(),
-                Some(&record.value),
-                &headers,
-            )
+            .append(now_ms(), key, value, &headers)
             .map_err(|error| not_built(&error))?;
         Ok(written)
     }
 
-    fn partition_of(&self, record: &NewRecord) -> PartitionIndex {
+    fn partition_of(&self, key: Option<&[u8]>) -> PartitionIndex {
         self.options
             .partition
-            .unwrap_or_else(|| self.partitioner.choose(record.key.as_deref()))
-    }
-
-    /// No fewer bytes than the record takes before compression.
-    fn size_bound(&self, record: &NewRecord) -> usize {
-        let header = |h: &KeyValue| h.key.len() + h.value.len() + 2 * MAX_VARINT_BYTES;
-        let headers: usize = self.options.headers.iter().map(header).sum();
-        let key = record.key.as_ref().map_or(0, Bytes::len);
-        RECORD_OVERHEAD_BYTES + key + record.value.len() + headers
+            .unwrap_or_else(|| self.partitioner.choose(key))
     }
 
     /// Sends one of the batches that wait; `None` when all are written.
@@ -234,6 +223,29 @@ impl<'a> Acknowledged<'a> {
             base_offset: Offset(partition.base_offset),
         }
     }
+}
+
+/// All headers of a record.
+fn headers<'a>(
+    options: &'a WriteOptions,
+    own: &'a [Header<'a>],
+) -> impl Iterator<Item = Header<'a>> {
+    let of_all = options.headers.iter().map(|h| Header {
+        key: h.key.as_bytes(),
+        value: Some(h.value.as_bytes()),
+    });
+    of_all.chain(own.iter().copied())
+}
+
+/// No fewer bytes than a record takes before compression.
+fn size_bound<'a>(
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: impl Iterator<Item = Header<'a>>,
+) -> usize {
+    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    let headers = headers.map(|h| h.key.len() + length(h.value) + 2 * MAX_VARINT_BYTES);
+    RECORD_OVERHEAD_BYTES + length(key) + length(value) + headers.sum::<usize>()
 }
 
 fn not_built(error: &BuildError) -> ClientError {

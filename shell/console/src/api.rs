@@ -1,6 +1,7 @@
 //! The routes, each with its handler.
 
 pub(crate) mod acls;
+pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod decoded;
 mod figures;

@@ -3,7 +3,9 @@
 use chronik_http::{Need, Problem};
 use serde_json::Value;
 
-use crate::api::{acls, cluster, groups, quotas, records, settings, subjects, topics, users};
+use crate::api::{
+    acls, clients, cluster, groups, quotas, records, settings, subjects, topics, users,
+};
 use crate::call::Call;
 use crate::shape::Field;
 use crate::shape::Shape::Flag;
@@ -36,6 +38,8 @@ pub(crate) const ROUTES: &[Route] = &[
     groups::DESCRIBE,
     groups::DELETE,
     groups::RESET,
+    clients::LIST,
+    clients::DESCRIBE,
     settings::HISTORY,
     settings::REVERT,
     users::LIST,

@@ -147,6 +147,24 @@ impl Series<'_> {
         self.put_number(number.into());
     }
 
+    /// Adds a series with labels of its own, of which it has at least one.
+    pub(super) fn put_named<'a>(
+        &mut self,
+        labels: impl Iterator<Item = (&'a str, &'a str)>,
+        number: f64,
+    ) {
+        self.page.text.push_str(self.name);
+        let mut before = '{';
+        for (name, value) in labels {
+            self.page.put(format_args!("{before}{name}=\""));
+            self.put_escaped(value);
+            self.page.text.push('"');
+            before = ',';
+        }
+        self.page.text.push('}');
+        self.put_number(number.into());
+    }
+
     /// Adds a histogram, whose numbers are divided by `scale`.
     pub(super) fn put_histogram(
         &mut self,

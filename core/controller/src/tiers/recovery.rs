@@ -86,7 +86,7 @@ fn records(context: &Context<'_>, entries: &[Bytes]) -> Decided {
                 (ConfigTarget::Broker(None), Some(value)) => {
                     context.validator.broker(None, key, value)
                 }
-                (ConfigTarget::Group(_), Some(_)) => Ok(()),
+                (ConfigTarget::Group(_) | ConfigTarget::Subscription(_), Some(_)) => Ok(()),
                 _ => Err(format!("no catalog has this setting of {key}")),
             };
             checked.map_err(|why| RequestError::new(ErrorCode::InvalidConfig, why))?;

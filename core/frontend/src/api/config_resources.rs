@@ -3,7 +3,7 @@
 //!
 //! A broker resource is this broker by its id, or with an empty name the default of all brokers.
 //! Other brokers are INVALID_REQUEST, for clients must ask each broker itself. A group need not exist. Levels of loggers hold
-//! for this life of the broker and are no business of the controller. Client metrics are not configured this way here.
+//! for this life of the broker and are no business of the controller. Subscriptions to client metrics need level 1.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use chronik_controller::{
 use chronik_messages::error_code::refusal;
 use chronik_messages::{LogLevel, LoggerChange, ROOT_LOGGER};
 use chronik_model::rights::Operation;
-use chronik_model::{ErrorCode, NodeId, Principal, TopicName};
+use chronik_model::{ErrorCode, Form, NodeId, Principal, TopicName};
 use chronik_protocol::messages::StrBytes;
 use chronik_security::authorizer::Resource;
 
@@ -50,6 +50,8 @@ pub(super) fn parse(
         }
         GROUP if name.is_empty() => invalid("the group id must not be empty".to_owned()),
         GROUP => Ok(ConfigResource::Group(name.to_owned())),
+        CLIENT_METRICS if name.is_empty() => invalid("a subscription needs a name".to_owned()),
+        CLIENT_METRICS => Ok(ConfigResource::Subscription(name.to_owned())),
         unknown => invalid(format!("resources of type {unknown} have no configs here")),
     }
 }
@@ -70,12 +72,6 @@ pub(super) fn check_rights(
         _ => Resource::CLUSTER,
     };
     context.require(operation, resource).map_err(not_allowed)
-}
-
-/// Whether a resource could have configs in Kafka and has none here: client metrics of some name. There is nothing to
-/// describe of them, and nothing to alter.
-pub(super) fn is_bare(resource_type: i8, name: &str) -> bool {
-    resource_type == CLIENT_METRICS && !name.is_empty()
 }
 
 /// Refuses loggers of another broker than this one.
@@ -147,7 +143,7 @@ pub(super) fn alter(
                 let cordoned = cordoned_broker(mode, &resource_name, &changes);
                 let broker = cordoned.unwrap_or(context.view.node_id);
                 let resource = parse(resource_type, &resource_name, broker)?;
-                check_topic(context, &resource, &changes, mode)?;
+                check_resource(context, &resource, &changes, mode)?;
                 asked.push(ResourceChanges {
                     resource: resource.clone(),
                     changes,
@@ -205,18 +201,29 @@ fn origin(context: &Context<'_>, mode: Mode) -> ChangeOrigin {
     }
 }
 
-/// Refuses what is wrong for a topic whatever the controller knows.
-fn check_topic(
+/// Refuses what is wrong whatever the controller knows.
+fn check_resource(
     context: &Context<'_>,
     resource: &ConfigResource,
     changes: &[ConfigChange],
     mode: Mode,
 ) -> Result<(), RequestError> {
-    let ConfigResource::Topic(name) = resource else {
-        return Ok(());
-    };
-    check_name(name)?;
-    keep_compaction(context.view, name, changes, mode.incremental)
+    match resource {
+        ConfigResource::Topic(name) => {
+            check_name(name)?;
+            keep_compaction(context.view, name, changes, mode.incremental)
+        }
+        // The controller may be of a version that can not read the request.
+        ConfigResource::Subscription(_) => {
+            let (level, needed) = (
+                context.view.image.level(),
+                Form::Field("subscription").level(),
+            );
+            let allowed = level.allows("a subscription to client metrics", needed);
+            allowed.map_err(|message| refusal(ErrorCode::InvalidRequest, message))
+        }
+        ConfigResource::Broker(_) | ConfigResource::Group(_) => Ok(()),
+    }
 }
 
 /// Refuses names that no topic can have. Kafka has another code for the one that is missing.

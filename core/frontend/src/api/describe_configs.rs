@@ -5,7 +5,7 @@
 //! - A broker without a name stands for what is set for all brokers while they run.
 //! - Synonyms on request; v3 adds types, and documentation on request (KIP-569).
 //! - The loggers of this broker each have their level (KIP-412).
-//! - A group need not exist. Client metrics (KIP-714) have no configs here.
+//! - A group need not exist, nor a subscription to client metrics (KIP-714).
 //! - Where documentation is asked for, it says which keys have no effect here.
 //! - A resource that is named twice is answered once.
 //! - The tagged field [`CONFIG_TAG`] asks when changes count, for the history, or for a dry run.
@@ -21,7 +21,7 @@ use chronik_messages::LogLevel;
 use chronik_messages::error_code::refusal;
 use chronik_model::config::{
     ConfigKey, ConfigSource, DescribedConfig, DescribedSynonym, Effect, describe_broker,
-    describe_cluster_default, describe_group, describe_topic,
+    describe_cluster_default, describe_group, describe_subscription, describe_topic,
 };
 use chronik_model::rights::Operation::DescribeConfigs;
 use chronik_model::{ErrorCode, TopicName};
@@ -33,9 +33,7 @@ use chronik_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse
 use chronik_status::config::{Answer, CONFIG_TAG, Question};
 
 use super::access::is_refusal;
-use super::config_resources::{
-    BROKER_LOGGER, check_loggers_are_here, check_rights, is_bare, parse,
-};
+use super::config_resources::{BROKER_LOGGER, check_loggers_are_here, check_rights, parse};
 use super::support::{ReplyTo, decode, text, verdict};
 use super::{Context, HandlerError, Outcome, Request};
 
@@ -122,8 +120,6 @@ fn describe(
     };
     let described = if let Err(refused) = check_rights(context, DescribeConfigs, (kind, name)) {
         Err(refused)
-    } else if is_bare(kind, name) {
-        Ok(Vec::new())
     } else if kind == BROKER_LOGGER {
         let levels = context.loggers.levels();
         let wanted = levels.filter(|(logger, _level)| is_wanted(logger));
@@ -165,6 +161,11 @@ fn configs_of(
             let none = BTreeMap::new();
             let own = context.view.image.group_configs(group_id);
             Ok(describe_group(own.unwrap_or(&none), &layers))
+        }
+        ConfigResource::Subscription(name) => {
+            let none = BTreeMap::new();
+            let own = context.view.image.subscription(name);
+            Ok(describe_subscription(own.unwrap_or(&none)))
         }
     }
 }

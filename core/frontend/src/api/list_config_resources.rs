@@ -1,6 +1,6 @@
 //! ListConfigResources (API 74), v0 to v1 (KIP-1142): names of what may have configs.
 //!
-//! - v0 lists client metrics only, of which there are none; v1 also topics, their loggers
+//! - v0 lists subscriptions to client metrics only; v1 also topics, brokers, their loggers
 //!   and groups with configs.
 //! - No types mean all of them; a type that is not known is UNSUPPORTED_VERSION.
 
@@ -30,10 +30,11 @@ pub(super) fn handle(
     let response = ListConfigResourcesResponse::default();
     let response = if asked.iter().any(|asked| !ALL.contains(asked)) {
         response.with_error_code(ErrorCode::UnsupportedVersion.code())
-    } else if reply.version == 0 {
-        response
     } else {
-        let is_wanted = |each: &i8| asked.is_empty() || asked.contains(each);
+        let is_wanted = |each: &i8| match reply.version {
+            0 => *each == CLIENT_METRICS,
+            _ => asked.is_empty() || asked.contains(each),
+        };
         let wanted = ALL.into_iter().filter(is_wanted);
         let resources = wanted.flat_map(|resource_type| {
             let names = names_of(context, resource_type).into_iter();
@@ -65,6 +66,10 @@ fn names_of(context: &Context<'_>, resource_type: i8) -> Vec<StrBytes> {
             groups
                 .map(|(group_id, _)| text(group_id.as_str()))
                 .collect()
+        }
+        CLIENT_METRICS => {
+            let subscriptions = context.view.image.subscriptions();
+            subscriptions.map(|(name, _)| text(name.as_str())).collect()
         }
         _ => Vec::new(),
     }

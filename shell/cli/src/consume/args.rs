@@ -3,7 +3,7 @@
 use chronik_client::registry::Decode;
 use chronik_client::{Isolation, parse_partition, parse_topic};
 use chronik_model::{PartitionIndex, TopicName};
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use crate::args::{RecordFormat, StartOffset, parse_non_empty};
 use crate::schema::RegistryArgs;
@@ -24,6 +24,18 @@ pub struct ConsumeArgs {
     /// reading goes on where the group left off.
     #[arg(short, long, conflicts_with = "partition", value_parser = parse_non_empty)]
     pub group: Option<String>,
+    /// The group is a share group: each record goes to one member, and is acknowledged once it is printed.
+    #[arg(long, requires = "group", conflicts_with_all = ["exit_at_end", "isolation_level"])]
+    pub share: bool,
+    /// How a share group is told of the records that were printed.
+    #[arg(
+        long,
+        value_enum,
+        default_value_t,
+        requires = "share",
+        value_name = "HOW"
+    )]
+    pub acknowledge: Acknowledge,
     /// Where to start: an offset, `earliest` or `latest`; in a group, where it has committed nothing.
     #[arg(long, default_value = "latest")]
     pub offset: StartOffset,
@@ -45,6 +57,18 @@ pub struct ConsumeArgs {
     /// Where the schemas are.
     #[command(flatten)]
     pub registry: RegistryArgs,
+}
+
+/// What a member of a share group says of a record.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Acknowledge {
+    /// It is done.
+    #[default]
+    Accept,
+    /// It is to be delivered again. That uses up one of its attempts.
+    Release,
+    /// It can not be processed, and becomes a dead letter if the group has them.
+    Reject,
 }
 
 impl ConsumeArgs {

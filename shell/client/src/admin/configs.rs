@@ -33,6 +33,8 @@ pub enum ConfigResource {
     Broker(NodeId),
     /// A group of the consumer protocol (KIP-848).
     Group(String),
+    /// A subscription to client metrics (KIP-714).
+    Subscription(String),
     /// What brokers without a value of their own use (KIP-226).
     BrokerDefault,
 }
@@ -240,9 +242,10 @@ fn entry_of(
 const fn target(resource: &ConfigResource) -> Target {
     match resource {
         ConfigResource::Broker(node) => Target::Broker(*node),
-        ConfigResource::Topic(_) | ConfigResource::Group(_) | ConfigResource::BrokerDefault => {
-            Target::Controller
-        }
+        ConfigResource::Topic(_)
+        | ConfigResource::Group(_)
+        | ConfigResource::Subscription(_)
+        | ConfigResource::BrokerDefault => Target::Controller,
     }
 }
 
@@ -251,6 +254,7 @@ pub const fn resource_type(resource: &ConfigResource) -> i8 {
     match resource {
         ConfigResource::Topic(_) => 2,
         ConfigResource::Broker(_) | ConfigResource::BrokerDefault => 4,
+        ConfigResource::Subscription(_) => 16,
         ConfigResource::Group(_) => 32,
     }
 }
@@ -259,7 +263,9 @@ fn resource_name(resource: &ConfigResource) -> StrBytes {
     match resource {
         ConfigResource::Topic(name) => StrBytes::from_string(name.to_string()),
         ConfigResource::Broker(node) => StrBytes::from_string(node.0.to_string()),
-        ConfigResource::Group(group) => StrBytes::from_string(group.clone()),
+        ConfigResource::Group(name) | ConfigResource::Subscription(name) => {
+            StrBytes::from_string(name.clone())
+        }
         ConfigResource::BrokerDefault => StrBytes::new(),
     }
 }
@@ -269,6 +275,7 @@ fn title(resource: &ConfigResource) -> String {
         ConfigResource::Topic(name) => format!("topic {name}"),
         ConfigResource::Broker(node) => format!("broker {}", node.0),
         ConfigResource::Group(group) => format!("group {group}"),
+        ConfigResource::Subscription(name) => format!("subscription {name}"),
         ConfigResource::BrokerDefault => "all brokers".to_owned(),
     }
 }

@@ -1,9 +1,12 @@
-//! Consumer groups.
+//! Consumer groups, share groups and streams groups.
 
 mod describe;
+mod redrive;
 mod reset;
+mod shared;
+mod streams;
 
-use chronik_model::TopicName;
+use chronik_model::{ErrorCode, TopicName};
 use chronik_protocol::messages::{
     DeleteGroupsRequest, ListGroupsRequest, OffsetFetchRequest, StrBytes,
 };
@@ -14,14 +17,17 @@ use crate::client::{Client, Target};
 use crate::coordinator::{call_coordinator, wire_group};
 use crate::error::{ClientError, ClientResult, check};
 pub use describe::{Group, GroupMember, Position, describe};
-pub use reset::{Move, ResetTo, TopicSelection, reset};
+pub use redrive::{Redrive, Redriven};
+pub use reset::{Move, ResetTo, TopicSelection, reset, reset_shared};
+pub use shared::{Records, Unfinished, has_started};
+pub use streams::Tasks;
 
 /// A group in a list. Older brokers do not tell type and state.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct ListedGroup {
     /// Its id.
     pub group: String,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub r#type: Option<String>,
     /// What its members speak, such as `consumer` or `connect`.
     pub protocol: Option<String>,
@@ -68,6 +74,19 @@ pub fn delete(client: &mut Client, groups: &[String]) -> ClientResult<Outcomes> 
         outcomes.extend(results.map(|it| outcome("delete group", group, it.error_code, None)));
     }
     Ok(outcomes)
+}
+
+/// `None` from an older broker, which has no groups of the type that was asked for.
+fn if_served<T>(answer: ClientResult<T>) -> ClientResult<Option<T>> {
+    match answer {
+        Err(ClientError::Unsupported { .. }) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// Whether a code says that there is no group of the type that was asked for, or that the cluster has none at all.
+fn is_of_no_group(code: i16) -> bool {
+    code == ErrorCode::GroupIdNotFound.code() || code == ErrorCode::UnsupportedVersion.code()
 }
 
 /// A committed offset.

@@ -46,6 +46,8 @@ pub(super) struct Figures {
     pub(super) answers: ActivityAnswers,
     names: &'static [Field],
     end_ms: i64,
+    /// For each subject, whether it is a share group. Missing ones are none.
+    are_shares: Vec<bool>,
 }
 
 impl Figures {
@@ -63,13 +65,19 @@ impl Figures {
             answers: console.activity().ask(&question),
             names,
             end_ms: now_ms + ahead_ms,
+            are_shares: Vec::new(),
         }
+    }
+
+    /// Says which of the subjects are share groups.
+    pub(super) fn with_shares(self, are_shares: Vec<bool>) -> Self {
+        Self { are_shares, ..self }
     }
 
     /// The field `now` of one subject.
     pub(super) fn now(&self, index: usize) -> Value {
         let readings = self.answers.by_node.values();
-        self.named(self.joined(readings.filter_map(|it| *it.now.get(index)?)))
+        self.named(self.joined(index, readings.filter_map(|it| *it.now.get(index)?)))
     }
 
     /// A reading as the field `now`.
@@ -88,7 +96,7 @@ impl Figures {
     pub(super) fn whole(&self) -> Value {
         let hours = || self.answers.by_node.values().map(|it| &it.hour);
         let steps = 0..hours().map(Vec::len).max().unwrap_or(0);
-        let readings = steps.map(|step| self.joined(hours().filter_map(|it| *it.get(step)?)));
+        let readings = steps.map(|step| self.joined(0, hours().filter_map(|it| *it.get(step)?)));
         let readings: Vec<_> = readings.collect();
         let series = self.names.iter().enumerate().map(|(index, field)| {
             let values = readings
@@ -103,12 +111,15 @@ impl Figures {
         merged([self.now(0), hour, self.silent()])
     }
 
-    /// Traffic adds up. A group has one coordinator, though two nodes may claim it for a moment.
-    fn joined(&self, readings: impl Iterator<Item = Reading>) -> Option<Reading> {
+    /// Traffic adds up. A group has one coordinator, though two nodes may claim it for a moment. Each node knows the lag
+    /// of a share group in some partitions, so its records and its partitions add up.
+    fn joined(&self, subject: usize, readings: impl Iterator<Item = Reading>) -> Option<Reading> {
         let is_group = self.names.first().map(|it| it.name) == LAG.first().map(|it| it.name);
+        let is_share = self.are_shares.get(subject) == Some(&true);
+        let adds_up = [is_share, false, false, is_share].map(|it| it || !is_group);
         readings.reduce(|mut all, one| {
-            for (all, one) in all.iter_mut().zip(one) {
-                *all = if is_group { all.max(one) } else { *all + one };
+            for ((all, one), adds_up) in all.iter_mut().zip(one).zip(adds_up) {
+                *all = if adds_up { *all + one } else { all.max(one) };
             }
             all
         })

@@ -1,6 +1,8 @@
-//! Consumer groups and their lag.
+//! Groups and their lag.
 
-use chronik_client::admin::groups::{self, Move, ResetTo, TopicSelection};
+use std::cmp::Reverse;
+
+use chronik_client::admin::groups::{self, Group, Move, ResetTo, TopicSelection};
 use chronik_client::{
     Client, EARLIEST, IfMissing, LATEST, Topic, offsets_at_once, parse_offset, parse_topic,
 };
@@ -16,10 +18,12 @@ use crate::shape::Field;
 use crate::shape::Shape::{Integer, List, Object, Text, Word};
 
 const MOST_MEMBERS: usize = 200;
+/// Ranges of unfinished records in one answer.
+const MOST_RECORDS: usize = 200;
 
 const GROUP: &[Field] = fields! {
     has "group": Text, "Its id.";
-    may "type": Text, "classic or consumer.";
+    may "type": Text, "classic, consumer, share or streams.";
     may "state": Text, "As Kafka's tools write it.";
 };
 const PROTOCOL: &[Field] = fields! {
@@ -30,16 +34,40 @@ const MEMBER: &[Field] = fields! {
     has "client_id": Text, "Its client.id.";
     has "host": Text, "Its address.";
     has "partitions": Integer, "How many it has.";
+    may "process": Text, "Of a streams group: the id of its process.";
+    may "active": List(&Text), "Of a streams group: the tasks that it processes.";
+    may "standby": List(&Text), "Of a streams group: the tasks of whose state it keeps a copy.";
 };
 const PLACE: &[Field] = fields! {
     has "topic": Text, "The topic.";
     has "partition": Integer, "The partition.";
-    may "committed": Integer, "Null if the group has committed nothing.";
+    may "committed": Integer, "Null if the group has committed nothing. Of a share group, its start offset.";
 };
 const POSITION: &[Field] = fields! {
     may "end": Integer, "The high watermark.";
-    may "lag": Integer, "Records between them.";
+    may "lag": Integer, "Records between them, without those that a share group has finished.";
     may "member": Text, "Who reads it.";
+    may "client_id": Text, "Of that member.";
+    may "host": Text, "Of that member.";
+};
+/// Only partitions of share groups have these, if their leaders answer.
+const UNFINISHED: &[Field] = fields! {
+    may "oldest_age_ms": Integer, "Of a share group: about how old its oldest unfinished record is.";
+    may "held": Integer, "Records that its members hold.";
+    may "delayed": Integer, "Records that wait for the end of a back-off.";
+    may "expired": Integer, "Records that were deleted before they were finished, since the leader began to serve the group.";
+    may "dead_letters": Integer, "Records that wait to be written as dead letters.";
+    may "dead_letter_error": Text, "Why that does not succeed.";
+};
+const RECORDS: &[Field] = fields! {
+    has "topic": Text, "The topic.";
+    has "partition": Integer, "The partition.";
+    has "first": Integer, "The first offset.";
+    has "last": Integer, "The last offset.";
+    has "state": Word(&["available", "held", "delayed", "archiving"]), "What they wait for.";
+    has "attempts": Integer, "Deliveries so far.";
+    may "left_ms": Integer, "The time until the lock or the back-off ends.";
+    may "member": Text, "Who holds them.";
     may "client_id": Text, "Of that member.";
     may "host": Text, "Of that member.";
 };
@@ -93,7 +121,9 @@ pub(crate) const DESCRIBE: Route = Route {
             has "member_count": Integer, "How many members it has.";
             has "members": List(&Object(&[MEMBER])), "The first 200.";
             has "topics": List(&Text), "The topics of its partitions.";
-            has "partitions": List(&Object(&[PLACE, POSITION])), "By topic and index.";
+            has "partitions": List(&Object(&[PLACE, POSITION, UNFINISHED])), "By topic and index.";
+            has "record_ranges": Integer, "Of a share group: ranges of unfinished records that were delivered before.";
+            has "records": List(&Object(&[RECORDS])), "The 200 of them with the most attempts.";
         },
     ],
     handler: Some(describe),
@@ -148,7 +178,9 @@ fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
     groups.retain(|it| it.group.to_lowercase().contains(&part));
     let (groups, page) = call.input.page(groups);
     let subjects = groups.iter().map(|it| Subject::Group(it.group.clone()));
-    let figures = Figures::ask(call.console, subjects.collect(), false);
+    let types = groups.iter().map(|it| it.r#type.as_deref());
+    let are_shares = types.map(|it| it == Some(Group::SHARE)).collect();
+    let figures = Figures::ask(call.console, subjects.collect(), false).with_shares(are_shares);
     let item = |(index, group)| merged([json!(group), figures.now(index)]);
     let items: Vec<_> = groups.iter().enumerate().map(item).collect();
     let command = Command::new("group list").fields();
@@ -165,12 +197,23 @@ fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {
     let mut group = groups::describe(&mut call.client, &name)?;
     let mut topics: Vec<_> = group.partitions.iter().map(|it| &it.topic).collect();
     topics.dedup();
-    let parts = json!({ "member_count": group.members.len(), "topics": topics });
+    let mut records: Vec<_> = group.records().collect();
+    records.sort_by_key(|it| Reverse(it.attempts));
+    let parts = json!({
+        "member_count": group.members.len(),
+        "topics": topics,
+        "record_ranges": records.len(),
+        "records": records.get(..MOST_RECORDS).unwrap_or(&records),
+    });
     let (partitions, page) = call.input.page(group.partitions);
     group.partitions = partitions;
     group.members.truncate(MOST_MEMBERS);
-    let command = Command::new("group describe").on(&[&name]).fields();
-    let figures = Figures::ask(call.console, vec![Subject::Group(name)], true);
+    let command = Command::new("group describe")
+        .flag("records", group.r#type == Group::SHARE)
+        .on(&[&name])
+        .fields();
+    let figures = Figures::ask(call.console, vec![Subject::Group(name)], true)
+        .with_shares(vec![group.r#type == Group::SHARE]);
     Ok(merged([
         json!(group),
         parts,

@@ -35,7 +35,7 @@ const ENTRY: &[Field] = fields! {
     has "change": Integer, "The keys that one request changed share this number.";
     has "time": Text, "When.";
     has "user": Text, "Who asked.";
-    has "resource": Text, "The topic, broker or group.";
+    has "resource": Text, "The topic, broker, group or subscription.";
     has "key": Text, "The key.";
     may "old": Text, "The override before. Null for none.";
     may "new": Text, "The override after.";

@@ -5,6 +5,7 @@ import { useEffect, useState } from "preact/hooks";
 import { call, login, NO_ANSWER, type Polled, type Problem, steps, usePoll } from "./api";
 import { clock, sentence } from "./format";
 import { Acls } from "./pages/acls";
+import { ClientPage, Clients } from "./pages/clients";
 import { GroupPage } from "./pages/group";
 import { Groups } from "./pages/groups";
 import { History } from "./pages/history";
@@ -26,6 +27,7 @@ const SECTIONS = [
   ["topics", "Topics", "M3 5h14M3 10h14M3 15h8"],
   ["schemas", "Schemas", "M7.5 3C5 3 5.5 5 5.5 7S5 10 3 10c2 0 2.5 1 2.5 3s-.5 4 2 4m5-14c2.5 0 2 2 2 4s.5 3 2.5 3c-2 0-2.5 1-2.5 3s.5 4-2 4"],
   ["groups", "Groups", "M7 9a2.5 2.5 0 1 0 0-5 2.5 2.5 0 0 0 0 5zm-5 7a5 4 0 0 1 10 0m2-7a2.5 2.5 0 0 0 0-5m1 8.5c2 .5 3 2 3 3.5"],
+  ["clients", "Clients", "M3 4h14v9H3zm4 13h6m-3-4v4"],
   ["nodes", "Nodes", "M3 3h14v6H3zm0 8h14v6H3zm3-5h.1M6 14h.1"],
   ["access", "Access", "M4 9h12v8H4zm3 0V6a3 3 0 0 1 6 0v3"],
   ["history", "History", "M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14zm0-11v4l3 2"],
@@ -104,6 +106,7 @@ function Content({ path: [section, name, tab], status }: { path: string[]; statu
   if (section === "topics") return name ? <TopicPage key={name} name={name} tab={tab ?? ""} /> : <Topics />;
   if (section === "schemas") return name ? <SubjectPage key={name} name={name} version={tab ?? ""} /> : <Subjects />;
   if (section === "groups") return name ? <GroupPage key={name} name={name} /> : <Groups />;
+  if (section === "clients") return name ? <ClientPage key={name} instance={name} /> : <Clients />;
   if (section === "nodes") return <Nodes status={status} />;
   if (section === "access") return name === "acls" ? <Acls /> : name === "quotas" ? <Quotas /> : <Users />;
   if (section === "history") return <History />;

@@ -252,7 +252,7 @@ export interface GroupDetail extends Group, Figures<Lag> {
   assignor: string;
   lag: number;
   member_count: number;
-  members: { member: string; client_id: string; host: string; partitions: number }[];
+  members: { member: string; client_id: string; host: string; partitions: number; active?: string[]; standby?: string[] }[];
   topics: string[];
   total: number;
   partitions: {
@@ -262,7 +262,33 @@ export interface GroupDetail extends Group, Figures<Lag> {
     end: number | null;
     lag: number | null;
     client_id: string | null;
+    /** The rest is of share groups. */
+    oldest_age_ms?: number | null;
+    held?: number;
+    delayed?: number;
+    expired?: number;
+    dead_letter_error?: string | null;
   }[];
+  record_ranges: number;
+  records: {
+    topic: string;
+    partition: number;
+    first: number;
+    last: number;
+    state: "available" | "held" | "delayed" | "archiving";
+    attempts: number;
+    left_ms: number | null;
+    member: string | null;
+    client_id: string | null;
+  }[];
+}
+
+export interface Client extends Record<"instance" | "client_id" | "software" | "version" | "principal" | "host", string> {
+  node: number;
+  connected: boolean;
+  pushed_ago_ms: number | null;
+  latency_ms: number | null;
+  errors: number | null;
 }
 
 export interface Moves extends Done, Page<{ topic: string; partition: number; committed: number | null; new: number }> {

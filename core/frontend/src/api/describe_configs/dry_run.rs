@@ -14,7 +14,7 @@ use chronik_messages::{
 use chronik_model::TopicPartition;
 use chronik_model::config::{
     BrokerConfig, DescribedConfig, Layers, TopicConfig, describe_broker, describe_group,
-    describe_topic,
+    describe_subscription, describe_topic,
 };
 use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange};
 
@@ -63,7 +63,7 @@ pub(super) fn start(
         let is_shared = |topic: &&Arc<TopicImage>| match resource {
             ConfigResource::Topic(name) => name == topic.name.as_str(),
             ConfigResource::Broker(node_id) => node_id.is_none(),
-            ConfigResource::Group(_) => false,
+            ConfigResource::Group(_) | ConfigResource::Subscription(_) => false,
         };
         let topics = context.view.image.topics().filter(is_shared);
         let leaders = topics
@@ -95,6 +95,7 @@ impl<'a> Proposal<'a> {
             ConfigResource::Topic(name) => Some(&view.image.topic_by_name(name)?.configs),
             ConfigResource::Broker(node_id) => view.image.broker_configs(*node_id),
             ConfigResource::Group(group_id) => view.image.group_configs(group_id),
+            ConfigResource::Subscription(name) => view.image.subscription(name),
         };
         let current = current.unwrap_or(NONE);
         let mut altered = current.clone();
@@ -118,7 +119,9 @@ impl<'a> Proposal<'a> {
         match self.resource {
             ConfigResource::Broker(Some(_)) => layers.dynamic_broker = &self.altered,
             ConfigResource::Broker(None) => layers.dynamic_default = &self.altered,
-            ConfigResource::Topic(_) | ConfigResource::Group(_) => {}
+            ConfigResource::Topic(_)
+            | ConfigResource::Group(_)
+            | ConfigResource::Subscription(_) => {}
         }
         layers
     }
@@ -129,6 +132,7 @@ impl<'a> Proposal<'a> {
         let described = match self.resource {
             ConfigResource::Topic(_) => describe_topic(overrides, &layers),
             ConfigResource::Group(_) => describe_group(overrides, &layers),
+            ConfigResource::Subscription(_) => describe_subscription(overrides),
             ConfigResource::Broker(Some(_)) => describe_broker(&Layers {
                 dynamic_broker: overrides,
                 ..layers
@@ -164,7 +168,9 @@ impl<'a> Proposal<'a> {
         let overrides = match self.resource {
             ConfigResource::Topic(name) if name == topic.name.as_str() => &self.altered,
             ConfigResource::Broker(_) => &topic.configs,
-            ConfigResource::Topic(_) | ConfigResource::Group(_) => return None,
+            ConfigResource::Topic(_)
+            | ConfigResource::Group(_)
+            | ConfigResource::Subscription(_) => return None,
         };
         Some(topic_settings(topic, overrides, &self.layers()))
     }

@@ -103,6 +103,7 @@ fn resource_of(resource: &Resource) -> ClientResult<ConfigResource> {
         Resource::Broker(Some(id)) => ConfigResource::Broker(NodeId(*id)),
         Resource::Broker(None) => ConfigResource::BrokerDefault,
         Resource::Group(group_id) => ConfigResource::Group(group_id.clone()),
+        Resource::Subscription(name) => ConfigResource::Subscription(name.clone()),
     })
 }
 

@@ -8,24 +8,24 @@ use chronik_protocol::messages::describe_groups_response as classic;
 use chronik_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
 use serde::Serialize;
 
-use super::{Committed, committed};
+use super::{Committed, Tasks, Unfinished, committed, if_served, is_of_no_group, shared, streams};
 use crate::client::{Client, IfMissing};
 use crate::coordinator::{assignment, call_coordinator, wire_group};
-use crate::error::{ClientError, ClientResult};
+use crate::error::{ClientError, ClientResult, check};
 use crate::offsets::{KnownOffsets, LATEST, list_offset};
 
-/// A group as either protocol tells it.
+/// A group of any type.
 #[derive(Debug, Default, Serialize)]
 pub struct Group {
     /// Its id.
     pub group: String,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub r#type: &'static str,
     /// As Kafka's tools write it.
     pub state: String,
     /// Empty without members.
     pub assignor: String,
-    /// Records after the committed offsets, in all its partitions.
+    /// The sum of the lags of its partitions.
     pub lag: i64,
     /// In the coordinator's order.
     pub members: Vec<GroupMember>,
@@ -45,6 +45,9 @@ pub struct GroupMember {
     /// Topic names and partitions; empty where the protocol is not the consumers'. JSON has their number.
     #[serde(serialize_with = "count")]
     pub partitions: Vec<(String, i32)>,
+    /// Only in a streams group.
+    #[serde(flatten)]
+    pub tasks: Option<Tasks>,
 }
 
 /// One partition of a group.
@@ -54,18 +57,28 @@ pub struct Position {
     pub topic: String,
     /// Its index.
     pub partition: i32,
-    /// Where the group goes on.
+    /// Where the group goes on: for a share group, its start offset.
     pub committed: Option<i64>,
     /// The high watermark; none when the topic is gone.
     pub end: Option<i64>,
-    /// Records between them.
+    /// Records between them, without those that a share group has finished.
     pub lag: Option<i64>,
-    /// Who reads it.
+    /// Who reads it; nobody alone in a share group.
     pub member: Option<String>,
     /// Of that member.
     pub client_id: Option<String>,
     /// Of that member.
     pub host: Option<String>,
+    /// Only in a share group, if the leader tells it.
+    #[serde(flatten)]
+    pub unfinished: Option<Unfinished>,
+}
+
+impl Group {
+    /// The type of a share group.
+    pub const SHARE: &'static str = "share";
+    /// The type of a streams group.
+    pub const STREAMS: &'static str = "streams";
 }
 
 /// A group with its members and its lag.
@@ -74,8 +87,19 @@ pub struct Position {
 /// Those of [`call_coordinator`] and [`list_offset`], and [`ClientError::Refused`] for a group that is not there.
 pub fn describe(client: &mut Client, name: &str) -> ClientResult<Group> {
     let mut group = ask(client, name)?;
-    let offsets = committed(client, name)?;
-    group.partitions = positions(client, &group, &offsets)?;
+    if group.r#type == Group::SHARE {
+        group.partitions = shared_positions(client, name)?;
+        shared::add_unfinished(client, &mut group);
+    } else {
+        let offsets = committed(client, name)?;
+        group.partitions = positions(client, &group, &offsets)?;
+    }
+    if group.r#type == Group::STREAMS {
+        // A source may have fewer partitions than its subtopology has tasks.
+        group
+            .partitions
+            .retain(|it| it.committed.or(it.end).is_some());
+    }
     group.lag = group.partitions.iter().filter_map(|it| it.lag).sum();
     Ok(group)
 }
@@ -84,7 +108,7 @@ fn count<S: serde::Serializer>(partitions: &[(String, i32)], to: S) -> Result<S:
     partitions.len().serialize(to)
 }
 
-/// Asks in the classic way first, which every broker knows; groups of the new protocol (KIP-848)
+/// Asks in the classic way first, which every broker knows; groups of the other types
 /// are not there for it.
 fn ask(client: &mut Client, name: &str) -> ClientResult<Group> {
     let mut request = DescribeGroupsRequest::default();
@@ -104,33 +128,28 @@ fn ask(client: &mut Client, name: &str) -> ClientResult<Group> {
         let message = group.error_message.as_deref();
         return Err(ClientError::refused(what(), group.error_code, message));
     }
-    match describe_consumer(client, name) {
-        Ok(group) => Ok(group),
-        // An older broker has no such groups, so there is none of that name.
-        Err(ClientError::Unsupported { .. }) => Err(ClientError::refused(what(), missing, None)),
-        Err(error) => Err(error),
+    for ask in [describe_consumer, shared::ask, streams::ask] {
+        if let Some(group) = ask(client, name)? {
+            return Ok(group);
+        }
     }
+    let why = format!("Group {name} not found");
+    Err(ClientError::refused(what(), missing, Some(&why)))
 }
 
-fn describe_consumer(client: &mut Client, name: &str) -> ClientResult<Group> {
+fn describe_consumer(client: &mut Client, name: &str) -> ClientResult<Option<Group>> {
     let mut request = ConsumerGroupDescribeRequest::default();
     request.group_ids = vec![wire_group(name)];
     let answer = call_coordinator(client, name, &request, |answer| {
         answer.groups.iter().map(|group| group.error_code).collect()
-    })?;
-    match answer.groups.into_iter().next() {
-        Some(group) if group.error_code == ErrorCode::None.code() => Ok(of_consumer(name, &group)),
-        Some(group) => {
-            let message = group.error_message.as_deref();
-            let what = format!("describe group {name}");
-            Err(ClientError::refused(what, group.error_code, message))
-        }
-        None => Err(ClientError::refused(
-            format!("describe group {name}"),
-            ErrorCode::GroupIdNotFound.code(),
-            None,
-        )),
-    }
+    });
+    let group = if_served(answer)?.and_then(|it| it.groups.into_iter().next());
+    let Some(group) = group.filter(|it| !is_of_no_group(it.error_code)) else {
+        return Ok(None);
+    };
+    let what = format_args!("describe group {name}");
+    check(group.error_code, group.error_message.as_deref(), what)?;
+    Ok(Some(of_consumer(name, &group)))
 }
 
 fn of_classic(name: &str, group: &classic::DescribedGroup) -> Group {
@@ -143,6 +162,7 @@ fn of_classic(name: &str, group: &classic::DescribedGroup) -> Group {
             true => assignment(&member.member_assignment).unwrap_or_default(),
             false => Vec::new(),
         },
+        tasks: None,
     };
     Group {
         group: name.to_owned(),
@@ -168,6 +188,7 @@ fn of_consumer(name: &str, group: &consumer::DescribedGroup) -> Group {
             client_id: member.client_id.to_string(),
             host: member.client_host.to_string(),
             partitions: assigned.collect(),
+            tasks: None,
         }
     };
     Group {
@@ -209,6 +230,27 @@ fn positions(
             member: member.map(|it| it.member.clone()),
             client_id: member.map(|it| it.client_id.clone()),
             host: member.map(|it| it.host.clone()),
+            unfinished: None,
+        });
+    }
+    Ok(positions)
+}
+
+/// The partitions of a share group with their ends.
+fn shared_positions(client: &mut Client, name: &str) -> ClientResult<Vec<Position>> {
+    let (mut positions, mut ends) = (Vec::new(), KnownOffsets::default());
+    for (start, lag) in shared::starts(client, name)? {
+        let end = end_of(client, &mut ends, start.topic.as_str(), start.partition)?;
+        positions.push(Position {
+            topic: start.topic.to_string(),
+            partition: start.partition,
+            committed: (start.offset >= 0).then_some(start.offset),
+            end,
+            lag: (lag >= 0).then_some(lag),
+            member: None,
+            client_id: None,
+            host: None,
+            unfinished: None,
         });
     }
     Ok(positions)

@@ -9,7 +9,7 @@ use chronik_protocol::messages::offset_commit_request::{
 use chronik_protocol::messages::{self, OffsetCommitRequest};
 use serde::Serialize;
 
-use super::{Committed, committed};
+use super::{Committed, committed, shared};
 use crate::admin::text;
 use crate::args::{parse_partition, parse_topic};
 use crate::client::{Client, IfMissing, no_such_partition};
@@ -87,8 +87,45 @@ pub fn reset(
     to: ResetTo,
     execute: bool,
 ) -> ClientResult<Vec<Move>> {
+    if shared::ask(client, group)?.is_some() {
+        return reset_shared(client, group, topics, to, execute);
+    }
     let offsets = committed(client, group)?;
-    let selected = select(topics, &offsets, client)?;
+    let moves = plan(client, &offsets, topics, to, execute)?;
+    if execute {
+        commit(group, &moves, client)?;
+    }
+    Ok(moves)
+}
+
+/// The same for a share group. One that is not there is created.
+///
+/// # Errors
+/// As [`reset`].
+pub fn reset_shared(
+    client: &mut Client,
+    group: &str,
+    topics: &[TopicSelection],
+    to: ResetTo,
+    execute: bool,
+) -> ClientResult<Vec<Move>> {
+    let starts = shared::starts(client, group)?.into_iter();
+    let offsets: Vec<_> = starts.map(|(start, _lag)| start).collect();
+    let moves = plan(client, &offsets, topics, to, execute)?;
+    if execute {
+        shared::alter(group, &moves, client)?;
+    }
+    Ok(moves)
+}
+
+fn plan(
+    client: &mut Client,
+    offsets: &[Committed],
+    topics: &[TopicSelection],
+    to: ResetTo,
+    execute: bool,
+) -> ClientResult<Vec<Move>> {
+    let selected = select(topics, offsets, client)?;
     // One time for all partitions.
     let now_ms = now_ms();
     let mut moves = Vec::with_capacity(selected.len());
@@ -96,7 +133,10 @@ pub fn reset(
     for (topic, partition) in selected {
         let place =
             offsets.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&topic, partition.0)));
-        let from = place.ok().map(|place| offsets[place].offset);
+        let from = place
+            .ok()
+            .map(|place| offsets[place].offset)
+            .filter(|it| *it >= 0);
         let new = target((to, now_ms), client, &mut known, (&topic, partition), from)?;
         moves.push(Move {
             topic: topic.to_string(),
@@ -105,9 +145,6 @@ pub fn reset(
             new: new.0,
             result: if execute { "reset" } else { "dry run" },
         });
-    }
-    if execute {
-        commit(group, &moves, client)?;
     }
     Ok(moves)
 }
@@ -178,7 +215,7 @@ fn target(
     }
 }
 
-fn commit(group: &str, moves: &[Move], client: &mut Client) -> ClientResult<()> {
+pub(super) fn commit(group: &str, moves: &[Move], client: &mut Client) -> ClientResult<()> {
     let mut request = OffsetCommitRequest::default();
     request.group_id = wire_group(group);
     request.generation_id_or_member_epoch = NO_GENERATION;

@@ -3,9 +3,10 @@ import { call, url, usePoll } from "../api";
 import { Chart } from "../chart";
 import { DeleteDialog, Dialog, Field, optionalNumber, type Values } from "../dialog";
 import { count, duration, NONE, number } from "../format";
-import { Action, Card, Loaded, Missing, Note, Pager, Table, Title } from "../parts";
+import { Action, Card, type Column, Loaded, Missing, Note, Pager, Table, Title } from "../parts";
 import type { Done, GroupDetail, Moves } from "../types";
 import { GroupState } from "./groups";
+import { DeadLetterErrors, Queue } from "./queue";
 
 const TARGETS = {
   earliest: "The oldest record",
@@ -14,6 +15,11 @@ const TARGETS = {
   offset: "An offset",
   shift: "Back or forth by records",
 };
+
+const TASKS: Column<GroupDetail["members"][number]>[] = [
+  ["Active tasks", (it) => it.active?.join(", ") || NONE, "name"],
+  ["Standby tasks", (it) => it.standby?.join(", ") || NONE, "name"],
+];
 
 export function GroupPage({ name }: { name: string }) {
   const [start, setStart] = useState(0);
@@ -57,6 +63,7 @@ const Detail = ({ group, start, go }: { group: GroupDetail; start: number; go: (
       {group.assignor && `, assignor ${group.assignor}`}
     </p>
     <Missing nodes={group.not_answered} />
+    <DeadLetterErrors group={group} />
     {!!group.now?.partitions_not_counted && (
       <Note tone="plain">
         The charts leave out {count(group.now.partitions_not_counted, "partition")} of which the coordinator has no replica.
@@ -76,27 +83,32 @@ const Detail = ({ group, start, go }: { group: GroupDetail; start: number; go: (
           ["Member", (it) => it.member, "name dim"],
           ["Host", (it) => it.host, "mono"],
           ["Partitions", (it) => number(it.partitions), "number"],
+          ...(group.type === "streams" ? TASKS : []),
         ]}
       />
       {group.member_count > group.members.length && <p class="dim">and {number(group.member_count - group.members.length)} more</p>}
     </Card>
-    <Card title="Offsets">
-      <Table
-        name="Offsets"
-        rows={group.partitions}
-        empty="The group has committed nothing."
-        columns={[
-          ["Topic", (it) => <a href={url`#/topics/${it.topic}`}>{it.topic}</a>, "name"],
-          ["Partition", (it) => it.partition, "number"],
-          ["Committed", (it) => number(it.committed), "number"],
-          ["End", (it) => number(it.end), "number"],
-          ["Lag", (it) => number(it.lag), "number"],
-          ["Read by", (it) => it.client_id ?? NONE, "name"],
-        ]}
-      />
-      <Pager start={start} total={group.total} go={go} />
-    </Card>
+    {group.type === "share" ? <Queue group={group} start={start} go={go} /> : <Offsets group={group} start={start} go={go} />}
   </>
+);
+
+const Offsets = ({ group, start, go }: { group: GroupDetail; start: number; go: (start: number) => void }) => (
+  <Card title="Offsets">
+    <Table
+      name="Offsets"
+      rows={group.partitions}
+      empty="The group has committed nothing."
+      columns={[
+        ["Topic", (it) => <a href={url`#/topics/${it.topic}`}>{it.topic}</a>, "name"],
+        ["Partition", (it) => it.partition, "number"],
+        ["Committed", (it) => number(it.committed), "number"],
+        ["End", (it) => number(it.end), "number"],
+        ["Lag", (it) => number(it.lag), "number"],
+        ["Read by", (it) => it.client_id ?? NONE, "name"],
+      ]}
+    />
+    <Pager start={start} total={group.total} go={go} />
+  </Card>
 );
 
 function ResetDialog({ name, group, onClose }: { name: string; group?: GroupDetail; onClose: () => void }) {
@@ -115,6 +127,7 @@ function ResetDialog({ name, group, onClose }: { name: string; group?: GroupDeta
       onClose={onClose}
     >
       {!!group?.member_count && <Note tone="warn">The group has members. Stop its consumers first, or the reset is refused.</Note>}
+      {group?.type === "share" && <p>The group forgets which later records it has finished, and how often it has delivered them.</p>}
       <div class="row even">
         <Field name="Topic">
           <select name="topic">

@@ -1,0 +1,111 @@
+//! Shares (API 10013, Chronik's own), v0: the unfinished records of a share group in partitions that this node leads.
+//!
+//! - It shows what the leader has in memory, and loads nothing.
+//! - A request for another node is answered with BROKER_NOT_AVAILABLE. A forwarding listener passes it on.
+
+use std::sync::Arc;
+
+use chronik_messages::{DescribedShare, PartitionAnswer, PartitionOp};
+use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::Describe;
+use chronik_protocol::messages::TopicName;
+use chronik_protocol::own::shares::{
+    Field, RangeState, RecordRange, SharedPartition, SharesRequest, SharesResponse,
+};
+use chronik_security::authorizer::Resource;
+use chronik_share::partition::{self as leader, RangeView};
+
+use super::partitions::{ByTopic, ask};
+use super::support::{ReplyTo, text};
+use super::{Context, HandlerError, Outcome, Request};
+
+/// Ranges in one answer.
+const MAX_RANGES: usize = 100_000;
+
+pub(super) fn handle(
+    context: &Context<'_>,
+    request: &Request<'_>,
+) -> Result<Outcome, HandlerError> {
+    let reply = ReplyTo::new(request);
+    let body = SharesRequest::decode(request.body)?;
+    let is_here = body.node == context.view.node_id;
+    let allowed = context.require(Describe, Resource::group(&body.group));
+    if let Some(error) = allowed
+        .err()
+        .or_else(|| (!is_here).then_some(ErrorCode::BrokerNotAvailable))
+    {
+        return reply
+            .frame(&SharesResponse::Err(error).encode())
+            .map(Outcome::Reply);
+    }
+    let wanted = body.partitions.iter().map(|(it, start)| {
+        let topic = context.view.image.topic(it.topic_id);
+        ByTopic {
+            name: TopicName(text(topic.map_or("", |topic| topic.name.as_str()))),
+            partitions: vec![(it.partition.0, *start)],
+        }
+    });
+    let group = Arc::<str>::from(body.group);
+    let op = |_: &_, start| Ok(PartitionOp::DescribeShare(Arc::clone(&group), start));
+    let max_ranges = (body.max_ranges as usize).min(MAX_RANGES / body.partitions.len().max(1));
+    ask(
+        context,
+        (Some(Describe), wanted.collect()),
+        op,
+        pick,
+        move |topics| {
+            let answers = topics.into_iter().flat_map(|topic| topic.partitions);
+            let told = answers.map(|(_, answer)| answer.map(|it| told(it, max_ranges)));
+            reply.frame(&SharesResponse::Ok(told.collect()).encode())
+        },
+    )
+}
+
+fn pick(answer: PartitionAnswer) -> Option<DescribedShare> {
+    if let PartitionAnswer::DescribedShare(described) = answer {
+        Some(*described)
+    } else {
+        None
+    }
+}
+
+fn told(described: DescribedShare, max_ranges: usize) -> SharedPartition {
+    let start_timestamp_ms = described.start_timestamp_ms;
+    let Some(view) = described.view else {
+        return SharedPartition {
+            start_timestamp_ms,
+            ..SharedPartition::default()
+        };
+    };
+    let count = |state| {
+        let ranges = view.ranges.iter().filter(|it| it.state == state);
+        ranges.map(|it| it.last.0.abs_diff(it.first.0) + 1).sum()
+    };
+    SharedPartition {
+        start_timestamp_ms,
+        held: count(leader::RangeState::Held),
+        delayed: count(leader::RangeState::Delayed),
+        expired: view.counters.expired,
+        dead_letters: count(leader::RangeState::Archiving),
+        trouble: view.dead_letter_error.as_deref().map(str::to_owned),
+        ranges: view.ranges.iter().take(max_ranges).map(range).collect(),
+    }
+}
+
+fn range(range: &RangeView) -> RecordRange {
+    let left_ms = range.left_ms;
+    RecordRange {
+        first: range.first,
+        last: range.last,
+        attempts: range.attempts,
+        state: match range.state {
+            leader::RangeState::Available => RangeState::Available,
+            leader::RangeState::Delayed => RangeState::Delayed { left_ms },
+            leader::RangeState::Held => RangeState::Held {
+                member: range.holder.as_deref().unwrap_or_default().to_owned(),
+                left_ms,
+            },
+            leader::RangeState::Archiving => RangeState::Archiving,
+        },
+    }
+}

@@ -1,0 +1,132 @@
+//! What `doctor` finds of share groups. A cluster without any has no finding.
+
+use chronik_client::admin::groups::{self, Group, Position};
+use chronik_client::{Client, is_unknown_topic};
+use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
+use chronik_protocol::messages::{MetadataRequest, StrBytes, TopicName};
+use chronik_status::Finding;
+
+use crate::group::age;
+
+const CHECK: &str = "queues";
+/// Groups that are looked at.
+const MAX_GROUPS: usize = 100;
+/// The oldest record of a group is a warning from this age on, or from this attempt on.
+const OLD_MS: i64 = 15 * 60_000;
+const MANY_ATTEMPTS: i16 = 3;
+
+pub(super) fn examine(client: &mut Client) -> Vec<Finding> {
+    if !may_have_state(client) {
+        return Vec::new();
+    }
+    // Other checks tell of a node that does not answer.
+    let mut listed = groups::list(client, &[]).unwrap_or_default();
+    listed.retain(|it| it.r#type.as_deref() == Some(Group::SHARE));
+    let mut findings = Vec::new();
+    for name in listed.iter().take(MAX_GROUPS).map(|it| &it.group) {
+        match groups::describe(client, name) {
+            Ok(group) => findings.extend(of_group(&group)),
+            Err(error) => {
+                let advice = "Look at the findings about nodes and partitions first.";
+                findings.push(Finding::warning(CHECK, error.to_string(), advice));
+                // Each further group could take as long.
+                if error.code().is_none() || error.is_transient() {
+                    break;
+                }
+            }
+        }
+    }
+    if listed.len() > MAX_GROUPS {
+        let message = format!(
+            "the first {MAX_GROUPS} of {} share groups were looked at",
+            listed.len()
+        );
+        findings.push(Finding::ok(CHECK, message));
+    }
+    findings
+}
+
+/// The first share group with a topic brings the topic of their state.
+fn may_have_state(client: &mut Client) -> bool {
+    let name = TopicName(StrBytes::from_static_str("__share_group_state"));
+    let request = MetadataRequest::default()
+        .with_topics(Some(vec![
+            MetadataRequestTopic::default().with_name(Some(name)),
+        ]))
+        .with_allow_auto_topic_creation(false);
+    let answer = client.ask_any(&request);
+    answer.is_ok_and(|it| {
+        it.topics
+            .iter()
+            .any(|topic| !is_unknown_topic(topic.error_code))
+    })
+}
+
+fn of_group(group: &Group) -> Vec<Finding> {
+    let name = &group.group;
+    let known = group
+        .partitions
+        .iter()
+        .filter_map(|it| Some((it, it.unfinished.as_ref()?)));
+    let aged = known
+        .clone()
+        .filter_map(|(it, known)| Some((it, known.oldest_age_ms?)));
+    let mut findings = vec![match aged.max_by_key(|(_, age_ms)| *age_ms) {
+        Some((position, age_ms)) => of_oldest(group, position, age_ms),
+        None => Finding::ok(
+            CHECK,
+            format!("share group {name} has a lag of {}", group.lag),
+        ),
+    }];
+    let waiting: u64 = known.clone().map(|(_, it)| it.dead_letters).sum();
+    if let Some(why) = known
+        .clone()
+        .find_map(|(_, it)| it.dead_letter_error.as_ref())
+    {
+        findings.push(Finding::problem(
+            CHECK,
+            format!("share group {name} can not write its dead letters ({waiting} wait): {why}"),
+            "They stay unfinished until it can. Create or repair the topic that errors.deadletterqueue.topic.name of the group names.",
+        ));
+    }
+    let expired: u64 = known.map(|(_, it)| it.expired).sum();
+    if expired > 0 {
+        findings.push(Finding::warning(
+            CHECK,
+            format!("share group {name} has lost {expired} records that were deleted before it had finished them"),
+            "Add members, or raise the retention of its topics.",
+        ));
+    }
+    findings
+}
+
+fn of_oldest(group: &Group, position: &Position, age_ms: i64) -> Finding {
+    let oldest = position.oldest();
+    let offset = oldest
+        .map(|it| it.first)
+        .or(position.committed)
+        .unwrap_or(0);
+    let standing = match oldest {
+        Some(it) => match (&it.member, it.client_id.as_ref().zip(it.host.as_ref())) {
+            (Some(member), Some((client_id, host))) => {
+                format!(
+                    "member {member} ({client_id} at {host}) holds it in attempt {}",
+                    it.attempts
+                )
+            }
+            (Some(member), None) => format!("member {member} holds it in attempt {}", it.attempts),
+            (None, _) => format!("it is {} after attempt {}", it.state, it.attempts),
+        },
+        None if group.members.is_empty() => "the group has no members".to_owned(),
+        None => "it waits for a member".to_owned(),
+    };
+    let (name, lag, topic, index) = (&group.group, group.lag, &position.topic, position.partition);
+    let message = format!(
+        "share group {name} has a lag of {lag}; its oldest record, {topic} [{index}] offset {offset}, is {} old, and {standing}",
+        age(age_ms)
+    );
+    Finding::ok(CHECK, message).warn_if(
+        age_ms >= OLD_MS || oldest.is_some_and(|it| it.attempts >= MANY_ATTEMPTS),
+        "See who holds what with: chronik group describe GROUP --records",
+    )
+}
