@@ -13,7 +13,7 @@ use chronik_model::{ErrorCode, Now, TopicPartition};
 use super::fetch::FetchSlot;
 use super::produce::ProduceSlot;
 use super::{Frontend, FrontendOutput};
-use crate::api::{AfterController, AfterPartitions, AfterProducerId, Context};
+use crate::api::{AfterController, AfterGroup, AfterPartitions, AfterProducerId, Context, Next};
 
 /// A request in flight.
 pub(crate) enum Slot {
@@ -27,6 +27,8 @@ pub(crate) enum Slot {
     Produce(ProduceSlot),
     /// Records, or their arrival.
     Fetch(Box<FetchSlot>),
+    /// A share session, acknowledgements, or records to acquire.
+    Share,
     /// Answers of partitions.
     Partitions(Box<PartitionsSlot>),
     /// The controller.
@@ -46,6 +48,7 @@ impl fmt::Debug for Slot {
             Self::Forwarded => "Forwarded",
             Self::Produce(_) => "Produce",
             Self::Fetch(_) => "Fetch",
+            Self::Share => "Share",
             Self::Partitions(_) => "Partitions",
             Self::Controller(_) => "Controller",
             Self::ProducerId(_) => "ProducerId",
@@ -57,12 +60,20 @@ impl fmt::Debug for Slot {
 pub(crate) struct PartitionsSlot {
     answers: Vec<Option<PartitionAnswer>>,
     missing: usize,
-    finish: AfterPartitions,
+    finish: Finish,
     /// The reply waits for no other. Nodes find their calls by correlation id, and one transaction that waits must not
     /// hold up the others.
     pub(super) overtakes: bool,
-    /// The controller is asked next.
-    awaits_metadata: bool,
+}
+
+/// What is done with the answers of partitions.
+enum Finish {
+    /// The reply is made of them.
+    Reply(AfterPartitions),
+    /// The same, after the controller was asked for its metadata.
+    AfterMetadata(AfterPartitions),
+    /// The one answer decides whether the controller is asked.
+    Then(AfterGroup),
 }
 
 /// What the shard of a partition is asked, and answers once.
@@ -88,6 +99,12 @@ impl AskPartition for (Box<GroupRequest>, Permissions) {
             request: self.0,
             permissions: self.1,
         }
+    }
+}
+
+impl AskPartition for Box<chronik_share::state::StateRequest> {
+    fn request(self, ticket: Ticket, partition: TopicPartition) -> ShardRequest {
+        ShardRequest::ShareState(Asker::Request(ticket), partition, self)
     }
 }
 
@@ -140,15 +157,59 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) {
         assert!(!operations.is_empty(), "nobody would ask the controller");
-        let ticket = self.await_answers(id, operations.len(), finish);
-        if let Some(Slot::Partitions(slot)) = self.slot(ticket) {
-            slot.awaits_metadata = true;
-        }
+        self.start_as_barrier(id, operations, Finish::AfterMetadata(finish), out);
+    }
+
+    /// The request is a barrier from the start, as the controller may be asked once the group has answered.
+    pub(super) fn start_group_then(
+        &mut self,
+        id: ConnectionId,
+        (partition, request): (TopicPartition, Box<GroupRequest>),
+        then: AfterGroup,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let asks = vec![(partition, (request, self.permissions(id)))];
+        self.start_as_barrier(id, asks, Finish::Then(then), out);
+    }
+
+    fn start_as_barrier(
+        &mut self,
+        id: ConnectionId,
+        asks: Vec<(TopicPartition, impl AskPartition)>,
+        finish: Finish,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let ticket = self.gather(id, asks.len(), finish);
         if let Some(connection) = self.connection(id) {
             assert!(!connection.barrier, "a request has passed a barrier");
             connection.barrier = true;
         }
-        self.ask_partitions(ticket, operations, out);
+        self.ask_partitions(ticket, asks, out);
+    }
+
+    fn after_group(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        (answer, then): (PartitionAnswer, AfterGroup),
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let id = ticket.connection;
+        let frame = match self.with_context(now, id, None, |context| then(context, answer)) {
+            Ok(Next::Controller(mut request, finish)) => {
+                *self.slot(ticket).expect("it has just been answered") = Slot::Controller(finish);
+                if self.throttles.is_on {
+                    self.count_mutations(now, ticket, &mut request);
+                }
+                let (asker, request) = (Asker::Request(ticket), *request);
+                let ask = QuorumInput::Request { asker, request };
+                return out.push(FrontendOutput::Quorum(ask));
+            }
+            Ok(Next::Reply(frame)) => Ok(Pieces::One(frame)),
+            Err(error) => Err(error),
+        };
+        self.fill(ticket, frame, out);
+        self.lower_barrier(now, id, out);
     }
 
     /// The request changes nothing. Like any other, it is answered when this node's view has what it was decided on.
@@ -182,12 +243,15 @@ impl Frontend {
         count: usize,
         finish: AfterPartitions,
     ) -> Ticket {
+        self.gather(id, count, Finish::Reply(finish))
+    }
+
+    fn gather(&mut self, id: ConnectionId, count: usize, finish: Finish) -> Ticket {
         let slot = PartitionsSlot {
             answers: vec![None; count],
             missing: count,
             finish,
             overtakes: false,
-            awaits_metadata: false,
         };
         let ticket = self.push(id, Slot::Partitions(Box::new(slot)));
         ticket.expect("the request came on this connection in this step")
@@ -238,11 +302,17 @@ impl Frontend {
             gathered.answers.iter().all(Option::is_some),
             "a missing answer would shift those behind it"
         );
-        let answers = gathered.answers.into_iter().flatten().collect();
-        if gathered.awaits_metadata {
-            return self.await_metadata(ticket, answers, gathered.finish, out);
-        }
-        let finish = |context: &Context<'_>| (gathered.finish)(context, answers).map(Pieces::One);
+        let mut answers: Vec<_> = gathered.answers.into_iter().flatten().collect();
+        let finish = match gathered.finish {
+            Finish::Reply(finish) => finish,
+            Finish::AfterMetadata(finish) => {
+                return self.await_metadata(ticket, answers, finish, out);
+            }
+            Finish::Then(then) => {
+                return self.after_group(now, ticket, (answers.remove(0), then), out);
+            }
+        };
+        let finish = |context: &Context<'_>| finish(context, answers).map(Pieces::One);
         let frame = self.with_context(now, ticket.connection, None, finish);
         match (frame, self.connection(ticket.connection)) {
             (Ok(pieces), Some(connection)) if gathered.overtakes => {

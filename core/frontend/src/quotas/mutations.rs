@@ -51,7 +51,7 @@ impl Frontend {
             Some(api @ (ApiKey::CreateTopics, version)) => (api, version >= 6),
             Some(api @ (ApiKey::DeleteTopics, version)) => (api, version >= 5),
             Some(api @ (ApiKey::CreatePartitions, version)) => (api, version >= 3),
-            Some(api @ (ApiKey::Metadata, _)) => (api, false),
+            Some(api @ (ApiKey::Metadata | ApiKey::StreamsGroupHeartbeat, _)) => (api, false),
             _ => return,
         };
         let view = std::sync::Arc::clone(&self.view);

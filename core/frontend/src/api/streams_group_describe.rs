@@ -1,0 +1,83 @@
+//! StreamsGroupDescribe (API 89), v0 (KIP-1071): state, topology, members and tasks of streams groups.
+//!
+//! - A group is described only to those who may describe all topics of its topology.
+//! - A group of another type is GROUP_ID_NOT_FOUND.
+
+use chronik_coordinator::{GroupRequest, StreamsRequest, StreamsResponse};
+use chronik_messages::Permissions;
+use chronik_model::ErrorCode;
+use chronik_model::rights::Operation::Describe;
+use chronik_model::streams::DescribedGroup;
+use chronik_protocol::messages::GroupId;
+use chronik_protocol::streams::{DescribeRequest, DescribeResponse, decode, encode};
+use chronik_security::authorizer::Resource;
+
+use super::groups::{ask_each, named, once, operations};
+use super::streams_group_heartbeat::{check_level, pick};
+use super::support::{ReplyTo, text};
+use super::{Context, HandlerError, Outcome, Request};
+
+pub(super) fn handle(
+    context: &Context<'_>,
+    request: &Request<'_>,
+) -> Result<Outcome, HandlerError> {
+    let body: DescribeRequest = decode(request.body)?;
+    let reply_to = ReplyTo::new(request);
+    let (permissions, tells_operations) =
+        (context.permissions(), body.include_authorized_operations);
+    let allowed = check_level(context.view).map_err(|(error, _)| error);
+    let group_ids = body.group_ids.into_iter().map(|id| GroupId(text(id)));
+    let questions = once(group_ids.collect()).map(|group_id| {
+        let describe = GroupRequest::Streams(StreamsRequest::Describe(group_id.to_string()));
+        let describe = allowed.and(named(&group_id, describe));
+        (group_id, describe)
+    });
+    ask_each(
+        context,
+        Describe,
+        questions.collect(),
+        pick,
+        move |answers| {
+            let mut response = DescribeResponse::default();
+            for (group_id, answer) in answers {
+                let refused =
+                    |error, message| DescribedGroup::bare(group_id.to_string(), error, message);
+                response.groups.push(match answer {
+                    Ok(StreamsResponse::Described(group)) if is_visible(&permissions, &group) => {
+                        DescribedGroup {
+                            authorized_operations: operations(
+                                &permissions,
+                                tells_operations,
+                                &group_id,
+                            ),
+                            ..*group
+                        }
+                    }
+                    Ok(StreamsResponse::Described(_)) => {
+                        let message = "the group has topics that the client may not describe";
+                        refused(
+                            ErrorCode::TopicAuthorizationFailed,
+                            Some(message.to_owned()),
+                        )
+                    }
+                    Ok(StreamsResponse::Refused(error, message)) => refused(error, Some(message)),
+                    Ok(StreamsResponse::Heartbeat(..)) => {
+                        return Err(HandlerError::UnexpectedAnswer);
+                    }
+                    Err(error) => refused(error, None),
+                });
+            }
+            reply_to.frame(&encode(&response))
+        },
+    )
+}
+
+fn is_visible(permissions: &Permissions, group: &DescribedGroup) -> bool {
+    let mut parts = group.topology.iter().flat_map(|it| it.1.iter().flatten());
+    parts.all(|part| {
+        let internal = part.changelogs.iter().chain(&part.repartition_sources);
+        let named = part.sources.iter().chain(&part.repartition_sinks);
+        (named.chain(internal.map(|topic| &topic.name)))
+            .all(|name| permissions.has(Describe, Resource::topic(name)))
+    })
+}

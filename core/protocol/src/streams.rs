@@ -1,0 +1,157 @@
+//! StreamsGroupHeartbeat (API 88) and StreamsGroupDescribe (API 89), both in version 0 (KIP-1071). The generated structs have
+//! neither. The parts of the messages are in [`chronik_model::streams`].
+
+use bytes::{Bytes, BytesMut};
+use chronik_model::codec::flexible::{Budget, Flexible};
+use chronik_model::streams::{
+    DescribedGroup, EndpointPartitions, HeartbeatReply, Numbered, Roles, Status,
+};
+use chronik_model::{ErrorCode, flexible};
+
+use crate::ApiKey;
+use crate::api::{Api, Versions};
+use crate::schema::{Input, Output, Wire, messages};
+use crate::wire::{MAX_PARTITIONS, Reader, WireError, Writer};
+
+/// The body of a message.
+#[must_use]
+pub fn encode(message: &impl Flexible) -> BytesMut {
+    let mut body = BytesMut::new();
+    message.write(&mut Writer::new(&mut body, true));
+    body
+}
+
+/// Reads the body of a message. Bytes behind its end are passed over.
+///
+/// # Errors
+/// The first malformed field, or more than [`MAX_PARTITIONS`] elements in all lists together.
+pub fn decode<T: Flexible>(body: &Bytes) -> Result<T, WireError> {
+    T::read(&mut Reader::new(body, true), &mut Budget(MAX_PARTITIONS))
+}
+
+/// The answer to a [`chronik_model::streams::Heartbeat`]: a reply, or an error with its message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HeartbeatResponse {
+    throttle_time_ms: i32,
+    error: ErrorCode,
+    message: Option<String>,
+    member_id: String,
+    member_epoch: i32,
+    heartbeat_interval_ms: i32,
+    /// Kafka leaves this and the next at 0.
+    acceptable_recovery_lag: i32,
+    task_offset_interval_ms: i32,
+    statuses: Option<Vec<(i8, String)>>,
+    active: Option<Numbered>,
+    standby: Option<Numbered>,
+    warmup: Option<Numbered>,
+    endpoint_epoch: i32,
+    endpoints: Option<Vec<EndpointPartitions>>,
+}
+
+impl HeartbeatResponse {
+    /// An empty message is sent as null.
+    #[must_use]
+    pub fn new(answer: Result<HeartbeatReply, (ErrorCode, String)>) -> Self {
+        let (reply, (error, message)) = match answer {
+            Ok(reply) => (reply, (ErrorCode::None, String::new())),
+            Err(refusal) => (HeartbeatReply::default(), refusal),
+        };
+        let (active, standby, warmup) = match reply.tasks {
+            Some(tasks) => (Some(tasks.active), Some(tasks.standby), Some(tasks.warmup)),
+            None => (None, None, None),
+        };
+        let statuses = reply.statuses.into_iter();
+        Self {
+            throttle_time_ms: 0,
+            error,
+            message: Some(message).filter(|it| !it.is_empty()),
+            member_id: reply.member_id,
+            member_epoch: reply.member_epoch,
+            heartbeat_interval_ms: reply.heartbeat_interval_ms,
+            acceptable_recovery_lag: 0,
+            task_offset_interval_ms: 0,
+            statuses: Some(statuses.map(|(status, text)| (status.0, text)).collect()),
+            active,
+            standby,
+            warmup,
+            endpoint_epoch: reply.endpoint_epoch,
+            endpoints: reply.endpoints,
+        }
+    }
+
+    /// What [`Self::new`] was given.
+    ///
+    /// # Errors
+    /// The heartbeat was refused.
+    pub fn into_answer(self) -> Result<HeartbeatReply, (ErrorCode, String)> {
+        if !self.error.is_none() {
+            return Err((self.error, self.message.unwrap_or_default()));
+        }
+        let statuses = self.statuses.into_iter().flatten();
+        Ok(HeartbeatReply {
+            member_id: self.member_id,
+            member_epoch: self.member_epoch,
+            heartbeat_interval_ms: self.heartbeat_interval_ms,
+            statuses: statuses.map(|(code, text)| (Status(code), text)).collect(),
+            tasks: self.active.map(|active| Roles {
+                active,
+                standby: self.standby.unwrap_or_default(),
+                warmup: self.warmup.unwrap_or_default(),
+            }),
+            endpoint_epoch: self.endpoint_epoch,
+            endpoints: self.endpoints,
+        })
+    }
+}
+
+/// Asks for groups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DescribeRequest {
+    /// Their ids.
+    pub group_ids: Vec<String>,
+    /// Also asks what the caller may do with each.
+    pub include_authorized_operations: bool,
+}
+
+/// The answer to a [`DescribeRequest`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DescribeResponse {
+    /// The delay that a quota asks for, in ms.
+    pub throttle_time_ms: i32,
+    /// One for each id.
+    pub groups: Vec<DescribedGroup>,
+}
+
+flexible! { HeartbeatResponse {
+    throttle_time_ms, error, message, member_id, member_epoch, heartbeat_interval_ms, acceptable_recovery_lag,
+    task_offset_interval_ms, statuses, active, standby, warmup, endpoint_epoch, endpoints
+} }
+flexible! { DescribeRequest { group_ids, include_authorized_operations } }
+flexible! { DescribeResponse { throttle_time_ms, groups } }
+
+/// For clients, which send a message as they send generated ones.
+macro_rules! on_the_wire {
+    ($($message:ty),*) => {$(
+        impl Wire for $message {
+            fn read(input: &mut Input<'_>) -> Result<Self, WireError> {
+                Flexible::read(&mut input.reader, &mut Budget(MAX_PARTITIONS))
+            }
+
+            fn write(&self, output: &mut Output<'_>) {
+                Flexible::write(self, &mut output.writer);
+            }
+        }
+    )*};
+}
+
+on_the_wire!(DescribeRequest, DescribeResponse);
+messages! { DescribeRequest => DescribeResponse, 0..=0; }
+
+impl Api for DescribeRequest {
+    type Response = DescribeResponse;
+    const KEY: i16 = ApiKey::StreamsGroupDescribe.code();
+    const NAME: &'static str = ApiKey::StreamsGroupDescribe.name();
+    const CHANGES: bool = false;
+    const VERSIONS: Versions = Versions { min: 0, max: 0 };
+}
