@@ -20,6 +20,8 @@ mod requests;
 pub mod setbacks;
 mod settings;
 mod shard;
+mod share_sessions;
+mod shares;
 mod status;
 mod tiering;
 mod validation;
@@ -29,7 +31,10 @@ mod wiring;
 pub use directory::{Clients, DirectoryInput, TrimAnswer};
 pub use errands::{CallKind, Claim, Errand, JOINING_VERSION, SentMarker};
 pub use frontend::{FrontendInput, TunnelId};
-pub use internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, offsets_topic, transactions_topic};
+pub use internal_topics::{
+    OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, offsets_topic, share_state_topic,
+    transactions_topic,
+};
 pub use loggers::{LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
 pub use metadata_log::{
     KnownTopics, MetadataTrim, MetadataWrite, SnapshotId, SnapshotInstall, encode_entry,
@@ -48,6 +53,8 @@ pub use requests::{
 };
 pub use settings::{index_bytes, log_config};
 pub use shard::ShardInput;
+pub use share_sessions::{SessionReply, SessionRequest};
+pub use shares::{Acquire, AcquiredPart, DescribedShare, ShareMember, ShareReply, ShareRequest};
 pub use tiering::{BucketReads, GroupsPage, Leadership, Stock, TierInput, TierNews};
 pub use validation::{SchemaQuestion, SchemaVerdict, UncheckedBatch};
 pub use view::{ClusterView, Heirs, Identity, ViewBuilder, ViewTopics, topic_settings};

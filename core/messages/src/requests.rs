@@ -10,6 +10,7 @@ use chronik_model::batch::BatchHeader;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, Principal, TopicPartition};
 use chronik_protocol::own::{mirror, registry};
 use chronik_security::authorizer::Subject;
+use chronik_share::state::{StateRequest, StateResult};
 use chronik_storage::log::producers::ProducerSummary;
 use chronik_storage::log::{Expired, Retention};
 use chronik_storage::request::FileRange;
@@ -60,6 +61,8 @@ pub struct Client {
     pub listener: usize,
     /// Address without port, for group members and logs.
     pub host: Box<str>,
+    /// Its TCP port; 0 where that is not known.
+    pub port: u16,
     /// Who it is to access rules, from the moment when it connects.
     pub principal: Principal,
     /// How it has proved that.
@@ -86,6 +89,7 @@ impl Client {
         Self {
             listener,
             host: host.into(),
+            port: 0,
             principal: Principal::ANONYMOUS,
             login: Login::None,
             is_confined: false,
@@ -243,6 +247,10 @@ pub enum ShardRequest {
     Count(Vec<Noted>),
     /// Batches that the frontend has refused, and that their producers will repeat.
     Setbacks(Vec<Setback>),
+    /// Lend records to a member of a share group, or take them back.
+    Share(Box<crate::ShareRequest>),
+    /// For the share sessions of the node.
+    ShareSession(Box<crate::SessionRequest>),
     /// Do one thing to one partition.
     Partition {
         /// Where the answer goes.
@@ -272,6 +280,8 @@ pub enum ShardRequest {
         /// What it is asked.
         request: Box<TxnRequest>,
     },
+    /// Ask the state coordinator of a partition of `__share_group_state`.
+    ShareState(Asker, TopicPartition, Box<StateRequest>),
 }
 
 impl ShardRequest {
@@ -374,6 +384,9 @@ pub enum PartitionOp {
     Registry(Option<Box<registry::Append>>),
     /// A dry run: what retention would delete with these settings.
     PreviewRetention(Box<Retention>),
+    /// What the leader has in memory of the share group with this id. The stored start offset, or -1, serves for the timestamp
+    /// where it has nothing.
+    DescribeShare(Arc<str>, Offset),
 }
 
 /// See [`chronik_protocol::own::restore::RestoreRequest::Append`].
@@ -426,10 +439,14 @@ pub enum PartitionAnswer {
     RegistryEnd(Box<registry::End>),
     /// The figures of a dry run.
     Retention(Box<RetentionPreview>),
+    /// One partition of a share group.
+    DescribedShare(Box<crate::DescribedShare>),
     /// What the group coordinator says.
     Group(Box<GroupResponse>),
     /// What the transaction coordinator says.
     Transaction(Box<TxnResponse>),
+    /// What the state coordinator of share groups says.
+    ShareState(Box<StateResult>),
     /// No partition's, but the answer to `FrontendOutput::Volume`.
     Volume(VolumeBytes),
     /// No partition's, but the answer to `FrontendOutput::Status`: the status as JSON.
@@ -463,6 +480,21 @@ impl PartitionAnswer {
         Ok(*response)
     }
 
+    /// What a state coordinator said.
+    ///
+    /// # Errors
+    /// The code that refuses the request.
+    pub fn into_share_state(self) -> StateResult {
+        if let Self::Failed(error) = self {
+            assert!(!error.is_none(), "a refusal would read as a success");
+            return Err(error_code::of_coordinator(error));
+        }
+        let Self::ShareState(result) = self else {
+            return Err(ErrorCode::UnknownServerError);
+        };
+        *result
+    }
+
     /// What came of a marker.
     #[must_use]
     #[expect(
@@ -486,6 +518,12 @@ impl PartitionAnswer {
 impl From<TxnResponse> for PartitionAnswer {
     fn from(response: TxnResponse) -> Self {
         Self::Transaction(Box::new(response))
+    }
+}
+
+impl From<StateResult> for PartitionAnswer {
+    fn from(result: StateResult) -> Self {
+        Self::ShareState(Box::new(result))
     }
 }
 
@@ -537,6 +575,20 @@ pub enum ShardReply {
     },
     /// A watched fetch can give more now.
     FetchReady(Ticket),
+    /// For a member of a share group.
+    Share {
+        /// Whom it belongs to.
+        ticket: Ticket,
+        /// What it says.
+        reply: Box<crate::ShareReply>,
+    },
+    /// From the share sessions of the node.
+    ShareSession {
+        /// Whom it belongs to.
+        ticket: Ticket,
+        /// What it says.
+        reply: Box<crate::SessionReply>,
+    },
     /// What one partition was asked for is done: a [`PartitionOp`] or a [`GroupRequest`].
     Partition {
         /// Whom it belongs to.
@@ -560,6 +612,8 @@ impl ShardReply {
             | Self::Fetched { ticket, .. }
             | Self::Fed { ticket, .. }
             | Self::FetchReady(ticket)
+            | Self::Share { ticket, .. }
+            | Self::ShareSession { ticket, .. }
             | Self::Partition { ticket, .. } => *ticket,
         }
     }

@@ -135,6 +135,7 @@ impl Shard {
             led.refuse_waiting(error, out);
             self.refuse_waits(partition, error, out);
             self.end_rounds(partition, error, out);
+            self.end_shares(partition, error, out);
             self.wake_followers(partition, out);
             self.leading.restless.remove(&partition);
         }

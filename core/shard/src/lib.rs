@@ -24,6 +24,9 @@ mod replicas;
 mod report;
 mod resignation;
 mod restore;
+mod share_sessions;
+mod shares;
+mod state_calls;
 mod stopwatch;
 #[cfg(test)]
 mod testing;
@@ -50,7 +53,7 @@ use chronik_storage::request::DiskRequest;
 use chronik_storage::store::{Keep, StoreLimits, TrimProgress};
 
 use calls::Calls;
-pub use coordinators::{Ahead, GroupCursor};
+pub use coordinators::{Ahead, GroupCursor, ShareCursor, ShareStatus};
 use coordinators::{CoordinatorRequest, Coordinators};
 use disk::Controls;
 use following::Following;
@@ -66,6 +69,9 @@ use reads::Reads;
 use replicas::Replicas;
 pub use replicas::Traffic;
 use resignation::Resignations;
+use state_calls::StateCalls;
+use share_sessions::ShareSessions;
+use shares::Shares;
 use stopwatch::Stopwatch;
 use tiering::Tiering;
 use transactions::TxnTraffic;
@@ -145,6 +151,7 @@ pub struct Shard {
     lookups: Lookups,
     coordinators: Coordinators,
     calls: Calls,
+    state_calls: StateCalls,
     txn: TxnTraffic,
     leading: Leading,
     resignations: Resignations,
@@ -160,6 +167,8 @@ pub struct Shard {
     trimming: bool,
     maintenance: Maintenance,
     tiering: Tiering,
+    share_sessions: ShareSessions,
+    shares: Shares,
 }
 
 impl Shard {
@@ -191,6 +200,7 @@ impl Shard {
             lookups: Lookups::default(),
             coordinators: Coordinators::default(),
             calls: Calls::new(&config),
+            state_calls: StateCalls::default(),
             txn: TxnTraffic::default(),
             leading: Leading::default(),
             resignations: Resignations::default(),
@@ -204,12 +214,15 @@ impl Shard {
             trimming: false,
             maintenance: Maintenance::new(config.count),
             tiering: Tiering::default(),
+            share_sessions: ShareSessions::default(),
+            shares: Shares::default(),
         }
     }
 
     /// Takes one input; what is to be done goes to `out`.
     pub fn step(&mut self, now: Now, input: ShardInput, out: &mut ShardOutputs) {
         let is_of_clients = matches!(input, ShardInput::Requests(_) | ShardInput::EndTurn);
+        let is_within_turn = matches!(input, ShardInput::Requests(_));
         if !matches!(input, ShardInput::Lease(_)) {
             self.check_lease(now, out);
         }
@@ -263,6 +276,10 @@ impl Shard {
             ShardInput::Tick => self.tick(now, out),
         }
         self.settle(now, out);
+        while !is_within_turn && self.shares.has_unwritten() {
+            self.write_shares();
+            self.settle(now, out);
+        }
         if !is_of_clients {
             self.following
                 .fetch_from_leaders(now, &self.config, &self.replicas, out);
@@ -278,7 +295,7 @@ impl Shard {
     /// Whether [`ShardInput::EndTurn`] is wanted once the requests of a turn are all in.
     #[must_use]
     pub fn wants_end_turn(&self) -> bool {
-        self.replicas.store.wants_end_turn()
+        self.replicas.store.wants_end_turn() || self.shares.has_unwritten()
     }
 
     /// Takes the frames that wait for the journal.
@@ -298,6 +315,8 @@ impl Shard {
             .into_iter()
             .chain(self.tiering.due)
             .chain(self.txn.deadline())
+            .chain(self.shares.deadline())
+            .chain(self.state_calls.tries.deadline())
             .chain(self.coordinators.deadline());
         if self.pulse.due.is_none() {
             // No partition has a second replica.
@@ -355,6 +374,8 @@ impl Shard {
                 self.reads.end_session(frontend, connection);
                 self.forget_reader(frontend, connection, out);
             }
+            ShardRequest::Share(request) => self.share_request(now, *request, out),
+            ShardRequest::ShareSession(request) => self.share_sessions.request(*request, out),
             ShardRequest::Count(noted) => self.replicas.count(&noted),
             ShardRequest::Setbacks(all) => {
                 let setbacks = self.replicas.setbacks();
@@ -386,6 +407,9 @@ impl Shard {
             } => self
                 .coordinate(out)
                 .ask_transaction(now, asker, partition, request),
+            ShardRequest::ShareState(asker, partition, request) => self
+                .coordinate(out)
+                .ask_share_state(now, asker, partition, request),
         }
     }
 
@@ -395,7 +419,10 @@ impl Shard {
         // A load that ends here may append, and so may an errand.
         loop {
             let advanced = self.replicas.store.take_advanced();
-            if advanced.is_empty() && !(self.has_calls() && self.run_own_errands(now, out)) {
+            if advanced.is_empty()
+                && !(self.shares.has_work() && self.settle_shares(now, out))
+                && !(self.has_calls() && self.run_own_errands(now, out))
+            {
                 break;
             }
             for slot in advanced {
@@ -425,6 +452,8 @@ impl Shard {
         }
         self.coordinate(out).tick(now);
         self.tick_transactions(now, out);
+        self.shares.tick(now.mono, out);
+        self.state_calls.tries.wake(now.mono);
         self.tick_tiering(now, out);
         self.check_lag(now, out);
         for partition in self.reads.throttles.release(now.mono) {

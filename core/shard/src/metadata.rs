@@ -61,6 +61,7 @@ impl Shard {
         }
         self.follow_heads(now, delta, out);
         self.follow_attached(delta, out);
+        self.follow_shares(delta);
         if all_configs {
             self.maintenance
                 .follow_settings(now.mono, &self.config, &mut self.replicas);
@@ -69,6 +70,7 @@ impl Shard {
         self.reads.throttles.review(now.mono, &self.replicas);
         self.review_lease(now, true, out);
         self.txn.redirect(&view);
+        self.state_calls.redirect(&view);
         self.coordinate(out).see_view(now, delta);
         let taken = QuorumInput::ViewTaken(self.config.id);
         out.messages.push(Message::Quorum(taken));

@@ -15,6 +15,7 @@ use super::following::epoch_end;
 use super::mirror::LedMirror;
 use super::partition::{ParkedDeletion, ParkedLookup, check_epoch};
 use super::replicas::Replicas;
+use super::shares::key_of;
 use super::tiering::Across;
 use super::{Shard, ShardOutputs};
 
@@ -121,6 +122,10 @@ impl Shard {
                 current_leader_epoch,
             } => self.replicas.epoch_end(slot, epoch, current_leader_epoch),
             PartitionOp::Size => self.replicas.size(slot),
+            PartitionOp::DescribeShare(group, stored_start) => {
+                let key = key_of(&group, partition);
+                self.describe_share(now.mono, &key, stored_start).map(Some)
+            }
             PartitionOp::Producers => self.replicas.producers(slot),
             PartitionOp::WriteMarker(_) => panic!("a marker finds its partition by itself"),
             PartitionOp::Restore(batches) => self.replicas.restore(asker, slot, &batches),

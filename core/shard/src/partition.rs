@@ -269,10 +269,12 @@ impl Shard {
         let deliveries = &mut self.txn.deliveries;
         self.coordinators
             .release_markers(slot, high_watermark, deliveries);
+        (self.coordinators).release_orders(slot, high_watermark, &mut self.state_calls);
         if has_lookups {
             self.lookups.start_due(replicas, slot, out);
         }
         self.reads.wake_consumers(partition, is_stable_news, out);
+        self.shares.note_news(partition);
     }
 
     /// The log of a replica, led or followed, and the end of what is known to be committed. `None` if it has failed.

@@ -22,6 +22,7 @@ use self::bucket::{BucketRead, Wishes};
 use super::ShardOutputs;
 use super::feeds::Feeds;
 use super::replicas::Replicas;
+use super::shares::OWN_FRONTEND;
 use super::throttle::{Grant, Throttles};
 
 /// The fetches of one shard that wait for records or for the disk.
@@ -130,7 +131,7 @@ impl Reads {
             max_bytes: part.max_bytes.min(round.budget),
             at_least_one: !round.found_any,
             // A range is read when it is sent, and uncommitted records may be truncated by then.
-            as_range: bound <= fetched.high_watermark,
+            as_range: bound <= fetched.high_watermark && fetch.ticket.frontend != OWN_FRONTEND,
         };
         let copy = fetch.replica.map(|(node_id, _)| (partition, node_id));
         let now = round.now;

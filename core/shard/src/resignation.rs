@@ -171,6 +171,7 @@ impl Shard {
         self.replicas.led_mut(slot).refuse_waiting(error, out);
         self.refuse_waits(partition, error, out);
         self.reads.wake_consumers(partition, true, out);
+        self.shares.note_news(partition);
     }
 }
 

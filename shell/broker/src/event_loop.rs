@@ -30,8 +30,8 @@ use chronik_http::ClientQuestion;
 use chronik_metrics::LoopCounters;
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_node::{
-    CloseReason, ConnectionId, FetchParts, Frontend, FrontendInput, FrontendOutput, Message,
-    Notice, PartitionAnswer, ShardId, ShardReply, ShardRequest, VolumeBytes,
+    CloseReason, ConnectionId, Frontend, FrontendInput, FrontendOutput, Message,
+    Notice, PartitionAnswer, ShardId, ShardReply, ShardRequest, Ticket, VolumeBytes,
 };
 use chronik_runtime::freeze::Role;
 use chronik_runtime::log;
@@ -106,7 +106,7 @@ pub(crate) struct EventLoop {
     counters: Arc<LoopCounters>,
     next_sweep: Mono,
     /// Fetches that wait for memory, in order.
-    held_back: VecDeque<(ShardId, FetchParts)>,
+    held_back: VecDeque<(ShardId, Ticket, ShardRequest)>,
     /// Connections whose request stands in line for memory.
     queued: usize,
     next_stall_check: Mono,

@@ -106,6 +106,7 @@ impl Shard {
             PartitionOp::Size
             | PartitionOp::Producers
             | PartitionOp::PreviewRetention(_)
+            | PartitionOp::DescribeShare(..)
             | PartitionOp::WriteMarker(_) => return false,
             PartitionOp::ListOffset {
                 timestamp,

@@ -210,6 +210,8 @@ impl Bench {
             ShardReply::Unanswered { .. }
             | ShardReply::Fetched { .. }
             | ShardReply::Fed { .. }
+            | ShardReply::Share { .. }
+            | ShardReply::ShareSession { .. }
             | ShardReply::FetchReady(_) => panic!("{reply:?}"),
         });
         results.collect()

@@ -8,7 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::Now;
-use chronik_node::{ConnectionId, FrontendInput, Pieces, SchemaQuestion, ShardId, ShardRequest};
+use chronik_node::{
+    ConnectionId, FrontendInput, Pieces, SchemaQuestion, ShardId, ShardRequest, ShareRequest,
+    Ticket,
+};
 use chronik_runtime::log;
 
 use super::EventLoop;
@@ -129,33 +132,24 @@ impl EventLoop {
     pub(super) fn hold_back(
         &mut self,
         shard: ShardId,
-        request: ShardRequest,
+        mut request: ShardRequest,
     ) -> Option<ShardRequest> {
-        let mut fetch = match request {
-            ShardRequest::Fetch(fetch) => fetch,
-            ShardRequest::CancelFetch(ticket) => {
-                self.held_back
-                    .retain(|(of, fetch)| (*of, fetch.ticket) != (shard, ticket));
+        let (ticket, max_bytes) = match of_fetch(&mut request) {
+            Some((ticket, Some(max_bytes))) => (ticket, max_bytes),
+            Some((ticket, None)) => {
+                self.held_back.retain(|it| (it.0, it.1) != (shard, ticket));
                 return Some(request);
             }
-            other @ (ShardRequest::Produce(_)
-            | ShardRequest::EndSession(..)
-            | ShardRequest::Count(_)
-            | ShardRequest::Setbacks(_)
-            | ShardRequest::Partition { .. }
-            | ShardRequest::Group { .. }
-            | ShardRequest::Transaction { .. }) => {
-                return Some(other);
-            }
+            None => return Some(request),
         };
         let room = self.room_for_replies();
         match room.filter(|_| self.held_back.is_empty()) {
             Some(room) => {
-                fetch.max_bytes = fetch.max_bytes.min(room);
-                Some(ShardRequest::Fetch(fetch))
+                *max_bytes = room.min(*max_bytes);
+                Some(request)
             }
             None => {
-                self.held_back.push_back((shard, fetch));
+                self.held_back.push_back((shard, ticket, request));
                 None
             }
         }
@@ -177,12 +171,12 @@ impl EventLoop {
         if self.held_back.is_empty() || self.room_for_replies().is_none() {
             return;
         }
-        for (shard, fetch) in std::mem::take(&mut self.held_back) {
+        for (shard, ticket, request) in std::mem::take(&mut self.held_back) {
             // Those of connections that were closed meanwhile are still there.
-            if self.connection(fetch.ticket.connection).is_none() {
+            if self.connection(ticket.connection).is_none() {
                 continue;
             }
-            let Some(request) = self.hold_back(shard, ShardRequest::Fetch(fetch)) else {
+            let Some(request) = self.hold_back(shard, request) else {
                 continue;
             };
             let mut inputs: VecDeque<FrontendInput> = VecDeque::new();
@@ -258,5 +252,28 @@ impl EventLoop {
                 self.close(now, id);
             }
         }
+    }
+}
+
+/// The ticket of a request for records, with its limit in bytes. One without a limit cancels such a request.
+#[inline]
+fn of_fetch(request: &mut ShardRequest) -> Option<(Ticket, Option<&mut usize>)> {
+    match request {
+        ShardRequest::Fetch(fetch) => Some((fetch.ticket, Some(&mut fetch.max_bytes))),
+        ShardRequest::CancelFetch(ticket) => Some((*ticket, None)),
+        ShardRequest::Share(request) => match &mut **request {
+            ShareRequest::Acquire(fetch) => Some((fetch.ticket, Some(&mut fetch.max_bytes))),
+            ShareRequest::Cancel(ticket) => Some((*ticket, None)),
+            ShareRequest::Acknowledge { .. } | ShareRequest::Release(_) => None,
+        },
+        ShardRequest::Produce(_)
+        | ShardRequest::EndSession(..)
+        | ShardRequest::Count(_)
+        | ShardRequest::Setbacks(_)
+        | ShardRequest::ShareSession(_)
+        | ShardRequest::ShareState(..)
+        | ShardRequest::Partition { .. }
+        | ShardRequest::Group { .. }
+        | ShardRequest::Transaction { .. } => None,
     }
 }

@@ -1,0 +1,539 @@
+//! The share-partitions that this shard leads. Each is loaded by its group's first fetch, and dropped when no member uses it.
+//!
+//! Whatever happens to one *touches* it. At the end of the step each touched one is reviewed: fetches are woken, a write
+//! becomes due, its timer is set, or it is dropped. A shard without any has no deadline, and nothing to review.
+
+mod acquire;
+mod dead_letters;
+mod line;
+mod load;
+mod questions;
+#[cfg(test)]
+mod tests;
+mod window;
+mod writes;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use chronik_controller::MetadataDelta;
+use chronik_messages::{
+    DescribedShare, PartitionAnswer, ShardReply, ShareMember, ShareReply, ShareRequest, Ticket,
+};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition, mutant};
+use chronik_share::partition::{Counters, SharePartition};
+use chronik_share::state::{ShareKey, StateEpoch};
+use rustc_hash::FxHashMap;
+
+use self::acquire::Asking;
+use self::dead_letters::Mail;
+pub(crate) use self::dead_letters::Posted;
+use self::line::{Line, Waiter};
+pub(crate) use self::questions::OWN_FRONTEND;
+use self::questions::Question;
+use self::window::Windows;
+use self::writes::{Answers, ParkedAck};
+use crate::replicas::Replicas;
+use crate::state_calls::StateCaller;
+use crate::{Shard, ShardOutputs};
+
+/// A share-partition that nobody asks for is dropped after this time, even if a session is open. It is far shorter than the
+/// time after which a silent member leaves its group, so a reset of offsets finds no old state in memory.
+const IDLE_MS: i64 = 10_000;
+
+/// What a shard keeps for share groups.
+#[derive(Debug, Default)]
+pub(crate) struct Shares {
+    hosted: BTreeMap<ShareKey, Hosted>,
+    /// The groups of `hosted`, by partition.
+    groups: FxHashMap<TopicPartition, Vec<Arc<str>>>,
+    touched: Vec<ShareKey>,
+    /// Those that may have changes for the end of the turn.
+    unwritten: Vec<ShareKey>,
+    /// The fetches that are not answered before a load or a read ends.
+    parked: BTreeMap<Ticket, Asking>,
+    /// Those that begin anew in this step. Some may be answered already.
+    resumed: VecDeque<Ticket>,
+    /// The fetches that wait for records.
+    waiters: BTreeMap<Ticket, Waiter>,
+    /// The reads and lookups that have no answer yet, by their numbers.
+    questions: BTreeMap<u64, Question>,
+    windows: Windows,
+    answers: Answers,
+    timers: BTreeSet<(Mono, ShareKey)>,
+    /// No window and no answer expires before this.
+    sweep_at: Option<Mono>,
+    /// The last number that anything here was given.
+    number: u64,
+    /// Of the share-partitions that are dropped.
+    counted: Counters,
+}
+
+/// One share-partition.
+#[derive(Debug)]
+struct Hosted {
+    /// No other load of this shard has it.
+    number: u64,
+    phase: Phase,
+    /// The members that have asked for records and whose sessions have not ended, with the time of their last request.
+    members: BTreeMap<Arc<str>, Mono>,
+    used_at: Mono,
+    /// Until then a fetch waits for the load, before it is answered without records.
+    patient_until: Mono,
+    /// The fetches that were parked for its load or its read.
+    parked: Vec<Ticket>,
+    line: Line,
+    /// The read or the lookup that is under way.
+    question: Option<u64>,
+    /// Nothing is read or looked up before this.
+    rest: Option<Rest>,
+    /// Its entry in the timers.
+    armed: Option<Mono>,
+    is_touched: bool,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// The state coordinator is asked.
+    Reading,
+    /// No start offset is stored, and the log is asked for one. `latest` is its end.
+    Seeking {
+        state_epoch: StateEpoch,
+        latest: Option<Offset>,
+    },
+    Loaded(Box<Loaded>),
+    /// The coordinator has refused the read. It is dropped when its rest ends.
+    Refused,
+}
+
+#[derive(Debug)]
+struct Loaded {
+    machine: SharePartition,
+    state_epoch: StateEpoch,
+    /// No record is lent before this change is confirmed: it stores the first start offset.
+    opens_with: u64,
+    /// The last change that a write has.
+    sent: u64,
+    /// By their changes.
+    acks: VecDeque<ParkedAck>,
+    mail: Mail,
+}
+
+/// A pause after a question that brought nothing.
+#[derive(Debug, Clone, Copy)]
+struct Rest {
+    until: Mono,
+    /// What fetches are told meanwhile.
+    error: ErrorCode,
+}
+
+/// The offsets of a partition that this node leads.
+#[derive(Debug, Clone, Copy)]
+struct Bounds {
+    epoch: LeaderEpoch,
+    log_start: Offset,
+    last_stable: Offset,
+    high_watermark: Offset,
+}
+
+impl Shares {
+    /// Whether [`Shard::settle_shares`] has anything to look at.
+    #[inline]
+    pub(crate) fn has_work(&self) -> bool {
+        !(self.touched.is_empty() && self.questions.is_empty() && self.resumed.is_empty())
+    }
+
+    /// Whether [`Shard::write_shares`] is wanted at the end of the turn.
+    #[inline]
+    pub(crate) const fn has_unwritten(&self) -> bool {
+        !self.unwritten.is_empty()
+    }
+
+    /// When a tick is wanted.
+    #[inline]
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        let first = self.timers.first().map(|(at, _)| *at);
+        first.into_iter().chain(self.sweep_at).min()
+    }
+
+    /// A partition may have more records for members, or an error.
+    #[inline]
+    pub(crate) fn note_news(&mut self, partition: TopicPartition) {
+        if !self.groups.is_empty() {
+            self.touch_waited_for(partition);
+        }
+    }
+
+    /// Ends the locks, back-offs, pauses and waits that have run out.
+    pub(crate) fn tick(&mut self, now: Mono, out: &mut ShardOutputs) {
+        while self.timers.first().is_some_and(|(at, _)| *at <= now) {
+            let (_, key) = self.timers.pop_first().expect("there is a first");
+            let hosted = self.touch(&key).expect("a timer goes with its owner");
+            hosted.armed = None;
+            if let Some(machine) = hosted.machine_mut() {
+                machine.tick(now);
+            }
+        }
+        if self.sweep_at.take_if(|at| *at <= now).is_some() {
+            let next = [self.windows.expire(now), self.answers.expire(now, out)];
+            self.sweep_at = next.into_iter().flatten().min();
+        }
+    }
+
+    /// Has a share-partition reviewed at the end of this step, if it is here.
+    fn touch(&mut self, key: &ShareKey) -> Option<&mut Hosted> {
+        let hosted = self.hosted.get_mut(key)?;
+        hosted.touch(key, &mut self.touched);
+        Some(hosted)
+    }
+
+    #[inline(never)]
+    fn touch_waited_for(&mut self, partition: TopicPartition) {
+        for key in keys_of(&self.groups, partition) {
+            let hosted = self.hosted.get_mut(&key);
+            if let Some(hosted) = hosted.filter(|it| it.line.wants_news()) {
+                hosted.touch(&key, &mut self.touched);
+            }
+        }
+    }
+
+    const fn next_number(&mut self) -> u64 {
+        self.number += 1;
+        self.number
+    }
+
+    fn sweep_by(&mut self, at: Mono) {
+        self.sweep_at = Some(self.sweep_at.map_or(at, |due| due.min(at)));
+    }
+
+    /// The session of a member has ended.
+    fn release(&mut self, now: Mono, who: &ShareMember, out: &mut ShardOutputs) {
+        let first = ShareKey {
+            group: Arc::clone(&who.group),
+            partition: load::FIRST_PARTITION,
+        };
+        let all = self.hosted.range_mut(first..);
+        for (key, hosted) in all.take_while(|(key, _)| key.group == who.group) {
+            // A request may have overtaken the end of its session, and no other end follows.
+            let is_present = |at: &Mono| now < at.plus_ms(IDLE_MS);
+            (hosted.members).retain(|member, at| *member != who.member && is_present(at));
+            if let Some(machine) = hosted.machine_mut() {
+                machine.release(&who.member);
+            }
+            hosted.touch(key, &mut self.touched);
+        }
+        let parked = self.parked.extract_if(.., |_, it| it.request.who == *who);
+        for (ticket, _) in parked {
+            out.tell_member(ticket, ShareReply::Acquired(Vec::new()));
+        }
+    }
+
+    /// A fetch wants no records any more.
+    fn cancel(&mut self, ticket: Ticket, out: &mut ShardOutputs) {
+        self.leave_lines(ticket);
+        if self.parked.remove(&ticket).is_some() {
+            out.tell_member(ticket, ShareReply::Acquired(Vec::new()));
+        }
+    }
+}
+
+impl Hosted {
+    fn touch(&mut self, key: &ShareKey, touched: &mut Vec<ShareKey>) {
+        if !std::mem::replace(&mut self.is_touched, true) {
+            touched.push(key.clone());
+        }
+    }
+
+    fn loaded(&self) -> Option<&Loaded> {
+        let Phase::Loaded(loaded) = &self.phase else {
+            return None;
+        };
+        Some(loaded)
+    }
+
+    fn loaded_mut(&mut self) -> Option<&mut Loaded> {
+        let Phase::Loaded(loaded) = &mut self.phase else {
+            return None;
+        };
+        Some(loaded)
+    }
+
+    fn machine_mut(&mut self) -> Option<&mut SharePartition> {
+        self.loaded_mut().map(|it| &mut it.machine)
+    }
+
+    /// The machine, once it may lend records.
+    fn open(&self) -> Option<&SharePartition> {
+        let loaded = self.loaded()?;
+        (loaded.machine.confirmed() >= loaded.opens_with).then_some(&loaded.machine)
+    }
+
+    /// What a fetch is told in place of records.
+    fn error(&self) -> Option<ErrorCode> {
+        self.rest.map(|it| it.error).filter(|it| !it.is_none())
+    }
+
+    /// Whether a fetch without other records should wait for the load or the read that is under way.
+    fn is_worth_waiting(&self, now: Mono) -> bool {
+        match self.open() {
+            Some(_) => self.question.is_some(),
+            None => now < self.patient_until && self.error().is_none(),
+        }
+    }
+
+    /// Whether a member that asked now would get records or an error.
+    fn has_news(&self, bounds: Result<Bounds, ErrorCode>) -> bool {
+        let (Ok(bounds), None) = (bounds, self.error()) else {
+            return true;
+        };
+        let can_read = self.question.is_none() && self.rest.is_none();
+        self.open().filter(|_| can_read).is_some_and(|machine| {
+            let first = machine.first_available();
+            first.is_some_and(|it| it < bounds.end_for(machine))
+        })
+    }
+
+    /// Whether nothing is lost if it is dropped, and nobody is likely to come.
+    fn is_unused(&self, now: Mono) -> bool {
+        let is_idle = self.used_at.plus_ms(IDLE_MS) <= now;
+        let is_over = match &self.phase {
+            Phase::Reading | Phase::Seeking { .. } => is_idle,
+            Phase::Refused => return self.rest.is_none(),
+            Phase::Loaded(loaded) => {
+                let machine = &loaded.machine;
+                (self.members.is_empty() || (is_idle && !machine.has_delayed()))
+                    && machine.confirmed() == machine.last_change()
+                    && !machine.is_busy()
+            }
+        };
+        is_over && self.parked.is_empty() && self.line.is_empty()
+    }
+
+    /// When it has to be reviewed again at the latest.
+    fn deadline(&self, now: Mono) -> Mono {
+        let idle_at = Some(self.used_at.plus_ms(IDLE_MS)).filter(|at| now < *at);
+        let times = [
+            self.loaded().and_then(|it| it.machine.deadline()),
+            self.loaded().and_then(|it| it.mail.deadline()),
+            self.rest.map(|it| it.until),
+            Some(self.patient_until).filter(|at| now < *at && self.open().is_none()),
+        ];
+        let idle_at = idle_at.unwrap_or_else(|| now.plus_ms(IDLE_MS));
+        times.into_iter().flatten().fold(idle_at, Mono::min)
+    }
+}
+
+impl Bounds {
+    /// The end of what the members of a group may read.
+    const fn end_for(&self, machine: &SharePartition) -> Offset {
+        match machine.config().read_committed {
+            true => self.last_stable,
+            false => self.high_watermark,
+        }
+    }
+}
+
+impl Replicas {
+    /// Fails with the code for a member, unless this node serves the partition.
+    fn share_bounds(&self, partition: TopicPartition) -> Result<Bounds, ErrorCode> {
+        let slot = self.led_slot(partition);
+        let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let (led, log) = (self.led(slot), self.online(slot)?);
+        let attached = self.view().image.attached_head(partition);
+        if led.has_resigned || led.is_restoring || self.is_attached(partition) != attached.is_some()
+        {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        // All that a bucket has is committed and decided.
+        let head = attached.or_else(|| self.head(partition));
+        let (start, end) = head.map_or((Offset::ZERO, Offset::ZERO), |it| (it.start, it.end()));
+        let high_watermark = led.replica.high_watermark();
+        Ok(Bounds {
+            epoch: led.replica.leader_epoch(),
+            log_start: log.log_start.max(start),
+            last_stable: log.last_stable_offset(high_watermark).max(end),
+            high_watermark: high_watermark.max(end),
+        })
+    }
+}
+
+impl Shard {
+    /// What has happened to the records of all share groups at this shard since its start.
+    #[must_use]
+    pub fn share_counters(&self) -> Counters {
+        let mut sum = self.shares.counted;
+        for loaded in self.shares.hosted.values().filter_map(Hosted::loaded) {
+            sum += loaded.machine.counters();
+        }
+        sum
+    }
+
+    #[inline(never)]
+    pub(crate) fn share_request(
+        &mut self,
+        now: Now,
+        request: ShareRequest,
+        out: &mut ShardOutputs,
+    ) {
+        match request {
+            ShareRequest::Acquire(request) => {
+                let asking = self.shares.begin_asking(request);
+                self.acquire(now, asking, out);
+            }
+            ShareRequest::Cancel(ticket) => self.shares.cancel(ticket, out),
+            ShareRequest::Acknowledge { ticket, who, parts } => {
+                self.acknowledge(now.mono, ticket, &who, &parts, out);
+            }
+            ShareRequest::Release(who) => self.shares.release(now.mono, &who, out),
+        }
+    }
+
+    /// What this node has in memory of a share group at a partition.
+    pub(crate) fn describe_share(
+        &self,
+        now: Mono,
+        key: &ShareKey,
+        stored_start: Offset,
+    ) -> Result<PartitionAnswer, ErrorCode> {
+        let bounds = self.replicas.share_bounds(key.partition)?;
+        let loaded = self.shares.hosted.get(key).and_then(Hosted::loaded);
+        let view = loaded.map(|it| it.machine.view(now));
+        let start = view.as_ref().map_or(stored_start, |it| it.start);
+        let ahead = self.ahead_of(key.partition, start).filter(|_| start.0 >= 0);
+        Ok(PartitionAnswer::DescribedShare(Box::new(DescribedShare {
+            log_start: bounds.log_start,
+            high_watermark: bounds.high_watermark,
+            start_timestamp_ms: ahead.and_then(|it| it.since_ms),
+            view,
+        })))
+    }
+
+    /// Acts on the settings of groups that a view has changed, and on the heads of buckets.
+    pub(crate) fn follow_shares(&mut self, delta: &MetadataDelta) {
+        let (view, shares) = (self.replicas.view(), &mut self.shares);
+        let is_for_all = delta.reset || !delta.broker_configs_changed.is_empty();
+        if is_for_all || !delta.group_configs_changed.is_empty() {
+            let changed =
+                |it: &ShareKey| is_for_all || delta.group_configs_changed.contains(&*it.group);
+            for (key, hosted) in shares.hosted.iter_mut().filter(|(key, _)| changed(key)) {
+                if let Some(machine) = hosted.machine_mut() {
+                    machine.configure(view.share_config(&key.group).into_owned());
+                }
+                hosted.touch(key, &mut shares.touched);
+            }
+        }
+        for partition in &delta.heads_changed {
+            shares.note_news(*partition);
+        }
+    }
+
+    /// This node leads a partition no more. Its locks end with that.
+    pub(crate) fn end_shares(
+        &mut self,
+        partition: TopicPartition,
+        error: ErrorCode,
+        out: &mut ShardOutputs,
+    ) {
+        for key in Vec::from_iter(keys_of(&self.shares.groups, partition)) {
+            self.drop_share(&key, error, out);
+        }
+    }
+
+    /// Takes the answers to its own questions, and reviews what is touched. Returns whether there was anything to do.
+    #[inline(never)]
+    pub(crate) fn settle_shares(&mut self, now: Now, out: &mut ShardOutputs) -> bool {
+        self.take_own_answers(now, 0, out);
+        let has_work = !(self.shares.touched.is_empty() && self.shares.resumed.is_empty());
+        loop {
+            if let Some(ticket) = self.shares.resumed.pop_front() {
+                if let Some(asking) = self.shares.parked.remove(&ticket) {
+                    self.acquire(now, asking, out);
+                }
+            } else if let Some(key) = self.shares.touched.pop() {
+                self.review_share(now, key, out);
+            } else {
+                return has_work;
+            }
+        }
+    }
+
+    fn review_share(&mut self, now: Now, key: ShareKey, out: &mut ShardOutputs) {
+        self.review_letters(now, &key, out);
+        let Some(hosted) = self.shares.hosted.get_mut(&key) else {
+            return;
+        };
+        hosted.is_touched = false;
+        let has_rested = hosted.rest.take_if(|it| it.until <= now.mono).is_some();
+        if has_rested && matches!(hosted.phase, Phase::Seeking { .. }) {
+            return self.seek_start(now, &key, out);
+        }
+        if !hosted.parked.is_empty() && !hosted.is_worth_waiting(now.mono) {
+            self.shares.resumed.extend(hosted.parked.drain(..));
+            return hosted.touch(&key, &mut self.shares.touched);
+        }
+        if hosted.is_unused(now.mono) {
+            return self.drop_share(&key, ErrorCode::NotLeaderOrFollower, out);
+        }
+        let has_released = |it: &SharePartition| it.counters().released > 0;
+        if hosted.line.wants_news()
+            && hosted.has_news(self.replicas.share_bounds(key.partition))
+            && !(mutant!(NoWakeAfterRelease) && hosted.open().is_some_and(has_released))
+        {
+            hosted.line.wake_one(&mut self.shares.waiters, out);
+        }
+        let at = hosted.deadline(now.mono);
+        if hosted.armed.is_none_or(|armed| at < armed) {
+            if let Some(armed) = hosted.armed.replace(at) {
+                self.shares.timers.remove(&(armed, key.clone()));
+            }
+            self.shares.timers.insert((at, key.clone()));
+        }
+        if (hosted.loaded()).is_some_and(|it| it.sent < it.machine.last_change()) {
+            self.shares.unwritten.push(key);
+        }
+    }
+
+    /// Forgets a share-partition. Acknowledgements that wait get `error`, and fetches ask anew.
+    fn drop_share(&mut self, key: &ShareKey, error: ErrorCode, out: &mut ShardOutputs) {
+        let shares = &mut self.shares;
+        let hosted = shares.hosted.remove(key).expect("it is dropped once");
+        self.state_calls.cancel(StateCaller::Leader, key);
+        let groups = shares.groups.entry(key.partition).or_default();
+        groups.retain(|it| *it != key.group);
+        if groups.is_empty() {
+            shares.groups.remove(&key.partition);
+        }
+        if let Some(armed) = hosted.armed {
+            shares.timers.remove(&(armed, key.clone()));
+        }
+        shares.windows.remove(hosted.number);
+        shares.resumed.extend(hosted.parked);
+        hosted.line.wake_all(&mut shares.waiters, out);
+        if let Phase::Loaded(loaded) = hosted.phase {
+            shares.counted += loaded.machine.counters();
+            for ack in loaded.acks {
+                shares.answers.settle(ack, error, out);
+            }
+        }
+    }
+}
+
+impl ShardOutputs {
+    fn tell_member(&mut self, ticket: Ticket, reply: ShareReply) {
+        let reply = Box::new(reply);
+        self.replies.push(ShardReply::Share { ticket, reply });
+    }
+}
+
+fn keys_of(
+    groups: &FxHashMap<TopicPartition, Vec<Arc<str>>>,
+    partition: TopicPartition,
+) -> impl Iterator<Item = ShareKey> {
+    let groups = groups.get(&partition).into_iter().flatten();
+    groups.map(move |group| key_of(group, partition))
+}
+
+pub(crate) fn key_of(group: &Arc<str>, partition: TopicPartition) -> ShareKey {
+    let group = Arc::clone(group);
+    ShareKey { group, partition }
+}

@@ -1,0 +1,220 @@
+//! How a share-partition comes into memory. The read fences all earlier leaders, so it has all that they have confirmed.
+//!
+//! ```text
+//!  Reading --> Loaded                                   a start offset is stored
+//!     |------> Seeking --> Loaded, open once written    share.auto.offset.reset
+//!     '------> Refused                                  fenced, or the group does not have the partition
+//! ```
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use chronik_messages::{Asker, PartitionAnswer, PartitionOp};
+use chronik_model::config::ShareOffsetReset;
+use chronik_model::{
+    ErrorCode, LeaderEpoch, Mono, Now, Offset, PartitionIndex, TopicId, TopicPartition, mutant,
+};
+use chronik_share::partition::SharePartition;
+use chronik_share::state::{ShareKey, StateEpoch, StateOp, StateResponse, StoredState};
+
+use super::line::Line;
+use super::questions::REST_MS;
+use super::{Bounds, Hosted, Loaded, Mail, Phase, Rest};
+use crate::following::epoch_end;
+use crate::operations::{EARLIEST, LATEST};
+use crate::state_calls::{StateAnswer, StateCaller};
+use crate::{Shard, ShardOutputs};
+
+/// No partition comes before it.
+pub(super) const FIRST_PARTITION: TopicPartition = TopicPartition {
+    topic_id: TopicId([0; 16]),
+    partition: PartitionIndex(i32::MIN),
+};
+
+/// Fetches wait so long for a load. After that the partition is empty for them, without an error.
+const PATIENCE_MS: i64 = 500;
+
+impl Shard {
+    /// A member asks for a share-partition. If that is not in memory, its load begins.
+    pub(super) fn visit_share(
+        &mut self,
+        now: Mono,
+        key: &ShareKey,
+        member: &Arc<str>,
+        bounds: &Bounds,
+    ) -> &mut Hosted {
+        let shares = &mut self.shares;
+        let hosted = shares.hosted.entry(key.clone()).or_insert_with(|| {
+            let leader_epoch = match mutant!(ReadWithoutFence) {
+                true => LeaderEpoch::NONE,
+                false => bounds.epoch,
+            };
+            let read = StateOp::Read { leader_epoch };
+            (self.state_calls).call(StateCaller::Leader, key.clone(), read, 0);
+            let groups = shares.groups.entry(key.partition).or_default();
+            groups.push(Arc::clone(&key.group));
+            shares.touched.push(key.clone());
+            shares.number += 1;
+            Hosted {
+                number: shares.number,
+                phase: Phase::Reading,
+                members: BTreeMap::new(),
+                used_at: now,
+                patient_until: now.plus_ms(PATIENCE_MS),
+                parked: Vec::new(),
+                line: Line::default(),
+                question: None,
+                rest: None,
+                armed: None,
+                is_touched: true,
+            }
+        });
+        hosted.used_at = now;
+        hosted.members.insert(Arc::clone(member), now);
+        hosted
+    }
+
+    /// The state coordinator has answered a read or a write.
+    pub(crate) fn share_state_answered(
+        &mut self,
+        now: Now,
+        answer: StateAnswer,
+        out: &mut ShardOutputs,
+    ) {
+        let key = &answer.key;
+        let hosted = self.shares.touch(key);
+        let hosted = hosted.expect("the calls of a dropped share-partition are cancelled");
+        let error = match (answer.result, hosted.loaded().is_some()) {
+            (Ok(_), true) => return self.shares.confirm(key, answer.token, out),
+            (Ok(StateResponse::State(stored)), false) => {
+                return self.state_read(now, key, &stored, out);
+            }
+            (Err(ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch), _) => {
+                ErrorCode::NotLeaderOrFollower
+            }
+            (Err(ErrorCode::UnknownTopicOrPartition), _) => ErrorCode::UnknownTopicOrPartition,
+            // Kafka's code for a partition that the group has no state of.
+            (Ok(StateResponse::Done) | Err(_), _) => ErrorCode::UnknownServerError,
+        };
+        if hosted.loaded().is_some() {
+            return self.drop_share(key, error, out);
+        }
+        let until = now.mono.plus_ms(REST_MS);
+        (hosted.phase, hosted.rest) = (Phase::Refused, Some(Rest { until, error }));
+    }
+
+    fn state_read(
+        &mut self,
+        now: Now,
+        key: &ShareKey,
+        stored: &StoredState,
+        out: &mut ShardOutputs,
+    ) {
+        let state_epoch = stored.state_epoch;
+        let Some(start) = stored.start_offset else {
+            let latest = None;
+            self.enter(
+                key,
+                Phase::Seeking {
+                    state_epoch,
+                    latest,
+                },
+            );
+            return self.seek_start(now, key, out);
+        };
+        let config = self.replicas.view().share_config(&key.group).into_owned();
+        let mut machine = SharePartition::load(config, start, &stored.ranges);
+        let slot = self.replicas.led_slot(key.partition);
+        let slot = slot.expect("a share-partition goes with its leader");
+        let (replica, log) = (
+            &self.replicas.led(slot).replica,
+            self.replicas.held_log(slot),
+        );
+        // The state is about the log as it was in the epoch of the last write. The high watermark may be stale.
+        if stored.written_epoch.0 >= 0 && !self.replicas.is_attached(key.partition) {
+            if mutant!(ShareCutAtHighWatermark) {
+                machine.cut(replica.high_watermark());
+            } else if !mutant!(ShareStateNotCut) {
+                machine.cut(epoch_end(log, stored.written_epoch).1);
+            }
+        }
+        // A back-off that began at this leader ends when the state is dropped. Else members that stay briefly got nothing.
+        if (LeaderEpoch(0)..replica.leader_epoch()).contains(&stored.written_epoch) {
+            machine.back_off(now.mono);
+        }
+        self.enter(key, loaded(machine, state_epoch, 0));
+    }
+
+    /// Looks for the first start offset. A search by time needs the end of the log from before it, in case it finds nothing.
+    pub(super) fn seek_start(&mut self, now: Now, key: &ShareKey, out: &mut ShardOutputs) {
+        let phase = self.shares.hosted.get(key).map(|it| &it.phase);
+        let has_latest = matches!(
+            phase,
+            Some(Phase::Seeking {
+                latest: Some(_),
+                ..
+            })
+        );
+        let timestamp = match self.replicas.view().share_config(&key.group).offset_reset {
+            ShareOffsetReset::Earliest => EARLIEST,
+            ShareOffsetReset::ByDuration(ms) if has_latest => now.wall_ms.saturating_sub(ms).max(0),
+            ShareOffsetReset::ByDuration(_) | ShareOffsetReset::Latest => LATEST,
+        };
+        let op = PartitionOp::ListOffset {
+            timestamp,
+            is_committed: false,
+            current_leader_epoch: LeaderEpoch::NONE,
+            timeout_ms: 0,
+        };
+        let asker = Asker::Request(self.shares.ask(key, (Offset::ZERO, false)));
+        self.operate(now, asker, key.partition, op, out);
+    }
+
+    /// The log has answered [`Self::seek_start`].
+    pub(super) fn start_found(
+        &mut self,
+        now: Now,
+        key: &ShareKey,
+        answer: &PartitionAnswer,
+        out: &mut ShardOutputs,
+    ) {
+        let hosted = self.shares.hosted.get_mut(key).expect("it has asked");
+        let Phase::Seeking {
+            state_epoch,
+            latest,
+        } = &mut hosted.phase
+        else {
+            panic!("only a share-partition without a start offset looks for one");
+        };
+        let PartitionAnswer::Offset { offset, .. } = *answer else {
+            // A new leader does not know its end before its followers have fetched.
+            let (until, error) = (now.mono.plus_ms(REST_MS), ErrorCode::None);
+            hosted.rest = Some(Rest { until, error });
+            return;
+        };
+        let config = self.replicas.view().share_config(&key.group).into_owned();
+        if latest.is_none() && matches!(config.offset_reset, ShareOffsetReset::ByDuration(_)) {
+            *latest = Some(offset);
+            return self.seek_start(now, key, out);
+        }
+        let start = latest.filter(|_| offset.0 < 0).unwrap_or(offset);
+        let machine = SharePartition::new(config, start);
+        let opens_with = machine.last_change();
+        hosted.phase = loaded(machine, *state_epoch, opens_with);
+    }
+
+    fn enter(&mut self, key: &ShareKey, phase: Phase) {
+        self.shares.touch(key).expect("it has asked").phase = phase;
+    }
+}
+
+fn loaded(machine: SharePartition, state_epoch: StateEpoch, opens_with: u64) -> Phase {
+    Phase::Loaded(Box::new(Loaded {
+        machine,
+        state_epoch,
+        opens_with,
+        sent: 0,
+        acks: VecDeque::new(),
+        mail: Mail::default(),
+    }))
+}

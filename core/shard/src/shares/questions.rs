@@ -1,0 +1,183 @@
+//! A share-partition asks its log as a client would, by Fetch and ListOffsets. So it reads the tail, the disk and the bucket
+//! under the same rules. The answers are addressed to a frontend that does not exist, and are taken before the step ends.
+
+use chronik_messages::{
+    ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, InBucket, ShardReply, Ticket,
+};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition};
+use chronik_share::state::ShareKey;
+
+use super::window::{KEEP_MS, Window};
+use super::{Rest, Shares};
+use crate::{Shard, ShardOutputs};
+
+/// Stands for the shard itself in a ticket. No event loop has this number.
+pub(crate) const OWN_FRONTEND: FrontendId = FrontendId(0x3fff);
+
+/// A read asks for so many bytes for each record that is wanted, within these bounds.
+const READ_BYTES_PER_RECORD: usize = 2 << 10;
+const LEAST_READ_BYTES: usize = 64 << 10;
+const MOST_READ_BYTES: usize = 1 << 20;
+/// The pause before the remote machine is asked again for records that it loads.
+const LOADING_REST_MS: i64 = 20;
+/// The pause after a question that has failed or found nothing.
+pub(super) const REST_MS: i64 = 100;
+
+/// What a share-partition wants to know.
+#[derive(Debug)]
+pub(super) struct Question {
+    key: ShareKey,
+    /// Of a read: its first offset, and whether it is `read_committed`.
+    read: (Offset, bool),
+    /// It reads for dead letters, beside the question for members.
+    is_for_letters: bool,
+}
+
+impl Shares {
+    /// The ticket for the next question of a share-partition. To the remote machine, each of them is one connection.
+    pub(super) fn ask(&mut self, key: &ShareKey, read: (Offset, bool)) -> Ticket {
+        self.ticket_for(key, read, false)
+    }
+
+    pub(super) fn ask_for_letters(&mut self, key: &ShareKey, read: (Offset, bool)) -> Ticket {
+        self.ticket_for(key, read, true)
+    }
+
+    fn ticket_for(&mut self, key: &ShareKey, read: (Offset, bool), is_for_letters: bool) -> Ticket {
+        let request = self.next_number();
+        let hosted = self.touch(key).expect("only a hosted one asks");
+        if !is_for_letters {
+            hosted.question = Some(request);
+        }
+        let connection = ConnectionId {
+            index: u32::try_from(hosted.number % (1 << 24)).expect("24 bits fit"),
+            generation: is_for_letters.into(),
+        };
+        let key = key.clone();
+        self.questions.insert(
+            request,
+            Question {
+                key,
+                read,
+                is_for_letters,
+            },
+        );
+        Ticket {
+            frontend: OWN_FRONTEND,
+            connection,
+            request,
+            part: 0,
+        }
+    }
+
+    /// Makes a window of what a read has found, or lets the share-partition rest.
+    fn take_read(&mut self, now: Mono, question: &Question, found: FetchedPart) {
+        let hosted = self.hosted.get_mut(&question.key).expect("it has asked");
+        let (is_loading, error) = (found.bucket == InBucket::Loading, found.error);
+        let (from, is_committed) = question.read;
+        if let Some(window) = Window::new(now, (hosted.number, is_committed), from, found) {
+            self.windows.insert(window);
+            return self.sweep_by(now.plus_ms(KEEP_MS));
+        }
+        // Members know only these codes. The others are about offsets, which the next attempt sees by itself.
+        let is_told = matches!(
+            error,
+            ErrorCode::NotLeaderOrFollower
+                | ErrorCode::KafkaStorageError
+                | ErrorCode::CorruptMessage
+        );
+        hosted.rest = Some(Rest {
+            until: now.plus_ms(if is_loading { LOADING_REST_MS } else { REST_MS }),
+            error: if is_told { error } else { ErrorCode::None },
+        });
+    }
+}
+
+impl Shard {
+    /// Reads for about so many records. Afterwards the share-partition has a window with `from`, a question, or a rest.
+    pub(super) fn read_window(
+        &mut self,
+        now: Now,
+        key: &ShareKey,
+        from: Offset,
+        records: u32,
+        out: &mut ShardOutputs,
+    ) {
+        let machine = self.shares.hosted.get(key).and_then(|it| it.open());
+        let is_committed = machine.expect("it is open").config().read_committed;
+        let max_bytes = (records as usize).saturating_mul(READ_BYTES_PER_RECORD);
+        let max_bytes = max_bytes.clamp(LEAST_READ_BYTES, MOST_READ_BYTES);
+        let read = (from, is_committed);
+        let ticket = self.shares.ask(key, read);
+        self.read_own(now, (ticket, key.partition), read, max_bytes, out);
+    }
+
+    /// Reads for a question, and takes the answer if it comes at once.
+    pub(super) fn read_own(
+        &mut self,
+        now: Now,
+        (ticket, partition): (Ticket, TopicPartition),
+        (from, is_committed): (Offset, bool),
+        max_bytes: usize,
+        out: &mut ShardOutputs,
+    ) {
+        let part = FetchPart {
+            part: 0,
+            partition,
+            offset: from,
+            current_leader_epoch: LeaderEpoch::NONE,
+            last_fetched_epoch: LeaderEpoch::NONE,
+            log_start: Offset::ZERO,
+            durable_end: None,
+            max_bytes,
+        };
+        let fetch = FetchParts {
+            ticket,
+            parts: vec![part],
+            rack: None,
+            is_committed,
+            max_bytes,
+            watch: false,
+            replica: None,
+            session: None,
+        };
+        let first = out.replies.len();
+        self.fetch(now, fetch, out);
+        self.take_own_answers(now, first, out);
+    }
+
+    /// Takes the answers for the shard itself out of the replies from the place `first` on.
+    pub(super) fn take_own_answers(&mut self, now: Now, first: usize, out: &mut ShardOutputs) {
+        if self.shares.questions.is_empty() {
+            return;
+        }
+        let is_own = |it: &mut ShardReply| it.ticket().frontend == OWN_FRONTEND;
+        for reply in Vec::from_iter(out.replies.extract_if(first.., is_own)) {
+            let number = reply.ticket().request;
+            let question = self.shares.questions.remove(&number);
+            let question = question.expect("a question is answered once");
+            if question.is_for_letters {
+                let ShardReply::Fetched { mut parts, .. } = reply else {
+                    panic!("dead letters only read");
+                };
+                let found = (
+                    question.read.0,
+                    parts.pop().expect("it asked for one partition"),
+                );
+                self.letters_read(now, (&question.key, number), found, out);
+                continue;
+            }
+            let hosted = self.shares.touch(&question.key);
+            // The share-partition may have been dropped since, and loaded anew.
+            if (hosted.and_then(|it| it.question.take_if(|it| *it == number))).is_none() {
+                continue;
+            }
+            if let ShardReply::Partition { answer, .. } = reply {
+                self.start_found(now, &question.key, &answer, out);
+            } else if let ShardReply::Fetched { mut parts, .. } = reply {
+                let found = parts.pop().expect("it asked for one partition");
+                self.shares.take_read(now.mono, &question, found);
+            }
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Acknowledgements change the state when they arrive. All changes of a turn leave as one write for each share-partition, and
+//! an acknowledgement is answered when a write that has its change is committed.
+
+use std::collections::BTreeMap;
+
+use chronik_messages::{ShareMember, ShareReply, Ticket};
+use chronik_model::{ErrorCode, Mono, TopicPartition, mutant};
+use chronik_share::partition::Acks;
+use chronik_share::state::{ShareKey, StateOp};
+
+use super::{Hosted, Shares, key_of};
+use crate::state_calls::StateCaller;
+use crate::{Shard, ShardOutputs};
+
+/// The answers that wait for writes, by their numbers. A later one has a later deadline.
+#[derive(Debug, Default)]
+pub(super) struct Answers(BTreeMap<u64, Answer>);
+
+#[derive(Debug)]
+struct Answer {
+    ticket: Ticket,
+    /// REQUEST_TIMED_OUT where the write is not committed yet.
+    codes: Vec<(TopicPartition, ErrorCode)>,
+    /// How many those are.
+    open: usize,
+    deadline: Mono,
+}
+
+/// The acknowledgements of one request for one partition.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ParkedAck {
+    change: u64,
+    answer: u64,
+    /// Among the codes of the answer.
+    place: usize,
+}
+
+impl Answers {
+    /// Sends the answer if this was the last part that it waited for.
+    pub(super) fn settle(&mut self, ack: ParkedAck, error: ErrorCode, out: &mut ShardOutputs) {
+        let Some(answer) = self.0.get_mut(&ack.answer) else {
+            return;
+        };
+        answer.codes.get_mut(ack.place).expect("it has a code").1 = error;
+        answer.open -= 1;
+        if answer.open == 0 {
+            self.0.remove(&ack.answer).expect("it waits").send(out);
+        }
+    }
+
+    /// Sends the answers that have waited in vain. Their writes go on. Returns the next deadline.
+    pub(super) fn expire(&mut self, now: Mono, out: &mut ShardOutputs) -> Option<Mono> {
+        while let Some(first) = self.0.first_entry() {
+            if now < first.get().deadline {
+                return Some(first.get().deadline);
+            }
+            first.remove().send(out);
+        }
+        None
+    }
+}
+
+impl Answer {
+    fn send(self, out: &mut ShardOutputs) {
+        out.tell_member(self.ticket, ShareReply::Acknowledged(self.codes));
+    }
+}
+
+impl Shares {
+    /// The write that was made at this change is committed.
+    pub(super) fn confirm(&mut self, key: &ShareKey, change: u64, out: &mut ShardOutputs) {
+        let loaded = self.hosted.get_mut(key).and_then(Hosted::loaded_mut);
+        let loaded = loaded.expect("it has written");
+        loaded.machine.confirm(change);
+        while let Some(ack) = loaded.acks.pop_front_if(|it| it.change <= change) {
+            self.answers.settle(ack, ErrorCode::None, out);
+        }
+    }
+}
+
+impl Shard {
+    pub(super) fn acknowledge(
+        &mut self,
+        now: Mono,
+        ticket: Ticket,
+        who: &ShareMember,
+        parts: &[(TopicPartition, Acks)],
+        out: &mut ShardOutputs,
+    ) {
+        let number = self.shares.next_number();
+        let mut answer = Answer {
+            ticket,
+            codes: Vec::with_capacity(parts.len()),
+            open: 0,
+            deadline: now,
+        };
+        for (place, (partition, acks)) in parts.iter().enumerate() {
+            let key = key_of(&who.group, *partition);
+            let applied = self.apply_acks(now, &key, (&who.member, acks), (number, place));
+            answer.open += usize::from(applied == Ok(true));
+            let code = match applied {
+                Ok(true) => ErrorCode::RequestTimedOut,
+                Ok(false) => ErrorCode::None,
+                Err(error) => error,
+            };
+            answer.codes.push((*partition, code));
+        }
+        if answer.open == 0 {
+            return answer.send(out);
+        }
+        answer.deadline = now.plus_ms(self.replicas.view().broker.shares.write_timeout_ms);
+        self.shares.sweep_by(answer.deadline);
+        self.shares.answers.0.insert(number, answer);
+    }
+
+    /// Sends the changes of this turn to the state coordinators.
+    #[inline(never)]
+    pub(crate) fn write_shares(&mut self) {
+        for key in self.shares.unwritten.drain(..) {
+            let loaded = self
+                .shares
+                .hosted
+                .get_mut(&key)
+                .and_then(Hosted::loaded_mut);
+            let Some(loaded) = loaded.filter(|it| it.sent < it.machine.last_change()) else {
+                continue;
+            };
+            let slot = self.replicas.led_slot(key.partition);
+            let led = self
+                .replicas
+                .led(slot.expect("a share-partition goes with its leader"));
+            let write = (loaded.machine).write(loaded.state_epoch, led.replica.leader_epoch());
+            loaded.sent = loaded.machine.last_change();
+            (self.state_calls).call(StateCaller::Leader, key, StateOp::Write(write), loaded.sent);
+        }
+    }
+
+    /// Returns whether the answer waits for a write.
+    fn apply_acks(
+        &mut self,
+        now: Mono,
+        key: &ShareKey,
+        (member, acks): (&str, &Acks),
+        (answer, place): (u64, usize),
+    ) -> Result<bool, ErrorCode> {
+        let log_start = self.replicas.share_bounds(key.partition)?.log_start;
+        let shares = &mut self.shares;
+        let hosted = shares.hosted.get_mut(key);
+        let Some(hosted) = hosted.filter(|it| it.loaded().is_some()) else {
+            // Nobody holds a record of a share-partition that is not in memory.
+            let are_gone = acks.as_slice().iter().all(|it| it.last < log_start);
+            return are_gone
+                .then_some(false)
+                .ok_or(ErrorCode::InvalidRecordState);
+        };
+        hosted.used_at = now;
+        hosted.touch(key, &mut shares.touched);
+        let loaded = hosted.loaded_mut().expect("it is loaded");
+        let change = loaded.machine.acknowledge(now, member, acks, log_start)?;
+        if change == 0 || mutant!(AcknowledgedBeforeCommit) {
+            return Ok(false);
+        }
+        let has_expired =
+            |it: &mut ParkedAck| it.answer != answer && !shares.answers.0.contains_key(&it.answer);
+        while loaded.acks.pop_front_if(has_expired).is_some() {}
+        loaded.acks.push_back(ParkedAck {
+            change,
+            answer,
+            place,
+        });
+        Ok(true)
+    }
+}
