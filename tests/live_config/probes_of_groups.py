@@ -6,6 +6,7 @@ import time
 from clients import wire
 from clients.deadline import wait_until
 from differential.scenarios.settings import GROUP, change, resource
+from differential.scenarios.streams_groups import joins, part
 from live_config.lab import EFFECT_S, HOUR_MS, Lab, unique
 from live_config.probes import probe, probe_each
 
@@ -102,6 +103,32 @@ def assignments_wait(lab: Lab):
 
     lab.set({"group.consumer.assignment.interval.ms": HOUR_MS})
     lab.turns("group.consumer.assignment.interval.ms", 0, second_member_is_assigned, False, True)
+
+
+@probe("group.share.assignment.interval.ms")
+def assignments_of_share_groups_wait(lab: Lab):
+    def second_member_is_assigned() -> bool:
+        group = unique("group")
+        for member in ("first", "second"):
+            lab.ask("ShareGroupHeartbeat", groupId=group, memberId=member, subscribedTopicNames=["none"])
+        (found,) = lab.ask("ShareGroupDescribe", groupIds=[group])["groups"]
+        return found["assignmentEpoch"] == found["groupEpoch"]
+
+    lab.set({"group.share.assignment.interval.ms": HOUR_MS})
+    lab.turns("group.share.assignment.interval.ms", 0, second_member_is_assigned, False, True)
+
+
+@probe("group.streams.assignment.interval.ms")
+def assignments_of_tasks_wait(lab: Lab):
+    def second_member_is_assigned() -> bool:
+        group = unique("group")
+        own = [resource(GROUP, group, configs=[change("streams.initial.rebalance.delay.ms", "0")])]
+        assert lab.ask("IncrementalAlterConfigs", resources=own)["responses"][0]["errorCode"] == 0
+        joining = (joins("", member, part("0", "load"), group=group).body for member in ("first", "second"))
+        return [lab.ask("StreamsGroupHeartbeat", **body)["status"] for body in joining] == [[], []]
+
+    lab.set({"group.streams.assignment.interval.ms": HOUR_MS})
+    lab.turns("group.streams.assignment.interval.ms", 0, second_member_is_assigned, False, True)
 
 
 @probe("group.consumer.migration.policy")

@@ -5,7 +5,7 @@ import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThreadExceptionResponse;
 
-/** Counts words, and writes each new count as "word count". Arguments: bootstrap, input, output, folder of state. */
+/** Counts words, and writes each new count as "word count". Arguments: bootstrap, input, output, folder of state, KEY=VALUE... */
 public class CountWords {
     public static void main(String[] args) {
         var config = new Properties();
@@ -17,9 +17,15 @@ public class CountWords {
         config.put("default.value.serde", Serdes.StringSerde.class);
         // Without a cache every count is in the output, so a gap or a repetition shows.
         config.put("statestore.cache.max.bytes", 0);
-        config.put("consumer.session.timeout.ms", 6_000);
-        config.put("consumer.heartbeat.interval.ms", 500);
         config.put("reconnect.backoff.max.ms", 200);
+        for (var setting : List.of(args).subList(4, args.length)) {
+            config.put(setting.split("=")[0], setting.split("=")[1]);
+        }
+        // In a streams group the brokers decide these.
+        if (!config.containsKey("group.protocol")) {
+            config.put("consumer.session.timeout.ms", 6_000);
+            config.put("consumer.heartbeat.interval.ms", 500);
+        }
 
         var builder = new StreamsBuilder();
         builder.<String, String>stream(args[1])

@@ -23,7 +23,7 @@ from nodes import PATIENCE_S
 from clients.deadline import Deadline, wait_until
 from clients.harness import free_port
 from clients.reading import assert_same, consumer
-from differential.exchange import Request
+from differential.exchange import GROUP, Request
 from differential.scenarios.writing import ask
 
 pytestmark = pytest.mark.chronik_only
@@ -34,11 +34,20 @@ WORDS, VOCABULARY = 5, 40
 # So many more records show that a program works.
 PROGRESS = 100
 LOOK_EVERY_S = 0.5
+GROUPS = {
+    "group.initial.rebalance.delay.ms": "0",
+    "group.streams.initial.rebalance.delay.ms": "0",
+    "group.streams.min.heartbeat.interval.ms": "500",
+    "group.streams.heartbeat.interval.ms": "500",
+    "group.streams.min.session.timeout.ms": "6000",
+    "group.streams.session.timeout.ms": "6000",
+    "group.streams.num.standby.replicas": "1",
+}
 
 
 @pytest.fixture
 def brokers(cluster: Cluster) -> Iterator[Brokers]:
-    cluster.start(SMALL | {"group.initial.rebalance.delay.ms": "0"})
+    cluster.start(SMALL | GROUPS)
     for topic in ("input", "output"):
         cluster.create_topic(topic, PARTITIONS)
     with closing(Brokers(cluster.nodes)) as made:
@@ -97,11 +106,30 @@ def set_level(brokers: Brokers, level: int) -> None:
     wait_until(f"level {level} at all nodes", PATIENCE_S, lambda: all(map(is_told, brokers.running())))
 
 
+def line(number: int) -> bytes:
+    chance = random.Random(number)
+    return b" ".join(b"word-%d" % chance.randrange(VOCABULARY) for _ in range(WORDS))
+
+
+def assert_counted_once(brokers: Brokers, watch: Watch, lines: list[bytes]) -> int:
+    """Waits for the last counts, and returns the number of words."""
+    expected = Counter(word for one in lines for word in one.split())
+    watch.wait_for(expected.total())
+    brokers.wait_decided("output", PARTITIONS)
+    output = output_of(brokers)
+    assert Counter(watch.seen) == Counter(output)
+    counts = defaultdict(list)
+    for word, count in map(bytes.split, output):
+        counts[word].append(int(count))
+    assert counts.keys() == expected.keys()
+    for word, total in expected.items():
+        assert_same(counts[word], range(1, total + 1), f"the counts of {word}")
+    return expected.total()
+
+
 @pytest.mark.parametrize("first_level", [2, 0], ids=["second-protocol", "raised-in-the-middle"])
 def test_streams_counts_each_word_once(brokers: Brokers, tmp_path: Path, record_property, first_level: int):
     set_level(brokers, first_level)
-    chance = random.Random(1)
-    line = lambda _: b" ".join(b"word-%d" % chance.randrange(VOCABULARY) for _ in range(WORDS))
     epoch = lambda: producer_of(brokers, "words-")["producerEpoch"]
     arguments = (brokers.bootstrap, "input", "output", tmp_path / "state")
     program = Jvm("kafka_streams", tmp_path, HERE / "CountWords.java", *arguments)
@@ -125,19 +153,44 @@ def test_streams_counts_each_word_once(brokers: Brokers, tmp_path: Path, record_
                 caught_up()
             program.kill_and_start()
             caught_up()
-        expected = Counter(word for one in source.written for word in one.split())
-        watch.wait_for(expected.total())
-        brokers.wait_decided("output", PARTITIONS)
+        words = assert_counted_once(brokers, watch, source.written)
+    record_property(f"Streams from level {first_level}", f"{words} words, each counted once")
 
-    output = output_of(brokers)
-    assert Counter(watch.seen) == Counter(output)
-    counts = defaultdict(list)
-    for word, count in map(bytes.split, output):
-        counts[word].append(int(count))
-    assert counts.keys() == expected.keys()
-    for word, total in expected.items():
-        assert_same(counts[word], range(1, total + 1), f"the counts of {word}")
-    record_property(f"Streams from level {first_level}", f"{expected.total()} words, each counted once")
+
+def test_a_streams_group_counts_each_word_once(cluster: Cluster, brokers: Brokers, tmp_path: Path, record_property):
+    """Two instances lose the coordinator of their group, the other nodes in turn, and then one of them is killed."""
+
+    def instance(name: str) -> Jvm:
+        (tmp_path / name).mkdir()
+        arguments = (brokers.bootstrap, "input", "output", tmp_path / name / "state", "group.protocol=streams")
+        return Jvm("kafka_streams", tmp_path / name, HERE / "CountWords.java", *arguments)
+
+    def wait_stable(members: int) -> None:
+        def is_stable() -> bool:
+            (group,) = brokers.must(coordinator, ask("StreamsGroupDescribe", "", groupIds=["words"]))["groups"]
+            return (group["groupState"], len(group["members"])) == ("Stable", members)
+
+        wait_until(f"a stable group of {members}", 2 * PATIENCE_S, is_stable)
+
+    coordinator = lambda: brokers.coordinator("words", GROUP)
+    with closing(instance("stays")) as stays, closing(Watch(brokers, stays)) as watch:
+        with closing(Input(brokers.bootstrap, "input", PARTITIONS, line)) as source:
+            caught_up = lambda: watch.wait_for(WORDS * len(source.written) + PROGRESS)
+            caught_up()
+            with closing(instance("dies")) as dies:
+                wait_stable(2)
+                first = coordinator()
+                for victim in [first, *(one for one in brokers.running() if one is not first)]:
+                    cluster.wait_in_sync("output")
+                    victim.kill9()
+                    caught_up()
+                    victim.start()
+                    caught_up()
+                dies.check()
+            wait_stable(1)
+            caught_up()
+        words = assert_counted_once(brokers, watch, source.written)
+    record_property("Streams with a streams group", f"{words} words, each counted once")
 
 
 class Connect(Jvm):

@@ -3,12 +3,15 @@
 from differential.exchange import Step
 from differential.scenarios import (
     acls,
+    client_metrics,
     cluster,
     consumer_groups,
     groups,
     logins,
     records,
     settings,
+    share_groups,
+    streams_groups,
     topics,
     transactions,
 )
@@ -19,8 +22,11 @@ SCENARIOS: dict[str, list[Step]] = {
         "topics": topics,
         "records": records,
         "settings": settings,
+        "client metrics": client_metrics,
         "groups": groups,
         "new groups": consumer_groups,
+        "share groups": share_groups,
+        "streams groups": streams_groups,
         "transactions": transactions,
         "logins": logins,
         "cluster": cluster,
