@@ -153,6 +153,46 @@ const BODIES: &[(ApiKey, &str)] = &[
         ApiKey::DescribeTopicPartitions,
         "[topic] size {topic part}?",
     ),
+    (ApiKey::GetTelemetrySubscriptions, "strangeid"),
+    (ApiKey::PushTelemetry, "strangeid session flag small bytes"),
+    (
+        ApiKey::ShareGroupHeartbeat,
+        "group member epoch text? <topic>?",
+    ),
+    (ApiKey::ShareGroupDescribe, "<group> flag"),
+    (
+        ApiKey::ShareFetch,
+        "group? member? sessionepoch wait size size size size flag@2- seldom@2- [topicid [part [offset offset <acktype>]]] [topicid <part>]",
+    ),
+    (
+        ApiKey::ShareAcknowledge,
+        "group? member? sessionepoch flag@2- [topicid [part [offset offset <acktype>]]]",
+    ),
+    (
+        ApiKey::InitializeShareGroupState,
+        "group [topicid [part epoch offset]]",
+    ),
+    (ApiKey::ReadShareGroupState, "group [topicid [part epoch]]"),
+    (
+        ApiKey::WriteShareGroupState,
+        "group [topicid [part epoch epoch offset count@1- [offset offset acktype epoch16]]]",
+    ),
+    (ApiKey::DeleteShareGroupState, "group [topicid [part]]"),
+    (
+        ApiKey::ReadShareGroupStateSummary,
+        "group [topicid [part epoch]]",
+    ),
+    (
+        ApiKey::StreamsGroupHeartbeat,
+        "group member epoch epoch instance? text? ms {epoch [text <topic> <pattern> [newtopic count factor [setting value]] <newtopic> [newtopic count factor [setting value]] [<epoch16> <epoch16> <epoch16>]]}? [text <part>]? [text <part>]? [text <part>]? text? {text epoch16}? [text text]? [text part offset]? [text part offset]? seldom",
+    ),
+    (ApiKey::StreamsGroupDescribe, "<group> flag"),
+    (ApiKey::DescribeShareGroupOffsets, "[group [topic <part>]?]"),
+    (
+        ApiKey::AlterShareGroupOffsets,
+        "group [topic [part offset]]",
+    ),
+    (ApiKey::DeleteShareGroupOffsets, "group [topic]"),
 ];
 
 /// Topics that every broker under test has.
@@ -308,6 +348,8 @@ impl Body<'_> {
             "epoch" | "epoch16" => &[-1, 0, 0, 1, 2],
             "replica" => &[-1, -1, -1, 1],
             "isolation" | "flag" => &[0, 1],
+            "seldom" => &[0, 0, 0, 0, 0, 1],
+            "acktype" => &[0, 1, 1, 2, 3, 4, 5],
             "session" => &[0, 0, 1, 7],
             "sessionepoch" => &[-1, 0, 1],
             "count" => &[-1, 1, 2, 3],
@@ -413,7 +455,7 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u32) {
 /// Bytes of a number; none for other kinds.
 fn width(name: &str) -> Option<usize> {
     Some(match name {
-        "isolation" | "flag" | "small" | "resource" => 1,
+        "isolation" | "flag" | "seldom" | "small" | "resource" | "acktype" => 1,
         "acks" | "factor" | "epoch16" => 2,
         "part" | "ms" | "wait" | "size" | "epoch" | "replica" | "session" | "sessionepoch"
         | "count" | "node" => 4,

@@ -238,6 +238,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "security",
             "registry",
             "node",
+            "share",
             "tier",
             "tls",
         ],

@@ -2,13 +2,22 @@
 
 use bytes::Bytes;
 use chronik_protocol::fetch::FetchRequest;
-use chronik_protocol::messages as wire;
 use chronik_protocol::offsets::{self, BY_ID_VERSION};
 use chronik_protocol::own::handover::HandoverResponse;
 use chronik_protocol::own::mirror::{Field, MirrorResponse};
 use chronik_protocol::own::remote::RemoteResponse;
 use chronik_protocol::produce::ProduceRequest;
-use chronik_protocol::{ApiKey, Reader, WireError};
+use chronik_protocol::{ApiKey, Reader, WireError, streams};
+use chronik_share::state::StateApi;
+
+/// The generated messages, and those that are written by hand in their place.
+mod wire {
+    pub(super) use chronik_protocol::messages::*;
+    pub(super) use chronik_protocol::share::{
+        DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+        ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
+    };
+}
 
 macro_rules! generated {
     ($($api:ident $request:ident $response:ident,)*) => {
@@ -92,6 +101,18 @@ generated! {
     ConsumerGroupDescribe ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse,
     ListConfigResources ListConfigResourcesRequest ListConfigResourcesResponse,
     DescribeTopicPartitions DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse,
+    GetTelemetrySubscriptions GetTelemetrySubscriptionsRequest GetTelemetrySubscriptionsResponse,
+    PushTelemetry PushTelemetryRequest PushTelemetryResponse,
+    ShareGroupHeartbeat ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse,
+    ShareGroupDescribe ShareGroupDescribeRequest ShareGroupDescribeResponse,
+    ShareFetch ShareFetchRequest ShareFetchResponse,
+    ShareAcknowledge ShareAcknowledgeRequest ShareAcknowledgeResponse,
+    InitializeShareGroupState InitializeShareGroupStateRequest InitializeShareGroupStateResponse,
+    ReadShareGroupState ReadShareGroupStateRequest ReadShareGroupStateResponse,
+    DeleteShareGroupState DeleteShareGroupStateRequest DeleteShareGroupStateResponse,
+    DescribeShareGroupOffsets DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse,
+    AlterShareGroupOffsets AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse,
+    DeleteShareGroupOffsets DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse,
 }
 
 /// The first version of Produce whose reply clients of today can read.
@@ -152,8 +173,22 @@ pub(super) fn read_request(key: ApiKey, version: i16, body: &Bytes) -> Result<()
     if key == ApiKey::ApiVersions && version >= 5 {
         return read_api_versions(body).map_err(|error| error.to_string());
     }
+    if let Some(read) = read_by_own_codec(key, version, body) {
+        return read.map_err(|error| error.to_string());
+    }
     let version = wire::generated_version(key.code(), version);
     generated_request(key, version, body).unwrap_or_else(|| Err("not served".to_owned()))
+}
+
+/// Reads a request of a streams group, or one for the state of share groups.
+fn read_by_own_codec(key: ApiKey, version: i16, body: &Bytes) -> Option<Result<(), WireError>> {
+    if key == ApiKey::StreamsGroupHeartbeat {
+        return Some(streams::decode::<chronik_model::streams::Heartbeat>(body).map(drop));
+    }
+    if key == ApiKey::StreamsGroupDescribe {
+        return Some(streams::decode::<streams::DescribeRequest>(body).map(drop));
+    }
+    StateApi::from_key(key.code()).map(|api| api.decode_request(version, body).map(drop))
 }
 
 fn read_api_versions(body: &Bytes) -> Result<(), WireError> {

@@ -105,6 +105,7 @@ impl Answer {
                 partition_index: partition.partition.0,
                 error_code: entry.error.code(),
                 acknowledge_error_code: entry.acknowledge_error.code(),
+                acknowledge_error_message: explain(entry.acknowledge_error).map(str::to_owned),
                 current_leader: leader(addresses, partition, &entry, &mut endpoints),
                 ..FetchedPartition::default()
             };
@@ -212,6 +213,17 @@ impl Frontend {
     }
 }
 
+/// Clients show this to the user whose acknowledgement has failed.
+const fn explain(error: ErrorCode) -> Option<&'static str> {
+    if matches!(error, ErrorCode::InvalidRecordState) {
+        Some("the member does not hold all of these records, or may not renew them")
+    } else if matches!(error, ErrorCode::InvalidRequest) {
+        Some("the ranges or their types are malformed, or name records that were never lent")
+    } else {
+        None
+    }
+}
+
 fn leader<'a>(
     addresses: Option<Addresses<'a>>,
     partition: TopicPartition,
@@ -242,7 +254,7 @@ fn acknowledged(response: ShareFetchResponse) -> ShareAcknowledgeResponse {
     let partition = |it: FetchedPartition| AcknowledgedPartition {
         partition_index: it.partition_index,
         error_code: it.acknowledge_error_code,
-        error_message: None,
+        error_message: it.acknowledge_error_message,
         current_leader: it.current_leader,
     };
     let topics = response.responses.into_iter().map(|it| AcknowledgedTopic {

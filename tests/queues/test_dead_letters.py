@@ -1,0 +1,133 @@
+"""Records that a share group gives up reach another topic, and released records wait for their back-off."""
+
+import json
+import time
+from typing import Any
+
+import pytest
+from clusters import Cluster
+from confluent_kafka import Consumer, Message, TopicPartition
+from nodes import PATIENCE_S
+from sharing import ACCEPT, REJECT, RELEASE, Member, Queue, kill_and_start
+from test_share_commands import run
+
+from clients.deadline import wait_until
+
+pytestmark = pytest.mark.chronik_only
+
+AGREES = {"errors.deadletterqueue.group.enable": "true"}
+HEADER = "__dlq.errors."
+TOPIC_RESOURCE = 2
+
+
+def with_dead_letters(servers: Cluster, topic: str, partitions: int = 1, **settings: object) -> Queue:
+    own = {"errors.deadletterqueue.topic.name": f"dlq.{topic}", "errors.deadletterqueue.copy.record.enable": "true"}
+    return Queue(servers.bootstrap, topic, partitions, own | settings)
+
+
+def read(letters: Queue) -> list[Message]:
+    """All that the topic has now."""
+    consumer = Consumer({"bootstrap.servers": letters.bootstrap, "group.id": "none", "enable.partition.eof": True})
+    consumer.assign([TopicPartition(letters.topic, index, 0) for index in range(letters.partitions)])
+    found, ended = [], set()
+
+    def is_read() -> bool:
+        for message in consumer.consume(500, 0.05):
+            ended.add(message.partition()) if message.error() else found.append(message)
+        return len(ended) == letters.partitions
+
+    wait_until(f"the end of {letters.topic}", PATIENCE_S, is_read)
+    consumer.close()
+    return found
+
+
+def headers(letter: Message) -> dict[str, str]:
+    return {name.removeprefix(HEADER): value.decode() for name, value in letter.headers()}
+
+
+def shown(queue: Queue) -> str:
+    described: Any = json.loads(run(queue, "-o", "json", "group", "describe", queue.group).stdout)
+    return json.dumps(described)
+
+
+def test_rejected_and_exhausted_records_become_dead_letters(servers: Cluster, topic: str):
+    letters = Queue(servers.bootstrap, f"dlq.{topic}", 2, config=AGREES | {"max.message.bytes": 2_000})
+    queue = with_dead_letters(servers, topic, 3, **{"share.delivery.count.limit": 2})
+    # On three nodes, some letters stay on the node of their records and some go to another.
+    for partition in range(3):
+        queue.produce([b"good", b"rejected", b"exhausted", b"large" * 1_000], partition)
+        member = Member(queue, partition)
+        assert member.take() == [(0, 3, 1)]
+        assert member.acknowledge((0, 3, [ACCEPT, REJECT, RELEASE, REJECT])) == 0
+        assert member.take() == [(2, 2, 2)]
+        assert member.acknowledge((2, 2, RELEASE)) == 0
+        member.leave()
+    queue.wait_drained()
+
+    found = {(int(headers(one)["partition"]), int(headers(one)["offset"])): one for one in read(letters)}
+    assert sorted(found) == [(partition, offset) for partition in range(3) for offset in (1, 2, 3)]
+    for (partition, offset), letter in found.items():
+        assert letter.partition() == partition % 2
+        assert letter.value() == {1: b"rejected", 2: b"exhausted", 3: None}[offset]
+        told = headers(letter)
+        assert (told["topic"], told["group"]) == (topic, queue.group)
+        assert (told["delivery.count"], "limit" in told["message"]) == (("2", True) if offset == 2 else ("1", False))
+
+
+def test_a_record_waits_over_a_kill_until_its_dead_letter_can_be_written(servers: Cluster, topic: str):
+    queue = with_dead_letters(servers, topic)
+    queue.produce(3)
+    member = Member(queue)
+    assert member.take() == [(0, 2, 1)]
+    assert member.acknowledge((0, 2, [ACCEPT, REJECT, ACCEPT])) == 0
+    wait_until("the reason", PATIENCE_S, lambda: "does not exist" in shown(queue))
+    letters = Queue(servers.bootstrap, f"dlq.{topic}")
+    wait_until("the next reason", PATIENCE_S, lambda: "group.enable" in shown(queue))
+    assert (queue.offsets(), read(letters)) == ({0: (1, 1)}, [])
+
+    with kill_and_start(servers, queue.leader()):
+        member.vanish()
+        configs = [{"name": name, "configOperation": 0, "value": value} for name, value in AGREES.items()]
+        resources = [{"resourceType": TOPIC_RESOURCE, "resourceName": letters.topic, "configs": configs}]
+        agrees = lambda: not queue.ask("IncrementalAlterConfigs", resources=resources)["responses"][0]["errorCode"]
+        wait_until("the change of the topic", PATIENCE_S, agrees)
+        assert queue.produce(1) == 3
+        # The rejected record is not delivered again.
+        assert member.take() == [(3, 3, 1)]
+        assert member.acknowledge((3, 3, ACCEPT)) == 0
+        queue.wait_drained()
+    assert [(headers(one)["offset"], one.value()) for one in read(letters)] == [("1", b"1")]
+
+
+def test_no_dead_letter_is_lost_with_the_leader_of_its_topic(servers: Cluster, topic: str):
+    letters = Queue(servers.bootstrap, f"dlq.{topic}", config=AGREES)
+    queue = with_dead_letters(servers, topic)
+    queue.fill(4, 100)
+    member = Member(queue)
+    assert member.take(400) == [(0, 399, 1)]
+    for offset in range(0, 400, 4):
+        assert member.acknowledge((offset, offset + 3, REJECT)) == 0
+
+    with kill_and_start(servers, letters.leader()):
+        member.vanish()
+        assert queue.produce(1) == 400
+        assert member.take() == [(400, 400, 1)]
+        assert member.acknowledge((400, 400, REJECT)) == 0
+        queue.wait_drained()
+    assert {int(headers(one)["offset"]) for one in read(letters)} == set(range(401))
+
+
+def test_a_released_record_waits_longer_each_time_while_others_are_delivered(one_node: Cluster, topic: str):
+    settings = {"chronik.share.redelivery.backoff.ms": 400, "chronik.share.redelivery.backoff.max.ms": 1_000}
+    queue = Queue(one_node.bootstrap, topic, settings=settings)
+    queue.produce(1)
+    member = Member(queue)
+    assert member.take() == [(0, 0, 1)]
+    for count, backoff_s in [(2, 0.4), (3, 0.8), (4, 1.0)]:
+        other = queue.produce(1)
+        released = time.monotonic()
+        assert member.fetch(acks=[(0, 0, RELEASE)]) == [(other, other, 1)]
+        assert member.acknowledge((other, other, ACCEPT)) == 0
+        # The end of the back-off wakes a fetch that waits.
+        assert member.fetch(wait_ms=20_000) == [(0, 0, count)]
+        assert backoff_s <= time.monotonic() - released < 15
