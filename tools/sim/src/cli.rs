@@ -95,6 +95,9 @@ struct DrawArgs {
     /// Which seeds have a bucket and tiered topics
     #[arg(long, value_enum, default_value = "never")]
     tiering: Share,
+    /// Which seeds have share groups and streams groups
+    #[arg(long, value_enum, default_value = "sometimes")]
+    queues: Share,
     /// A deliberate bug to switch on
     #[cfg(mutants)]
     #[arg(long)]
@@ -188,6 +191,7 @@ impl DrawArgs {
             sickness: self.sickness,
             upgrade: self.upgrade,
             tiering: self.tiering,
+            queues: self.queues,
             ..defaults
         }
     }
@@ -242,6 +246,11 @@ impl DrawArgs {
             Share::Sometimes => " --tiering sometimes",
             Share::Always => " --tiering always",
         });
+        words.push_str(match self.queues {
+            Share::Never => " --queues never",
+            Share::Sometimes => "",
+            Share::Always => " --queues always",
+        });
         #[cfg(mutants)]
         if let Some(mutant) = self.mutant {
             words.push_str(&format!(" --mutant {mutant}"));
@@ -266,6 +275,7 @@ impl Seeded for DrawArgs {
             (1, _, Share::Always) => &["fault-rot", "fault-wipe", "bucket-bases", "levels-raised"],
             (_, _, Share::Always) => &["levels-raised"],
             (1, Share::Always, _) => &["fault-rot", "fault-wipe"],
+            (1, ..) if self.queues == Share::Always => &["fault-rot", "fault-wipe"],
             _ => &[],
         }
     }
@@ -357,6 +367,7 @@ mod tests {
             "chronik-sim run --seed 7 --transactions always",
             "chronik-sim run --seed 7 --access never",
             "chronik-sim run --seed 7 --tiering always",
+            "chronik-sim run --seed 7 --queues never",
             "chronik-sim run --seed 7 --brokers 3 --sickness always",
         ] {
             let parsed = Cli::try_parse_from(line.split_whitespace()).unwrap();

@@ -2,6 +2,7 @@
 
 mod access;
 mod restore;
+mod shares;
 mod transactions;
 
 use std::fmt;
@@ -13,6 +14,9 @@ use crate::actor::{ActorId, BrokerId};
 
 pub use access::{AccessFact, Acl, Asked, BURST_MS, Flow, Password, Setting, Usage, User};
 pub use restore::{ReadBack, RestoreFact};
+pub use shares::{
+    Acquired, DeadLetter, Lent, Reset, ShareAnswer, ShareAsk, ShareFact, ShareGroup, Verdict,
+};
 pub use transactions::{Bookmark, CommittedRead, Deed, Part, TxnFact, TxnId, TxnTopic, Written};
 
 /// A partition of one life of a topic.
@@ -37,6 +41,19 @@ impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "partition {} of {}", self.partition, self.topic)
     }
+}
+
+/// The tasks of one thread of the streams group, by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Running {
+    /// The number of its process.
+    pub process: u64,
+    /// It processes these.
+    pub active: Vec<String>,
+    /// It copies the state of these.
+    pub standby: Vec<String>,
+    /// From then on its session may have ended, and it runs nothing.
+    pub until: Mono,
 }
 
 /// The value of one record: no two records of a run have the same.
@@ -270,6 +287,10 @@ pub enum Fact {
     Access(AccessFact),
     /// Something about the restored topic.
     Restore(RestoreFact),
+    /// Something that a client of a share group did or saw.
+    Share(ShareFact),
+    /// A thread of the streams group runs these tasks from now on.
+    Streams(Box<Running>),
     /// A reply that breaks the protocol: of the wrong correlation id, undecodable, or an error that no
     /// broker may give here.
     Protocol(String),

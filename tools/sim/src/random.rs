@@ -29,6 +29,8 @@ pub enum Purpose {
     Mirror,
     /// Tiered topics, and the faults of their bucket.
     Tiering,
+    /// Share groups and streams groups.
+    Queues,
 }
 
 /// The root of all chance in one run.

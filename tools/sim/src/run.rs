@@ -4,6 +4,7 @@
 mod drill;
 mod mirror;
 mod panics;
+mod queues;
 mod registry;
 mod replicas;
 mod script;
@@ -26,6 +27,7 @@ use crate::world::{Trace, Tracer, Watch, World};
 
 pub use drill::{Case, Drilled, drill};
 pub use mirror::{MirrorCase, mirror};
+pub use queues::QueueSetup;
 pub use registry::registry;
 pub use script::{Options, Script, Share};
 pub use setup::{Joining, Pace, Setup, TransactionSetup};

@@ -17,7 +17,7 @@
 //! Only `seed` and `operations` have to be there. `idle` are the clients that do nothing. There is one
 //! broker where `brokers` does not say otherwise, and no transactional client without `transactions`. `access` adds logins, ACLs,
 //! quotas, forwarding and a restore, and `sickness` lasting faults. With `upgrade` the run begins at level 0, and is raised.
-//! `tiering` adds a bucket. A file without
+//! `tiering` adds a bucket, and `queues` share groups and streams groups. A file without
 //! `fault` lines and without `faults none` has the faults that its seed draws;
 //! `faults crash,torn` has those of some kinds drawn. Each `test` names a test that fails without the fix;
 //! `cargo xtask tidy` wants one in every scenario that is kept.
@@ -54,6 +54,8 @@ pub struct Scenario {
     pub has_upgrade: bool,
     /// Whether it has a bucket and tiered topics.
     pub has_tiering: bool,
+    /// Whether it has share groups and streams groups.
+    pub has_queues: bool,
     /// How long clients work, in ns; as long as the seed says for `None`.
     pub duration_ns: Option<u64>,
     /// Clients that do nothing, by number.
@@ -125,6 +127,9 @@ impl fmt::Display for Scenario {
         if self.has_tiering {
             writeln!(f, "tiering")?;
         }
+        if self.has_queues {
+            writeln!(f, "queues")?;
+        }
         if let Some(duration) = self.duration_ns {
             writeln!(f, "duration    {duration}ns")?;
         }
@@ -184,6 +189,7 @@ struct Draft {
     sickness: Option<()>,
     upgrade: Option<()>,
     tiering: Option<()>,
+    queues: Option<()>,
     duration_ns: Option<u64>,
     idle: BTreeSet<u16>,
     kinds: Option<Vec<FaultKind>>,
@@ -220,6 +226,7 @@ impl Draft {
             "sickness" if value.is_empty() => once(&mut self.sickness, key, ()),
             "upgrade" if value.is_empty() => once(&mut self.upgrade, key, ()),
             "tiering" if value.is_empty() => once(&mut self.tiering, key, ()),
+            "queues" if value.is_empty() => once(&mut self.queues, key, ()),
             "duration" => once(&mut self.duration_ns, key, parse_time(value)?),
             "idle" => {
                 let numbers = value.split_whitespace().map(str::parse::<u16>);
@@ -234,7 +241,7 @@ impl Draft {
                 Ok(())
             }
             other => Err(format!(
-                "{other:?} is none of test, seed, operations, brokers, transactions, access, sickness, upgrade, tiering, duration, idle, faults and fault"
+                "{other:?} is none of test, seed, operations, brokers, transactions, access, sickness, upgrade, tiering, queues, duration, idle, faults and fault"
             )),
         }
     }
@@ -268,6 +275,7 @@ impl Draft {
             has_sickness: self.sickness.is_some(),
             has_upgrade: self.upgrade.is_some(),
             has_tiering: self.tiering.is_some(),
+            has_queues: self.queues.is_some(),
             duration_ns: self.duration_ns,
             idle: self.idle,
             faults,

@@ -1,6 +1,7 @@
 //! A history in words.
 
 mod access;
+mod shares;
 mod telling;
 mod transactions;
 

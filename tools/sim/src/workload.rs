@@ -2,6 +2,7 @@
 //! and some hardly anything else, since what many do hides what few do.
 
 mod access;
+mod queues;
 
 use chronik_model::Mono;
 
@@ -61,6 +62,9 @@ impl Workload {
         if setup.has_access {
             operations = operations * 2 / 3;
         }
+        if setup.queues.is_some() {
+            operations /= 2;
+        }
         let roles = parts.roles(&mut dice);
         let total: u64 = roles.iter().map(Part::weight).sum();
         let mut casting = Casting {
@@ -81,6 +85,9 @@ impl Workload {
         if setup.has_access {
             actors.extend(casting.of_access());
         }
+        if setup.queues.is_some() {
+            actors.extend(casting.of_queues());
+        }
         let mut scanners = casting.scanners();
         if has_transactions {
             let (terms, dice) = casting.terms(u64::MAX);
@@ -89,6 +96,9 @@ impl Workload {
         if setup.has_access {
             let (terms, dice) = casting.terms(u64::MAX);
             scanners.push(restore::scanner(&terms, dice));
+        }
+        if setup.queues.is_some() {
+            scanners.push(casting.share_auditor());
         }
         Self {
             actors,

@@ -72,6 +72,12 @@ excuses! {
         "The last stable offset is never below the end of the bucket. Each transaction there is decided, though a replica may not show its marker yet.",
     ForgottenHighWatermark "forgotten-high-watermark":
         "After a crash a replica may show an older high watermark, although compaction has taken transactions that ended behind it.",
+    PassedByLogStart "passed-by-log-start":
+        "A share group finishes the records that a leader's log start has passed, and passes over their acknowledgements.",
+    ResetOffsets "reset-offsets":
+        "A share group delivers records again from the offset to which it was reset, and after its offsets were deleted. A change without a clear answer may be made at any later time.",
+    UnseenAttempts "unseen-attempts":
+        "Each ShareFetch whose answer was lost may have used up one attempt of a record.",
     LaggingMetadata "lagging-metadata":
         "A broker judges logins, rights and quotas by its own metadata, which may lack a change that was acknowledged.",
     FailingDisk "failing-disk":

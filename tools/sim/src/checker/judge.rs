@@ -101,6 +101,17 @@ impl Judge {
         verdict
     }
 
+    /// Tells the checker of share groups where the logs of leaders begin and end.
+    fn show_shares(&mut self, step: &ShardStep<'_>) {
+        let store = step.machine.store();
+        for slot in store.slots() {
+            if let Some((log, end)) = store.log(slot).zip(step.machine.high_watermark(slot)) {
+                let span = (log.log_start.0, end.0);
+                (self.checker.shares).sees(step.now, log.partition.into(), span);
+            }
+        }
+    }
+
     fn look(&mut self, step: &ShardStep<'_>) -> Result<(), Violation> {
         let store = step.machine.store();
         for slot in store.slots() {
@@ -127,6 +138,9 @@ impl Judge {
 impl Watch for Judge {
     fn after_shard_step(&mut self, step: &ShardStep<'_>) -> Result<(), Violation> {
         self.steps += 1;
+        if self.checker.shares.is_on() {
+            self.show_shares(step);
+        }
         self.in_cluster(step.now, |cluster| cluster.stepped(step))?;
         if !self.steps.is_multiple_of(LOOKS_EVERY) {
             return Ok(());
@@ -164,6 +178,10 @@ impl Watch for Judge {
             let records = &mut self.checker.records;
             records.uploaded = ends.collect();
             records.ever_uploaded.extend(&records.uploaded);
+            let shares = &mut self.checker.shares;
+            if shares.is_on() {
+                (view.partitions()).for_each(|(_, id)| shares.exists(at, id.into()));
+            }
         }
         if let Some(calm) = &self.calm {
             calm.borrow_mut().published(at, view)?;
@@ -215,6 +233,9 @@ impl Watch for Judge {
         }
         for (name, count) in self.checker.transactions.counts(self.cluster.is_some()) {
             counters.add(name, count);
+        }
+        for (name, count) in (self.checker.shares.counts.iter()).chain(&self.checker.threads.counts) {
+            counters.add(name, *count);
         }
         let (access, restore) = (&self.checker.access, &self.checker.restore);
         for (name, count) in access.counts.iter().chain(&restore.counts) {

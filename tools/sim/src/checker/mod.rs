@@ -11,6 +11,8 @@
 //! | `transactions` | how transactions end, and what is visible of them |
 //! | `access` | who gets in, what they may do, and how much of it |
 //! | `restore` | a restored partition, against its backup |
+//! | `shares` | what share groups deliver, to whom and how often |
+//! | `streams` | which thread of a streams group runs which task |
 //! | `replay` | a replica's open transactions, against those of its batches |
 //! | `replica` | a replica's own numbers, after each step |
 //! | `cluster` | what holds between brokers, after each step |
@@ -47,7 +49,9 @@ mod restore;
 mod rule;
 mod scan;
 mod sends;
+mod shares;
 mod stairs;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -70,6 +74,8 @@ use records::{Fetched, Records, Topic};
 use restore::Restore;
 use scan::Scan;
 use sends::Attempt;
+use shares::Shares;
+use streams::Threads;
 use transactions::{Answerer, Transactions};
 
 use crate::actor::{ActorId, BrokerId};
@@ -89,6 +95,8 @@ pub struct Checker {
     transactions: Transactions,
     access: Access,
     restore: Restore,
+    shares: Shares,
+    threads: Threads,
     /// The partitions of a cluster that hold groups.
     of_groups: BTreeSet<Place>,
     /// Partitions whose next leader lacks committed records. Until it leads, a deposed leader may still show them.
@@ -116,6 +124,11 @@ impl Checker {
     pub fn take(&mut self, entry: &Entry) -> Result<(), Violation> {
         self.records.now = entry.at;
         match &entry.what {
+            _ if !self.shares.is_on() => {}
+            Event::Fact(fact) => self.shares.overhear(fact),
+            Event::World(what) => (self.shares).happened(entry.at, what, !self.records.has_followers),
+        }
+        match &entry.what {
             Event::Fact(fact) => self.fact(entry, fact),
             Event::World(happening) => self.happened(entry.at, happening),
         }
@@ -128,6 +141,7 @@ impl Checker {
     pub fn finish(&self) -> Result<(), Violation> {
         self.records.finish()?;
         self.restore.finish()?;
+        self.shares.finish()?;
         self.transactions.finish()
     }
 
@@ -139,6 +153,7 @@ impl Checker {
         all.add(&self.transactions.excuses);
         all.add(&self.access.excuses);
         all.add(&self.restore.excuses);
+        all.add(self.shares.excuses());
         all
     }
 
@@ -224,6 +239,7 @@ impl Checker {
             Happening::Wiped => {
                 self.records.wiped();
                 self.owners.wiped();
+                self.threads.wiped();
                 self.commits.wiped(at);
             }
             Happening::Serves { .. } => self.records.started(),
@@ -351,6 +367,8 @@ impl Checker {
                 let binding = |place, asked| self.records.binding(place, asked);
                 self.restore.take(at, fact, binding)?;
             }
+            Fact::Share(fact) => self.share_fact(at, actor, fact)?,
+            Fact::Streams(now) => self.threads.runs((at, actor), now, &mut self.owners)?,
             Fact::Protocol(what) => {
                 return Err(Violation::new(Rule::Protocol, at, what.clone()));
             }

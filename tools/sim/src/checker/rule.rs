@@ -59,6 +59,20 @@ pub enum Rule {
     Hanging,
     /// A replica's transactions are those of its log.
     TransactionState,
+    /// A share group never delivers what it has finished.
+    Redelivered,
+    /// One leader lends a record to one member at a time.
+    LentTwice,
+    /// Exactly its holder may acknowledge a record.
+    WrongHolder,
+    /// A confirmed delivery count never falls.
+    WrongCount,
+    /// Every record is in the end accepted, rejected, exhausted or expired.
+    Unfinished,
+    /// No fetch waits while a record is available to it.
+    IdleFetch,
+    /// A task of a streams group is active once, and in a process once.
+    TaskTwice,
     /// Exactly those get in who know a password of now.
     Login,
     /// Exactly that is allowed which the ACLs allow.
@@ -123,7 +137,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 56] = [
+    pub const ALL: [Self; 63] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -150,6 +164,13 @@ impl Rule {
         Self::ExactlyOnce,
         Self::Hanging,
         Self::TransactionState,
+        Self::Redelivered,
+        Self::LentTwice,
+        Self::WrongHolder,
+        Self::WrongCount,
+        Self::Unfinished,
+        Self::IdleFetch,
+        Self::TaskTwice,
         Self::Login,
         Self::Rights,
         Self::Quota,
@@ -278,6 +299,11 @@ impl Rule {
                 "In one group a partition has one member at a time: its next owner begins after its \
                  last one has given it up.",
             ),
+            Self::TaskTwice => (
+                "task twice",
+                "A task is active in one thread of a streams group at a time. Two threads of one \
+                 process never have the same task, since they would share its state.",
+            ),
             Self::EpochWentBack => (
                 "epoch went back",
                 "The epochs a member is given rise; an older one would fence the wrong member.",
@@ -318,6 +344,33 @@ impl Rule {
             Self::TransactionState => (
                 "transaction state",
                 "The open transactions of a replica are those that a plain replay of its log finds.",
+            ),
+            Self::Redelivered => (
+                "finished record delivered",
+                "A record whose accept or reject was confirmed is not delivered again, by any leader, \
+                 unless the group's offsets are reset.",
+            ),
+            Self::LentTwice => (
+                "lent twice",
+                "While a member holds a record, its leader gives that record to nobody else.",
+            ),
+            Self::WrongHolder => (
+                "wrong holder",
+                "The member that holds a record may acknowledge it, and no other.",
+            ),
+            Self::WrongCount => (
+                "wrong delivery count",
+                "Each attempt has a higher count than the last one that was confirmed, and none \
+                 passes the limit. Otherwise a poisonous record returns for ever.",
+            ),
+            Self::Unfinished => (
+                "skipped by a share group",
+                "Every committed record is in the end accepted, rejected, exhausted or expired. The \
+                 rejected and the exhausted ones are the dead letters, if the group has those.",
+            ),
+            Self::IdleFetch => (
+                "idle fetch",
+                "A fetch of a share group does not wait while a record is available to it.",
             ),
             Self::Login => (
                 "wrong login",

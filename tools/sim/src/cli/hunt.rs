@@ -141,6 +141,7 @@ fn tiered(brokers: RangeInclusive<u16>) -> Options {
     Options {
         tiering: Share::Always,
         access: Share::Never,
+        queues: Share::Never,
         operations: 250,
         ..Options::of_brokers(brokers)
     }
@@ -167,6 +168,7 @@ fn options(chosen: Option<Mutant>) -> Vec<Options> {
         transactions,
         access,
         sickness: chosen.map_or(Share::Sometimes, |_| Share::Never),
+        queues: chosen.map_or(Share::Sometimes, |_| Share::Never),
         upgrade,
         ..Options::of_brokers(brokers)
     });

@@ -355,7 +355,8 @@ impl<A> Desk<A> {
                 let told: Vec<_> = keys
                     .map(|it| (it.api_key, it.min_version, it.max_version))
                     .collect();
-                if response.error_code == 0 && self.versions.are_served(&told) {
+                let forwards = self.only_broker.is_some();
+                if response.error_code == 0 && self.versions.are_served(&told, forwards) {
                     Ok(None)
                 } else {
                     Err(format!("ApiVersions tells {told:?}"))

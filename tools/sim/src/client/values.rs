@@ -133,7 +133,7 @@ pub(super) fn write_value(value: Value, length: u64, bytes: &mut Vec<u8>) {
     );
 }
 
-fn read_value(bytes: &[u8]) -> Option<Value> {
+pub(super) fn read_value(bytes: &[u8]) -> Option<Value> {
     let (name, rest) = bytes.split_first_chunk::<NAME_BYTES>()?;
     let (actor, number) = name.split_first_chunk::<2>()?;
     let value = Value {

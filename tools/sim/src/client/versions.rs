@@ -18,7 +18,8 @@ impl Versions {
         let mut drawn = Vec::new();
         for range in served_versions() {
             let newest = newest(&range);
-            let version = if is_new || is_of_transactions(range.api_key) || dice.chance(30) {
+            let is_undrawn = is_of_transactions(range.api_key) || is_of_queues(range.api_key);
+            let version = if is_new || is_undrawn || dice.chance(30) {
                 newest
             } else {
                 let (low, high) = (i32::from(range.min_version), i32::from(newest));
@@ -52,12 +53,12 @@ impl Versions {
         (key, (*version).clamp(oldest, newest))
     }
 
-    /// What the server should say of itself.
+    /// What the server should say of itself. At level 0, a listener that `forwards` leaves the APIs of level 1 out.
     #[must_use]
-    pub fn are_served(&self, told: &[(i16, i16, i16)]) -> bool {
+    pub fn are_served(&self, told: &[(i16, i16, i16)], forwards: bool) -> bool {
         self.0.iter().all(|(range, _)| {
             let wanted = (range.api_key.code(), range.min_version, range.max_version);
-            told.contains(&wanted)
+            told.contains(&wanted) || (forwards && is_of_queues(range.api_key))
         })
     }
 }
@@ -73,6 +74,11 @@ const fn is_of_transactions(key: ApiKey) -> bool {
             | ApiKey::TxnOffsetCommit
             | ApiKey::UpdateFeatures
     )
+}
+
+/// The same holds for the APIs of client metrics, share groups and streams groups.
+const fn is_of_queues(key: ApiKey) -> bool {
+    matches!(key.code(), 71 | 72 | 76..=79 | 83..=92)
 }
 
 /// The newest version that clients here speak. They are made of the generated structs, which name the topics of offsets by

@@ -22,6 +22,7 @@ use crate::world::Tracer;
 #[must_use]
 pub fn registry(seed: Seed, has_faults: bool, tracer: Option<Tracer>) -> Report {
     let mut options = Options {
+        queues: Share::Never,
         operations: 100,
         transactions: Share::Never,
         // For its listener that forwards.

@@ -31,6 +31,8 @@ pub struct Options {
     pub upgrade: Share,
     /// Which seeds have a bucket and tiered topics. They begin at the newest level.
     pub tiering: Share,
+    /// Which seeds have share groups and streams groups.
+    pub queues: Share,
 }
 
 /// Which seeds have something.
@@ -82,6 +84,7 @@ impl Default for Options {
             sickness: Share::Sometimes,
             upgrade: Share::Sometimes,
             tiering: Share::Never,
+            queues: Share::Sometimes,
         }
     }
 }
@@ -120,6 +123,9 @@ impl Script {
         }
         if options.tiering.has(seed.stream(Purpose::Tiering, 0)) {
             super::tiering::draw(seed, &mut setup, !options.kinds.is_empty());
+        }
+        if options.queues.has(seed.stream(Purpose::Queues, 0)) {
+            super::queues::draw(seed, &mut setup);
         }
         let mut rng = seed.stream(Purpose::Faults, 0);
         let kinds = kinds.into_iter();

@@ -7,7 +7,7 @@ use chronik_model::rng::Rng;
 use chronik_node::SnapshotPolicy;
 use chronik_security::authorizer::AUTHORIZER_CLASSES;
 
-use super::TierSetup;
+use super::{QueueSetup, TierSetup};
 use crate::actor::Listener;
 use crate::plan::FaultKind;
 use crate::random::{Purpose, Seed};
@@ -65,6 +65,8 @@ pub struct Setup {
     pub raise_at: Option<Mono>,
     /// `None` in a run without a bucket.
     pub tiering: Option<TierSetup>,
+    /// `None` in a run without share groups and streams groups.
+    pub queues: Option<QueueSetup>,
     /// When the metadata is written down as a whole; `None` for what the settings say.
     pub snapshots: Option<SnapshotPolicy>,
     /// `None` if all brokers found the cluster together, and none is ever removed.
@@ -136,6 +138,7 @@ impl Setup {
             has_sickness: false,
             raise_at: None,
             tiering: None,
+            queues: None,
             snapshots: None,
             joining: None,
             duration_ns: pick(&mut rng, &[30, 40, 50]) * 1_000_000_000,
@@ -257,10 +260,11 @@ impl Setup {
     /// Whether the promises hold under this fault. A replica that leads without a second one trusts its own disk.
     pub(super) const fn survives(&self, kind: FaultKind) -> bool {
         if self.brokers == 1 {
-            // A transaction is not atomic if the only disk loses a part of it. A damaged batch stops uploads, and so does the
-            // catalog of a cluster that is gone.
+            // A transaction is not atomic if the only disk loses a part of it. A damaged batch stops uploads and share
+            // groups, and the catalog of a cluster that is gone stops uploads.
             let loses_records = matches!(kind, FaultKind::Wipe | FaultKind::Rot);
-            let needs_all = self.transactions.is_some() || self.tiering.is_some();
+            let needs_all =
+                self.transactions.is_some() || self.tiering.is_some() || self.queues.is_some();
             return !(kind.needs_cluster() || (loses_records && needs_all));
         }
         !(self.recovers_alone && matches!(kind, FaultKind::Rollback | FaultKind::Rot))
@@ -337,6 +341,7 @@ mod tests {
             cluster.join(Seed(seed), 3);
             cluster.transact(Seed(seed));
             cluster.guard();
+            crate::run::queues::draw(Seed(seed), &mut cluster);
             let settings = Setup::draw(Seed(seed), 1).settings;
             for (name, value) in settings.into_iter().chain(cluster.settings) {
                 let key = broker_key(&name).unwrap_or_else(|| panic!("{name}"));

@@ -172,7 +172,11 @@ fn story(report: &Report) -> String {
 }
 
 fn script(seed: u64, options: &Options) -> Script {
-    let mut script = Script::draw(Seed(seed), options);
+    let options = Options {
+        queues: Share::Never,
+        ..options.clone()
+    };
+    let mut script = Script::draw(Seed(seed), &options);
     script.setup.duration_ns = 3_000_000_000;
     for fault in &mut script.plan.faults {
         fault.at = Mono(fault.at.0 % script.setup.duration_ns);

@@ -130,6 +130,8 @@ pub(super) fn fact(names: &Names, fact: &Fact) -> String {
         | Fact::CommitEnded { .. }
         | Fact::CommitsRead { .. } => group(names, fact),
         Fact::Transactional(fact) => super::transactions::fact(fact),
+        Fact::Share(fact) => super::shares::fact(names, fact),
+        Fact::Streams(it) => format!("runs {:?}, with standbys {:?}", it.active, it.standby),
         Fact::Access(fact) => super::access::fact(fact),
         Fact::Restore(fact) => super::access::restore(names, fact),
     }

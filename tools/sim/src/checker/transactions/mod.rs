@@ -17,7 +17,7 @@ use self::stable::Stability;
 use super::excuse::Excuses;
 use super::rule::{Rule, Violation};
 use crate::actor::ActorId;
-use crate::history::{Bookmark, CommittedRead, Deed, Part, TxnFact, TxnId, Written};
+use crate::history::{Acquired, Bookmark, CommittedRead, Deed, Part, TxnFact, TxnId, Written};
 
 /// A broken rule and what was seen.
 type Verdict = Result<(), (Rule, String)>;
@@ -98,6 +98,17 @@ impl Transactions {
     ) -> Result<(), Violation> {
         self.now = at;
         let verdict = self.fact(actor, fact, answerer);
+        verdict.map_err(|(rule, what)| Violation::new(rule, at, what))
+    }
+
+    /// A share group with `read_committed` has delivered these records.
+    pub(super) fn delivered(&mut self, at: Mono, acquired: &Acquired) -> Result<(), Violation> {
+        self.now = at;
+        let mut signs = acquired.lent.iter().filter_map(|it| {
+            let sign = Sign::Visible(acquired.part?, it.offset);
+            Some((TxnId::of(it.value?), sign))
+        });
+        let verdict = signs.try_for_each(|(id, sign)| self.sign(id, sign));
         verdict.map_err(|(rule, what)| Violation::new(rule, at, what))
     }
 

@@ -132,6 +132,14 @@ impl Client {
         board.lines[2 * usize::from(broker.0)].close(&mut board.out);
     }
 
+    /// Closes all connections, as a process that ends.
+    pub(crate) fn hang_up_all(&self) {
+        let board = &mut *self.board.borrow_mut();
+        for line in &mut board.lines {
+            line.close(&mut board.out);
+        }
+    }
+
     /// Forgets all leaders and coordinators, as a client that starts anew.
     pub(crate) fn forget_routes(&mut self) {
         self.routes.clear();
@@ -212,6 +220,24 @@ impl Client {
         if let Some(broker) = self.locate(target).await {
             self.put(broker, api, request, false).await;
         }
+    }
+
+    /// Sends a request on a broker's first or second connection. Its reply may take `wait_ns` longer than others.
+    pub(crate) async fn send_on<Q: Encodable>(
+        &mut self,
+        (broker, is_second): (BrokerId, bool),
+        wait_ns: u64,
+        api: Api,
+        request: &Q,
+    ) -> Option<u64> {
+        let line = 2 * usize::from(broker.0) + usize::from(is_second);
+        self.open(line).await?;
+        self.tickets += 1;
+        let board = &mut *self.board.borrow_mut();
+        board.operations += 1;
+        let (patience, ticket) = ((board.now, self.timeout + wait_ns), Some(self.tickets));
+        board.lines[line].send_patiently(patience, api, request, ticket, &mut board.out);
+        ticket
     }
 
     /// Waits for the reply to a request that was sent.
@@ -340,7 +366,8 @@ impl Client {
         self.wait(None, opened).await.then_some(())
     }
 
-    async fn reply<R: Decodable>(&mut self, ticket: u64) -> Option<R> {
+    /// Waits for the reply with this ticket. `None` if it is lost.
+    pub(crate) async fn reply<R: Decodable>(&mut self, ticket: u64) -> Option<R> {
         let reply = self.wait(None, |it| it.replies.remove(&ticket)).await?;
         self.asked = reply.sent_at;
         reply.decode().map_err(|what| self.complain(what)).ok()
