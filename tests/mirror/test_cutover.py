@@ -22,6 +22,7 @@ from clusters import Cluster
 from confluent_kafka import Consumer
 from cutovers import SMALL, Forgetful, Sender, Side, assert_moved, becomes, harm
 from nodes import PATIENCE_S, Node, make_nodes
+from sharing import Member, Queue
 
 from clients.deadline import Deadline, wait_until
 from clients.harness import Broker, ChronikBroker, KafkaBroker, server_binary
@@ -340,6 +341,18 @@ def test_a_promotion_that_can_not_work_changes_nothing(here: Side, source: Side,
     here.run("mirror", "promote", topic, "--all", "--fenced")
     reader.close()
     assert here.read(topic) == source.read(topic) and here.takes(topic)
+
+
+@only_chronik
+def test_a_member_of_a_share_group_stands_against_a_promotion(here: Side, source: Side, topic: str) -> None:
+    mirrored(here, source, topic)
+    member = Member(Queue(source.bootstrap, topic, group=f"{topic}-workers"))
+
+    refusal = here.run("mirror", "promote", topic, "--all", status=1)
+
+    assert f"would get no more records: {topic}-workers" in refusal
+    member.leave()
+    here.run("mirror", "promote", topic, "--all")
 
 
 def test_an_open_transaction_holds_a_promotion_until_it_ends(here: Side, source: Side, topic: str) -> None:

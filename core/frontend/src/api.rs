@@ -18,12 +18,14 @@ use chronik_model::rights::ResourceType::{
 use chronik_model::rights::Right;
 use chronik_model::{ErrorCode, NodeId, Now, TopicPartition};
 use chronik_protocol::messages::{self as wire, DecodeError, EncodeError};
+use chronik_protocol::streams::DescribeResponse as StreamsGroups;
 use chronik_protocol::{ApiKey, ApiVersionRange, WireError};
+use chronik_share::state::StateRequest;
 use chronik_status::Wish;
 
 pub(crate) use cluster_rights::serve;
 use forward::{
-    Answerer, all_coordinators, any_node, fetch_leaders, group_coordinator, named_node,
+    Answerer, all_coordinators, any_node, fetch_leaders, group_coordinator, named_node, node_first,
     offset_coordinators, owners, produce_leaders, registry_leader, txn_coordinator,
 };
 
@@ -35,8 +37,10 @@ mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod api_versions;
+mod clients;
 mod cluster_rights;
 mod config_resources;
 mod consumer_group_describe;
@@ -50,6 +54,7 @@ mod create_topics;
 mod delete_acls;
 mod delete_groups;
 mod delete_records;
+mod delete_share_group_offsets;
 mod delete_topics;
 mod describe_acls;
 mod describe_client_quotas;
@@ -60,6 +65,7 @@ mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
+mod describe_share_group_offsets;
 mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
@@ -68,6 +74,7 @@ mod end_txn;
 mod expire_delegation_token;
 mod find_coordinator;
 pub(crate) mod forward;
+mod get_telemetry_subscriptions;
 pub(crate) mod groups;
 mod handover;
 mod heartbeat;
@@ -87,6 +94,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod partitions;
+mod push_telemetry;
 mod registry;
 mod remote;
 mod renew_delegation_token;
@@ -94,6 +102,13 @@ mod restore;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod search;
+mod shares;
+mod share_group_describe;
+mod share_group_heartbeat;
+mod share_group_state;
+mod share_groups;
+mod streams_group_describe;
+mod streams_group_heartbeat;
 pub(crate) mod support;
 mod sync_group;
 pub(crate) mod tokens;
@@ -150,9 +165,25 @@ pub(crate) type AfterController =
 pub(crate) type AfterPartitions =
     Box<dyn FnOnce(&Context<'_>, Vec<PartitionAnswer>) -> Result<Bytes, HandlerError> + Send>;
 
+/// Decides how a request goes on once its group has answered.
+pub(crate) type AfterGroup =
+    Box<dyn FnOnce(&Context<'_>, PartitionAnswer) -> Result<Next, HandlerError> + Send>;
+
+/// What follows the answer of a group.
+pub(crate) enum Next {
+    /// The whole reply frame, length prefix included.
+    Reply(Bytes),
+    /// Ask the controller.
+    Controller(Box<ControllerRequest>, AfterController),
+}
+
 /// Makes the reply of a producer id.
 pub(crate) type AfterProducerId =
     Box<dyn FnOnce(Result<i64, ErrorCode>) -> Result<Bytes, HandlerError> + Send>;
+
+/// Makes the reply with the client metrics of the connection and of the node.
+pub(crate) type AtDesk =
+    Box<dyn FnOnce(crate::telemetry::Desk<'_>) -> Result<Bytes, HandlerError> + Send>;
 
 /// What a handler wants done with its request.
 pub(crate) enum Outcome {
@@ -175,10 +206,16 @@ pub(crate) enum Outcome {
     Registry(Box<RegistryQuestion>, AfterPartitions),
     /// Ask the group coordinators of these partitions of `__consumer_offsets`.
     Groups(Vec<(TopicPartition, Box<GroupRequest>)>, AfterPartitions),
+    /// Ask the group coordinator of this partition, and then perhaps the controller. Later requests of this connection wait.
+    GroupThen(TopicPartition, Box<GroupRequest>, AfterGroup),
     /// Ask the transaction coordinators of these partitions of `__transaction_state`.
     Transactions(Vec<(TopicPartition, Box<TxnRequest>)>, AfterPartitions),
+    /// Ask the state coordinators of these partitions of `__share_group_state`.
+    ShareState(Vec<(TopicPartition, Box<StateRequest>)>, AfterPartitions),
     /// Take an id from this node's block of producer ids; the function makes the reply of the id.
     ProducerId(AfterProducerId),
+    /// Answer at once, with what the frontend has of client metrics.
+    Telemetry(AtDesk),
     /// Draw random bytes, and go on.
     Random(Box<dyn FnOnce([u8; 16]) -> Self + Send>),
     /// Change levels of the log, and go on.
@@ -240,6 +277,8 @@ pub(crate) enum Way {
     Produce,
     /// [`crate::fetch`].
     Fetch,
+    /// [`crate::fetch::share`]. It forwards a request itself, once it knows the partitions of its session.
+    Share,
 }
 
 const fn row(
@@ -278,7 +317,8 @@ const fn woven(
 pub(crate) const TABLE: &[Row] = &[
     woven(ApiKey::Produce, 0, 13, produce_leaders, Way::Produce, &[Write.on(Topic), Write.on(TransactionalId)]),
     woven(ApiKey::Fetch, 4, 18, fetch_leaders, Way::Fetch, &[Read.on(Topic), ClusterAction.on(Cluster)]),
-    row(ApiKey::ListOffsets, 1, 11, owners::<wire::ListOffsetsResponse>, list_offsets::handle, &[Describe.on(Topic)]),
+    row(ApiKey::ListOffsets, 1, 11, owners::<wire::ListOffsetsResponse>, list_offsets::handle,
+        &[Describe.on(Topic), ClusterAction.on(Cluster)]),
     row(ApiKey::Metadata, 0, 13, any_node, metadata::handle,
         &[Describe.on(Topic), Describe.on(Cluster), Create.on(Cluster), Create.on(Topic)]),
     row(ApiKey::OffsetCommit, 2, 10, group_coordinator, offset_commit::handle, &[Read.on(Group), Read.on(Topic)]),
@@ -355,8 +395,31 @@ pub(crate) const TABLE: &[Row] = &[
         &[Read.on(Group), Describe.on(Topic)]),
     row(ApiKey::ConsumerGroupDescribe, 0, 1, owners::<wire::ConsumerGroupDescribeResponse>, consumer_group_describe::handle,
         &[Describe.on(Group), Describe.on(Topic)]),
+    row(ApiKey::GetTelemetrySubscriptions, 0, 0, any_node, get_telemetry_subscriptions::handle, &[]),
+    row(ApiKey::PushTelemetry, 0, 0, any_node, push_telemetry::handle, &[]),
     row(ApiKey::ListConfigResources, 0, 1, any_node, list_config_resources::handle, &[DescribeConfigs.on(Cluster)]),
     row(ApiKey::DescribeTopicPartitions, 0, 0, any_node, describe_topic_partitions::handle, &[Describe.on(Topic)]),
+    row(ApiKey::ShareGroupHeartbeat, 1, 1, group_coordinator, share_group_heartbeat::handle,
+        &[Read.on(Group), Describe.on(Topic)]),
+    row(ApiKey::ShareGroupDescribe, 1, 1, owners::<wire::ShareGroupDescribeResponse>, share_group_describe::handle,
+        &[Describe.on(Group), Describe.on(Topic)]),
+    woven(ApiKey::ShareFetch, 1, 2, any_node, Way::Share, &[Read.on(Group), Read.on(Topic)]),
+    woven(ApiKey::ShareAcknowledge, 1, 2, any_node, Way::Share, &[Read.on(Group), Read.on(Topic)]),
+    row(ApiKey::InitializeShareGroupState, 0, 0, any_node, share_group_state::handle, &[ClusterAction.on(Cluster)]),
+    row(ApiKey::ReadShareGroupState, 0, 0, any_node, share_group_state::handle, &[ClusterAction.on(Cluster)]),
+    row(ApiKey::WriteShareGroupState, 0, 1, any_node, share_group_state::handle, &[ClusterAction.on(Cluster)]),
+    row(ApiKey::DeleteShareGroupState, 0, 0, any_node, share_group_state::handle, &[ClusterAction.on(Cluster)]),
+    row(ApiKey::ReadShareGroupStateSummary, 0, 1, any_node, share_group_state::handle, &[ClusterAction.on(Cluster)]),
+    row(ApiKey::StreamsGroupHeartbeat, 0, 0, group_coordinator, streams_group_heartbeat::handle,
+        &[Read.on(Group), Describe.on(Topic), Create.on(Cluster), Create.on(Topic)]),
+    row(ApiKey::StreamsGroupDescribe, 0, 0, owners::<StreamsGroups>, streams_group_describe::handle,
+        &[Describe.on(Group), Describe.on(Topic)]),
+    row(ApiKey::DescribeShareGroupOffsets, 0, 1, owners::<chronik_protocol::share::DescribeShareGroupOffsetsResponse>,
+        describe_share_group_offsets::handle, &[Describe.on(Group), Describe.on(Topic)]),
+    row(ApiKey::AlterShareGroupOffsets, 0, 0, group_coordinator, alter_share_group_offsets::handle,
+        &[Read.on(Group), Read.on(Topic)]),
+    row(ApiKey::DeleteShareGroupOffsets, 0, 0, group_coordinator, delete_share_group_offsets::handle,
+        &[Delete.on(Group), Read.on(Topic)]),
     row(ApiKey::Search, 0, 0, any_node, search::handle, &[Read.on(Topic)]),
     row(ApiKey::Restore, 0, 0, any_node, restore::handle,
         &[Describe.on(Topic), Alter.on(Cluster), Create.on(Cluster), Create.on(Topic)]),
@@ -366,6 +429,8 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::Registry, 0, 0, registry_leader, registry::handle,
         &[Describe.on(Topic), Write.on(Topic), Delete.on(Topic), AlterConfigs.on(Topic), Alter.on(Cluster), ClusterAction.on(Cluster)]),
     row(ApiKey::Remote, 0, 0, any_node, remote::handle, &[Describe.on(Cluster), Alter.on(Cluster)]),
+    row(ApiKey::Shares, 0, 0, node_first, shares::handle, &[Describe.on(Group), Describe.on(Topic)]),
+    row(ApiKey::Clients, 0, 0, node_first, clients::handle, &[Describe.on(Cluster)]),
 ];
 
 /// The row of an API.

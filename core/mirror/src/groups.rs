@@ -37,7 +37,8 @@ struct Scope {
 /// The ends of partitions at the source.
 type Ends = BTreeMap<(TopicName, PartitionIndex), Offset>;
 
-/// The groups that have members in that cluster, and offsets of these topics. They would starve there after a promotion.
+/// The groups that have members in that cluster, and offsets of these topics or a share in them. They would starve there
+/// after a promotion.
 ///
 /// # Errors
 /// One line that says what the cluster did not answer.
@@ -46,7 +47,8 @@ pub async fn readers(cluster: &Cluster, topics: &[TopicName]) -> Result<Vec<Stri
     listed.retain(|_, group| group.has_members);
     let topics = topics.iter().map(TopicName::as_str).collect();
     let asked = listed.keys().cloned().collect();
-    let mut readers = Vec::new();
+    let sharers = source::sharers(cluster, &listed, &topics).await;
+    let mut readers = sharers.map_err(|failure| failure.to_string())?;
     for (group, offsets) in source::offsets(cluster, &listed, asked, &topics, false).await {
         match offsets {
             Ok(offsets) => readers.extend((!offsets.is_empty()).then_some(group)),

@@ -15,6 +15,7 @@ mod groups;
 mod host;
 mod kinds;
 mod load;
+mod share_state;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -28,13 +29,16 @@ use chronik_controller::MetadataDelta;
 use chronik_coordinator::{Coordinator, GroupCoordinator, TransactionCoordinator, Waiter};
 use chronik_messages::{Asker, ClusterView, PartitionAnswer, Permissions};
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicId, TopicPartition};
+use chronik_share::state::StateCoordinator;
 use chronik_storage::LogSlot;
 
 use super::replicas::Replicas;
+use super::state_calls::StateCalls;
 use super::transactions::Deliveries;
 use super::wall_clock::WallClock;
 use super::{Shard, ShardConfig, ShardOutputs};
-pub use groups::{Ahead, GroupCursor};
+pub(crate) use groups::Look;
+pub use groups::{Ahead, GroupCursor, ShareCursor, ShareStatus};
 use load::Reading;
 use written::Written;
 
@@ -43,6 +47,7 @@ use written::Written;
 pub(crate) struct Coordinators {
     groups: Host<GroupCoordinator>,
     transactions: Host<TransactionCoordinator>,
+    share_state: Host<StateCoordinator>,
 }
 
 /// The coordinators, with what they borrow from the shard for one call.
@@ -57,6 +62,7 @@ struct Context<'a> {
     replicas: &'a mut Replicas,
     clock: &'a mut WallClock,
     deliveries: &'a mut Deliveries,
+    state_calls: &'a mut StateCalls,
     out: &'a mut ShardOutputs,
 }
 
@@ -82,6 +88,7 @@ impl Shard {
                 replicas: &mut self.replicas,
                 clock: &mut self.maintenance.clock,
                 deliveries: &mut self.txn.deliveries,
+                state_calls: &mut self.state_calls,
                 out,
             },
         }

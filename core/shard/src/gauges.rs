@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_model::{Mono, NodeId, TopicName};
 use chronik_replication::Backlog;
+use chronik_share::partition::Counters;
 
 use super::parked::Parked;
 use super::{Shard, Traffic};
@@ -21,6 +22,8 @@ pub struct ShardGauges {
     pub followers: BTreeMap<NodeId, Backlog>,
     /// Committed records that this node lacks of the followed partition that is furthest behind.
     pub max_fetch_lag: u64,
+    /// What has happened to the records of share groups since the start.
+    pub shares: Counters,
 }
 
 impl Shard {
@@ -48,6 +51,7 @@ impl Shard {
                 *sum = sum.plus(traffic);
             }
         }
+        gauges.shares += self.share_counters();
         let lags = self.following.lags(&self.replicas);
         gauges.max_fetch_lag = lags.fold(gauges.max_fetch_lag, u64::max);
     }

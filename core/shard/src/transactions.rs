@@ -55,6 +55,8 @@ impl Shard {
     pub(super) fn has_calls(&self) -> bool {
         self.txn.waits.tries.are_due()
             || self.txn.deliveries.tries.are_due()
+            || self.state_calls.tries.are_due()
+            || self.coordinators.wants_ends()
             || self.calls.are_under_way()
     }
 
@@ -64,6 +66,8 @@ impl Shard {
     pub(super) fn run_own_errands(&mut self, now: Now, out: &mut ShardOutputs) -> bool {
         let mut has_acted = self.send_questions(now, out);
         has_acted |= self.send_due_markers(now, out);
+        has_acted |= self.send_state_calls(now, out);
+        has_acted |= self.ask_for_ends(now, out);
         let id = self.config.id;
         let is_own =
             |it: &Message| matches!(it, Message::Shard(to, ShardInput::Errands(_)) if *to == id);
@@ -83,7 +87,12 @@ impl Shard {
     pub(super) fn run_errands(&mut self, now: Now, errands: Vec<Errand>, out: &mut ShardOutputs) {
         for errand in errands {
             match errand {
-                Errand::Marker(asker, ..) | Errand::Question(asker, ..) if self.txn.is_stopping => {
+                Errand::Marker(asker, ..)
+                | Errand::Question(asker, ..)
+                | Errand::DeadLetters(asker, ..)
+                | Errand::ShareState(asker, ..)
+                    if self.txn.is_stopping =>
+                {
                     out.answer(asker, PartitionAnswer::Failed(STOPPING));
                 }
                 Errand::Marker(asker, partition, sent) => {
@@ -96,6 +105,22 @@ impl Shard {
                         request,
                     };
                     self.request(now, request, out);
+                }
+                Errand::ShareState(asker, partition, request) => {
+                    let request = ShardRequest::ShareState(asker, partition, request);
+                    self.request(now, request, out);
+                }
+                Errand::End(asker, partition) => {
+                    let latest = chronik_messages::PartitionOp::ListOffset {
+                        timestamp: crate::operations::LATEST,
+                        is_committed: false,
+                        current_leader_epoch: chronik_model::LeaderEpoch::NONE,
+                        timeout_ms: 0,
+                    };
+                    self.operate(now, asker, partition, latest, out);
+                }
+                Errand::DeadLetters(asker, partition, batch) => {
+                    self.append_letters(now, asker, (partition, batch), out);
                 }
                 Errand::Answer(number, answer) => {
                     self.answered(now, number, CallAnswer::Errand(answer), out);
@@ -138,6 +163,11 @@ impl Shard {
                 let results = delivery::results(answer, parcels.len());
                 self.markers_answered(now, parcels.into_iter().zip(results), out);
             }
+            Flight::ShareState(api, tries) => {
+                self.state_calls_landed(now, (api, tries), answer, out);
+            }
+            Flight::Ends(looks) => self.ends_answered(now, &looks, answer),
+            Flight::DeadLetters(posted) => self.letters_answered(now, &posted, answer, out),
             Flight::Questions(asked) => {
                 let results = questions::results(answer, asked.len());
                 self.questions_answered(now, asked.into_iter().zip(results), out);

@@ -1,4 +1,6 @@
-//! Consumer groups: who is in them, and how far behind they are.
+//! Groups: who is in them, and how far behind they are.
+//!
+//! The lag of a share group in a partition comes from the node that keeps that state, which need not coordinate the group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,9 +12,9 @@ use super::text::{Label, Number, Series};
 pub struct GroupSample {
     /// Its id: any text that a client made up.
     pub group: Arc<str>,
-    /// As the tools write it.
-    pub state: &'static str,
-    /// "classic" or "consumer".
+    /// As the tools write it. `None` if another node coordinates the group: then only `offsets` count.
+    pub state: Option<&'static str>,
+    /// "classic", "consumer", "share" or "streams".
     pub group_type: &'static str,
     /// Number of members.
     pub members: u64,
@@ -27,7 +29,7 @@ pub struct GroupOffset {
     pub topic: Arc<str>,
     /// Partition.
     pub partition: i32,
-    /// Next offset to consume.
+    /// Next offset to consume; the start offset of a share group.
     pub offset: i64,
     /// `None` if this node has no replica of the partition.
     pub lag: Option<GroupLag>,
@@ -36,7 +38,7 @@ pub struct GroupOffset {
 /// What is ahead of a committed offset.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct GroupLag {
-    /// Records from there to the high watermark.
+    /// Records from there to the high watermark, without those that a share group has finished.
     pub records: u64,
     /// At least so long ago the first of them was made; 0 where none is left.
     pub ms: u64,
@@ -47,7 +49,7 @@ pub struct GroupLag {
 /// Where groups are counted. Asked by the HTTP thread, once per scrape; it may take locks that the
 /// event loops hold only briefly, and must not make them wait.
 pub trait GroupStats: Send + Sync + 'static {
-    /// All groups that this node coordinates, in no order.
+    /// All groups that this node coordinates or keeps a state of, in no order.
     fn groups(&self) -> Vec<GroupSample>;
 }
 
@@ -78,13 +80,15 @@ impl Groups {
 
     pub(super) fn states(&self, out: &mut Series<'_>) {
         for Summed { sample, .. } in &self.0 {
-            let labels = [&*sample.group, sample.group_type, sample.state];
-            out.put(&labels.map(Label::from), 1u64);
+            if let Some(state) = sample.state {
+                let labels = [&*sample.group, sample.group_type, state];
+                out.put(&labels.map(Label::from), 1u64);
+            }
         }
     }
 
     pub(super) fn members(&self, out: &mut Series<'_>) {
-        for Summed { sample, .. } in &self.0 {
+        for Summed { sample, .. } in self.0.iter().filter(|it| it.sample.state.is_some()) {
             out.put(&[(&*sample.group).into()], sample.members);
         }
     }

@@ -1,6 +1,7 @@
 //! Every metric, by the question that it answers. To add one, count it where it happens, and add its row here:
 //! `docs/reference/metrics.md` is made of this table.
 
+mod clients;
 mod logins;
 mod mirrors;
 mod process;
@@ -9,8 +10,11 @@ mod registry;
 mod remote;
 mod replication;
 mod schemas;
+mod shares;
 mod tls;
 mod transactions;
+
+pub(super) use clients::write_pushed;
 
 use super::Replicas;
 use super::family::{
@@ -45,6 +49,10 @@ pub(super) const TABLE: &[Section] = &[
         families: GROUPS,
     },
     Section {
+        question: "What do share groups do with their records?",
+        families: shares::SHARES,
+    },
+    Section {
         question: "Do transactions end?",
         families: transactions::TRANSACTIONS,
     },
@@ -71,6 +79,10 @@ pub(super) const TABLE: &[Section] = &[
     Section {
         question: "Who is connected?",
         families: CONNECTIONS,
+    },
+    Section {
+        question: "Do clients push their metrics?",
+        families: clients::TELEMETRY,
     },
     Section {
         question: "Do logins succeed?",

@@ -48,7 +48,7 @@ impl GroupStats for TwoGroups {
         };
         let readers = GroupSample {
             group: "readers".into(),
-            state: "Stable",
+            state: Some("Stable"),
             group_type: "consumer",
             members: 3,
             offsets: vec![
@@ -59,7 +59,7 @@ impl GroupStats for TwoGroups {
         };
         let odd = GroupSample {
             group: "a \"b\" \\ \n".into(),
-            state: "Empty",
+            state: Some("Empty"),
             group_type: "classic",
             members: 0,
             offsets: Vec::new(),

@@ -1,9 +1,9 @@
 //! Changes of the state of share groups.
 
-use chronik_coordinator::GroupResponse;
+use chronik_coordinator::{GroupResponse, ShareGroupRequest};
 use chronik_model::ErrorCode;
 
-use crate::share_client::{Shares, alter, delete_group, delete_offsets, partition};
+use crate::share_client::{Shares, alter, delete_group, delete_offsets, partition, share};
 
 const OK: ErrorCode = ErrorCode::None;
 const UNKNOWN: ErrorCode = ErrorCode::UnknownTopicOrPartition;
@@ -48,6 +48,27 @@ fn a_reset_that_times_out_still_happens() {
     shares.world.restart();
     shares.join("m", &["a"]);
     assert_eq!(shares.starts(), [9]);
+}
+
+#[test]
+fn nobody_waits_while_the_coordinator_can_not_write() {
+    let mut shares = Shares::new(&[("a", 1)]);
+    shares.change(&alter("a", &[(0, 9)])).unwrap();
+    (shares.world).send(share(ShareGroupRequest::DescribeOffsets(None)));
+    let look = shares.world.coordinator.take_state_orders().remove(0);
+    shares.carry_out(&look);
+    shares.world.send(delete_group());
+    let replies = shares.world.coordinator.stop_waiting_for_state();
+    let expected = matches!(
+        &replies[..],
+        [
+            (_, GroupResponse::Share(_)),
+            (_, GroupResponse::Unavailable(_))
+        ]
+    );
+    assert!(expected, "{replies:?}");
+    shares.deliver();
+    assert!(shares.world.late.is_empty() && shares.states.is_empty());
 }
 
 #[test]

@@ -6,15 +6,18 @@
 //! - With `read_committed` the log ends at its last stable offset. A search by time finds nothing at or behind it.
 //! - A special timestamp that the version does not have is UNSUPPORTED_VERSION; a partition that is
 //!   named twice is INVALID_REQUEST in all places.
+//! - A node that asks for the lag of a share group needs ClusterAction, and no right on the topic.
 
 use chronik_messages::{PartitionAnswer, PartitionOp};
-use chronik_model::rights::Operation::Describe;
+use chronik_model::rights::Operation::{ClusterAction, Describe};
 use chronik_model::{ErrorCode, LeaderEpoch, Offset};
+use chronik_protocol::calls::SHARE_CLIENT_ID;
 use chronik_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use chronik_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use chronik_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use chronik_security::authorizer::Resource;
 
 use super::partitions::{Answered, ByTopic, ask};
 use super::support::{ReplyTo, decode};
@@ -48,7 +51,9 @@ pub(super) fn handle(
             Err(ErrorCode::InvalidRequest)
         }
     };
-    let wanted = (Some(Describe), wanted.collect());
+    let is_node =
+        request.client_id == Some(SHARE_CLIENT_ID) && context.has(ClusterAction, Resource::CLUSTER);
+    let wanted = ((!is_node).then_some(Describe), wanted.collect());
     ask(context, wanted, op, pick, move |answers| {
         let topics = answers
             .into_iter()

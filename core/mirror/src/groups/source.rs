@@ -9,7 +9,7 @@ use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, Lis
 use chronik_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use chronik_protocol::messages::{
     BrokerId, DescribeGroupsRequest, GroupId, ListGroupsRequest, ListOffsetsRequest,
-    OffsetFetchRequest, StrBytes,
+    OffsetFetchRequest, ShareGroupDescribeRequest, StrBytes,
 };
 use chronik_protocol::own::handover::CopiedOffset;
 
@@ -23,6 +23,7 @@ pub(super) type Listed = BTreeMap<String, ListedGroup>;
 pub(super) struct ListedGroup {
     coordinator: NodeId,
     pub(super) has_members: bool,
+    is_share: bool,
 }
 
 /// By group id, its offsets in order.
@@ -108,6 +109,37 @@ pub(super) async fn offsets(
     join_all(calls).await.into_iter().flatten().collect()
 }
 
+/// The share groups that have a member which subscribes to one of these topics. Those that may not be described are left out.
+pub(super) async fn sharers(
+    source: &Cluster,
+    listed: &Listed,
+    topics: &BTreeSet<&str>,
+) -> Result<Vec<String>, Failure> {
+    use ErrorCode::{GroupAuthorizationFailed, GroupIdNotFound, TopicAuthorizationFailed};
+    let hidden = [
+        GroupAuthorizationFailed,
+        TopicAuthorizationFailed,
+        GroupIdNotFound,
+    ];
+    let mut found = Vec::new();
+    for (name, group) in listed.iter().filter(|(_, it)| it.is_share) {
+        let ids = vec![GroupId(StrBytes::from_string(name.clone()))];
+        let request = ShareGroupDescribeRequest::default().with_group_ids(ids);
+        let target = Target::Broker(group.coordinator);
+        for described in source.call(&target, &request).await?.groups {
+            if !hidden.map(ErrorCode::code).contains(&described.error_code) {
+                Failure::check(
+                    described.error_code,
+                    format_args!("describe group {name:?}"),
+                )?;
+            }
+            let mut names = (described.members.iter()).flat_map(|it| &it.subscribed_topic_names);
+            found.extend((names.any(|it| topics.contains(it.as_str()))).then(|| name.clone()));
+        }
+    }
+    Ok(found)
+}
+
 /// The high watermarks of the chosen partitions.
 ///
 /// It fails if any topic of the scope is gone. The source has then dropped its offsets, and we must not follow it in that.
@@ -189,6 +221,10 @@ async fn groups_of(source: &Cluster, coordinator: NodeId) -> Result<Listed, Fail
     let answer = source.call(&target, &ListGroupsRequest::default()).await?;
     Failure::check(answer.error_code, "list the groups of the source")?;
     let groups = answer.groups.into_iter().filter(|it| fits(&it.group_id));
+    let groups: Vec<_> = groups.collect();
+    let shares = groups.iter().filter(|it| &*it.protocol_type == "share");
+    let shares: BTreeSet<GroupId> = shares.map(|it| it.group_id.clone()).collect();
+    let groups = groups.into_iter();
     let mut states: BTreeMap<_, _> = groups.map(|it| (it.group_id, it.group_state)).collect();
     // A list has the states from Kafka 2.6 on.
     let stateless = states.iter().filter(|(_, state)| state.is_empty());
@@ -207,6 +243,7 @@ async fn groups_of(source: &Cluster, coordinator: NodeId) -> Result<Listed, Fail
         let group = ListedGroup {
             coordinator,
             has_members,
+            is_share: shares.contains(&id),
         };
         (id.to_string(), group)
     });

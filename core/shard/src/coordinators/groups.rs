@@ -1,5 +1,6 @@
 //! Group coordinators: those of the partitions of `__consumer_offsets`.
 
+mod shares;
 mod status;
 mod transactions;
 mod upload;
@@ -10,14 +11,16 @@ use chronik_controller::MetadataDelta;
 use chronik_coordinator::{Coordinator, GroupConfig, GroupCoordinator, GroupRequest};
 use chronik_messages::{ClusterView, OFFSETS_TOPIC};
 use chronik_model::Now;
-use chronik_model::config::ConsumerTimes;
+use chronik_model::config::{ConsumerTimes, StreamsSettings};
+use chronik_storage::LogSlot;
 
 use super::{Context, Coordinating, CoordinatorRequest, Host, Kind, State};
-pub use status::{Ahead, GroupCursor};
+pub(crate) use shares::Look;
+pub use status::{Ahead, GroupCursor, ShareCursor, ShareStatus};
 
 impl Kind for GroupCoordinator {
     const TOPIC: &'static str = OFFSETS_TOPIC;
-    type Shared = ();
+    type Shared = shares::Orders;
 
     fn start(view: &ClusterView, seed: u64) -> Self {
         Self::new(config(view), seed)
@@ -25,6 +28,23 @@ impl Kind for GroupCoordinator {
 
     fn timeout_ms(view: &ClusterView) -> i64 {
         view.broker.groups.offsets_commit_timeout_ms
+    }
+
+    fn stepped(host: &mut Host<Self>, slot: LogSlot, cx: &mut Context<'_>) {
+        host.hold_orders(slot, cx);
+    }
+
+    /// A description of offsets ends with a tick, and has to end also while the disk is full.
+    fn put_off(host: &mut Host<Self>, slot: LogSlot, cx: &mut Context<'_>) {
+        for (waiter, response) in host.get_mut(slot).machine.stop_waiting_for_state() {
+            let asked = host.waiters.remove(&waiter);
+            let asked = asked.expect("a request is answered once");
+            cx.out.answer(asked.asker, response.into());
+        }
+    }
+
+    fn dropped(host: &mut Host<Self>, slot: LogSlot, cx: &mut Context<'_>) {
+        host.shared.cancel(slot, cx.state_calls);
     }
 
     /// Tells the coordinators of new settings, of mirrors that may have ended, and of topics that are gone.
@@ -77,6 +97,11 @@ fn config(view: &ClusterView) -> GroupConfig {
         let times = ConsumerTimes::resolve(configs, &layers);
         (group_id.clone(), times)
     });
+    let with_own = view.image.groups_with_configs();
+    let own_share_times = with_own.map(|(id, _)| (id.clone(), view.share_config(id).times));
+    let shares = &view.broker.shares;
+    let with_own = view.image.groups_with_configs();
+    let own_streams = with_own.map(|(id, it)| (id.clone(), StreamsSettings::resolve(it, &layers)));
     GroupConfig {
         min_session_timeout_ms: groups.min_session_timeout_ms,
         max_session_timeout_ms: groups.max_session_timeout_ms,
@@ -92,6 +117,13 @@ fn config(view: &ClusterView) -> GroupConfig {
         allow_upgrade: groups.consumer_migration.allows_upgrade(),
         allow_downgrade: groups.consumer_migration.allows_downgrade(),
         regex_refresh_interval_ms: groups.consumer_regex_refresh_interval_ms,
+        share_times: shares.defaults.times,
+        own_share_times: Arc::new(own_share_times.collect()),
+        share_max_size: shares.max_size,
+        share_wait_ms: shares.write_timeout_ms,
+        streams: groups.streams,
+        own_streams: Arc::new(own_streams.collect()),
+        streams_max_size: groups.streams_max_size,
         max_batch_bytes: GroupCoordinator::max_batch_bytes(view),
     }
 }

@@ -41,6 +41,22 @@ enum Wait {
 }
 
 impl GroupCoordinator {
+    /// The replies to all requests that wait for state coordinators, for a host that can not tick. None tells of a record.
+    pub fn stop_waiting_for_state(&mut self) -> Vec<(Waiter, GroupResponse)> {
+        let all = std::mem::take(&mut self.groups.orders.waiting).into_values();
+        let replies = all.flatten().map(|waiting| match waiting.wait {
+            Wait::Positions { missing, found } if missing.is_empty() => {
+                let found = ShareGroupResponse::Offsets(found);
+                (waiting.waiter, GroupResponse::Share(found))
+            }
+            Wait::Positions { .. } | Wait::Change(..) | Wait::Removal => {
+                let error = ErrorCode::CoordinatorNotAvailable;
+                (waiting.waiter, GroupResponse::Unavailable(error))
+            }
+        });
+        replies.collect()
+    }
+
     /// The [`StateAction::Look`] with that number has found a position. It also answers those with lower numbers.
     pub fn state_seen(
         &mut self,

@@ -25,6 +25,9 @@ use crate::group::{Groups, Step, Timers};
 /// Confirmations wait so long for the others of their group, in ms. Each record of a ledger has all partitions.
 const GATHER_MS: i64 = 100;
 
+/// A fenced reset doubles the state epoch only below this, so that epochs are left for all other groups.
+const MAX_DOUBLED_EPOCH: i32 = 1 << 29;
+
 /// A partition and its new state; `None` deletes the state.
 pub(super) type Wish = (TopicPartition, Option<ShareStart>);
 
@@ -171,7 +174,7 @@ impl ShareGroup {
         if ledger != self.ledger {
             self.reassign_with(step, ShareChange::Ledger(Some(ledger)));
         }
-        if !again.is_empty() && orders.state_epoch < i32::MAX {
+        if !again.is_empty() && orders.state_epoch < MAX_DOUBLED_EPOCH {
             orders.state_epoch = orders.state_epoch.saturating_mul(2);
             // The intentions stay if that is refused, and the next coordinator orders them.
             let _refused = self.intend(step, orders, again);

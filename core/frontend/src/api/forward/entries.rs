@@ -3,7 +3,10 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use chronik_messages::{ClusterView, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use chronik_model::NodeId;
+use chronik_model::codec::flexible::{Budget, Flexible};
+use chronik_model::streams::DescribedGroup;
 use chronik_protocol::messages as wire;
+use chronik_protocol::streams;
 use chronik_protocol::{Reader, TopicRef, WireError, Writer};
 
 use super::{coordinator, coordinator_in, leaders};
@@ -87,8 +90,49 @@ of_partitions! {
 of_groups! {
     DescribeGroupsResponse describe_groups_response::DescribedGroup groups;
     ConsumerGroupDescribeResponse consumer_group_describe_response::DescribedGroup groups;
+    ShareGroupDescribeResponse share_group_describe_response::DescribedGroup groups;
     DeleteGroupsResponse delete_groups_response::DeletableGroupResult results;
     OffsetFetchResponse offset_fetch_response::OffsetFetchResponseGroup groups;
+}
+
+impl Entries for streams::DescribeResponse {
+    type Entry = DescribedGroup;
+
+    fn read(_: ReplyTo, frame: &Bytes) -> Result<Self, HandlerError> {
+        let mut reader = Reader::new(frame, true);
+        let _correlation_id = reader.i32()?;
+        reader.skip_tags()?;
+        // A node has written it, so it may be larger than a request.
+        Ok(Flexible::read(&mut reader, &mut Budget(frame.len()))?)
+    }
+
+    fn write(&self, reply: ReplyTo) -> Result<Bytes, HandlerError> {
+        reply.frame(&streams::encode(self))
+    }
+
+    fn entries(&mut self) -> Vec<&mut Self::Entry> {
+        self.groups.iter_mut().collect()
+    }
+
+    fn owners(&self, view: &ClusterView) -> Vec<Option<NodeId>> {
+        let groups = self.groups.iter();
+        groups.map(|it| coordinator(view, &it.group_id)).collect()
+    }
+}
+
+impl Entries for chronik_protocol::share::DescribeShareGroupOffsetsResponse {
+    type Entry = chronik_protocol::share::DescribedGroup;
+
+    generated_codec!();
+
+    fn entries(&mut self) -> Vec<&mut Self::Entry> {
+        self.groups.iter_mut().collect()
+    }
+
+    fn owners(&self, view: &ClusterView) -> Vec<Option<NodeId>> {
+        let ids = self.groups.iter().map(|group| &group.group_id);
+        ids.map(|id| coordinator(view, id)).collect()
+    }
 }
 
 impl Entries for wire::DescribeTransactionsResponse {

@@ -2,6 +2,7 @@
 
 mod mirrors;
 mod samples;
+mod streams;
 
 use std::sync::Arc;
 
@@ -106,6 +107,18 @@ fn fetch_error(outputs: Vec<FrontendOutput>) -> i16 {
     };
     let reply: FetchResponse = read_reply(&reply.joined().unwrap(), ApiKey::Fetch, VERSION);
     reply.responses[0].partitions[0].error_code
+}
+
+#[test]
+fn a_node_needs_only_cluster_action_to_find_the_lag_of_a_share_group() {
+    let mut cluster = cluster();
+    allow(&mut cluster, "node", ClusterAction, CLUSTER_NAME);
+    let call = chronik_protocol::calls::ends_frame(1, [("t", 0)].into_iter()).slice(4..);
+    for (user, expected) in [("node", false), ("nobody", true)] {
+        let request = FrontendInput::Frame(CONNECTION, call.clone());
+        let outputs = step(&mut frontend(&cluster, user, BROKERS), 0, request);
+        assert_eq!(is_refused(&outputs), expected, "{user}");
+    }
 }
 
 /// The answers themselves are compared with Kafka's in `tests/differential/rights.py`.

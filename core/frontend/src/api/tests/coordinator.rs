@@ -44,6 +44,7 @@ pub(super) fn answer(request: GroupRequest) -> GroupResponse {
         GroupRequest::Mirror(_) | GroupRequest::ListMirrored { .. } => {
             GroupResponse::Mirrored(Vec::new())
         }
+        GroupRequest::Share { .. } => GroupResponse::Unavailable(ErrorCode::GroupIdNotFound),
         GroupRequest::Delete { group_id } => GroupResponse::Delete(exists(&group_id)),
         GroupRequest::CommitOffsets(commit) => committed(&commit),
         GroupRequest::CommitTransactional(commit) => committed(&commit.offsets),
@@ -52,6 +53,7 @@ pub(super) fn answer(request: GroupRequest) -> GroupResponse {
             let topics = fetch.topics.unwrap_or_else(everything).into_iter();
             GroupResponse::FetchOffsets(ErrorCode::None, topics.map(offsets_of).collect())
         }
+        GroupRequest::Streams(_) => GroupResponse::Unavailable(ErrorCode::NotCoordinator),
         GroupRequest::DeleteOffsets(delete) => deleted(&delete),
         GroupRequest::ConsumerHeartbeat(beat) => GroupResponse::ConsumerHeartbeat(lives(beat)),
         GroupRequest::DescribeConsumer { group_id } => {
@@ -73,8 +75,10 @@ fn group_of(request: &GroupRequest) -> Option<&str> {
         GroupRequest::ConsumerHeartbeat(beat) => &beat.group_id,
         GroupRequest::DescribeClassic { group_id }
         | GroupRequest::Delete { group_id }
+        | GroupRequest::Share { group_id, .. }
         | GroupRequest::DescribeConsumer { group_id } => group_id,
         GroupRequest::Mirror(copy) => &copy.group_id,
+        GroupRequest::Streams(_) => return None,
         GroupRequest::List(_) | GroupRequest::ListMirrored { .. } => return None,
     };
     Some(group_id)

@@ -65,8 +65,24 @@ DescribeTransactions: Describe TransactionalId
 ListTransactions: Describe TransactionalId
 ConsumerGroupHeartbeat: Read Group
 ConsumerGroupDescribe: Read Group
+GetTelemetrySubscriptions:
+PushTelemetry:
 ListConfigResources: DescribeConfigs Cluster
 DescribeTopicPartitions: Describe Topic
+ShareGroupHeartbeat: Read Group
+ShareGroupDescribe: Describe Group
+DescribeShareGroupOffsets: Describe Group, Describe Topic
+AlterShareGroupOffsets: Read Group, Read Topic
+DeleteShareGroupOffsets: Delete Group, Read Topic
+ShareFetch: Read Group, Read Topic
+ShareAcknowledge: Read Group, Read Topic
+InitializeShareGroupState: ClusterAction Cluster
+ReadShareGroupState: ClusterAction Cluster
+WriteShareGroupState: ClusterAction Cluster
+DeleteShareGroupState: ClusterAction Cluster
+ReadShareGroupStateSummary: ClusterAction Cluster
+StreamsGroupHeartbeat: Read Group
+StreamsGroupDescribe: Describe Group
 ";
 
 /// Where Kafka's brokers check something else than its documentation says: `-` for what they do not ask for, `+` for
@@ -74,6 +90,8 @@ DescribeTopicPartitions: Describe Topic
 const CHECKED: &[(ApiKey, &str)] = &[
     // Only InitProducerId asks whether somebody may write idempotently (KIP-679).
     (ApiKey::Produce, "-IdempotentWrite Cluster"),
+    // Not Kafka's: its brokers need Describe on each topic of a share group to find the lag.
+    (ApiKey::ListOffsets, "+ClusterAction Cluster"),
     // Old versions tell what the client may do to the cluster.
     (ApiKey::Metadata, "+Describe Cluster"),
     // Coordinators of share groups are for brokers.
@@ -89,6 +107,11 @@ const CHECKED: &[(ApiKey, &str)] = &[
     ),
     // Its newer versions are for brokers (KIP-890).
     (ApiKey::AddPartitionsToTxn, "+ClusterAction Cluster"),
+    // The topics of a topology are those of its member, and the internal ones are created for it.
+    (
+        ApiKey::StreamsGroupHeartbeat,
+        "+Describe Topic, +Create Cluster, +Create Topic",
+    ),
     // Groups have settings as well (KIP-848).
     (ApiKey::DescribeConfigs, "+DescribeConfigs Group"),
     (ApiKey::AlterConfigs, "+AlterConfigs Group"),
@@ -99,6 +122,9 @@ const CHECKED: &[(ApiKey, &str)] = &[
     ),
     // The topics of a transaction, of members and of their subscriptions are shown to those who may see them.
     (ApiKey::DescribeTransactions, "+Describe Topic"),
+    (ApiKey::StreamsGroupDescribe, "+Describe Topic"),
+    (ApiKey::ShareGroupHeartbeat, "+Describe Topic"),
+    (ApiKey::ShareGroupDescribe, "+Describe Topic"),
     (ApiKey::ConsumerGroupHeartbeat, "+Describe Topic"),
     (
         ApiKey::ConsumerGroupDescribe,

@@ -34,7 +34,25 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         // Read and written by hand.
         ApiKey::Produce | ApiKey::Fetch | ApiKey::Search | ApiKey::Restore | ApiKey::Turn => {}
         ApiKey::Mirror | ApiKey::Handover | ApiKey::Registry | ApiKey::Remote => {}
+        ApiKey::Shares | ApiKey::Clients => {}
+        // They need a frontend, which `telemetry` has.
+        ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => {}
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {}
+        // They have one version, and no generated structs.
+        ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe => {}
+        // `chronik_share::state` reads and writes them.
+        ApiKey::InitializeShareGroupState
+        | ApiKey::ReadShareGroupState
+        | ApiKey::WriteShareGroupState
+        | ApiKey::DeleteShareGroupState
+        | ApiKey::ReadShareGroupStateSummary => {}
         ApiKey::WriteTxnMarkers => super::markers::exercise(cluster, version),
+        // The differential suite compares all their versions with Kafka.
+        ApiKey::ShareGroupHeartbeat
+        | ApiKey::ShareGroupDescribe
+        | ApiKey::DescribeShareGroupOffsets
+        | ApiKey::AlterShareGroupOffsets
+        | ApiKey::DeleteShareGroupOffsets => {}
         // `groups` and `offsets` go through all their versions.
         ApiKey::OffsetCommit
         | ApiKey::OffsetFetch
@@ -216,6 +234,8 @@ fn api_versions(cluster: &mut Cluster, version: i16) {
         let expected = [
             ("metadata.version", 30),
             ("group.version", 1),
+            ("share.version", 1),
+            ("streams.version", 1),
             ("transaction.version", 2),
             ("chronik.version", 1),
         ];
@@ -231,7 +251,7 @@ fn api_versions(cluster: &mut Cluster, version: i16) {
             if version == 3 {
                 vec![7]
             } else {
-                vec![7, 0, 0, 0]
+                vec![7, 0, 0, 0, 0]
             }
         );
         assert_eq!(

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use chronik_coordinator::GroupStatus;
 use chronik_model::{Offset, TopicPartition};
+use chronik_share::state::ShareKey;
 use chronik_storage::LogSlot;
 
 use crate::Shard;
@@ -12,6 +13,23 @@ use crate::coordinators::State;
 /// How far somebody got through the groups of a shard; see [`Shard::group_status`].
 #[derive(Debug, Default)]
 pub struct GroupCursor(Option<(LogSlot, Option<Arc<str>>)>);
+
+/// How far somebody got through the share-partitions of a shard; see [`Shard::share_status`].
+#[derive(Debug, Default)]
+pub struct ShareCursor(Option<(LogSlot, ShareKey)>);
+
+/// How far a share group has come in a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareStatus {
+    /// The group.
+    pub group_id: Arc<str>,
+    /// The partition; it may be gone.
+    pub partition: TopicPartition,
+    /// The first unfinished offset; `None` until the group has fetched.
+    pub start_offset: Option<Offset>,
+    /// Finished offsets behind it.
+    pub finished: u64,
+}
 
 /// What is ahead of a consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +67,29 @@ impl Shard {
             }
         }
         found
+    }
+
+    /// The next `most` share-partitions of the state coordinators that answer. None are left when nothing comes.
+    pub fn share_status(&self, cursor: &mut ShareCursor, most: usize) -> Vec<ShareStatus> {
+        let from = cursor.0.clone();
+        let start = from.as_ref().map_or(LogSlot(0), |(slot, _)| *slot);
+        let hosted = self.coordinators.share_state.hosted.range(start..);
+        let ready = hosted.filter(|(_, hosted)| hosted.state == State::Ready);
+        let states = ready.flat_map(|(slot, hosted)| {
+            let after = from.as_ref().filter(|(at, _)| at == slot);
+            let states = hosted.machine.states(after.map(|(_, key)| key));
+            states.map(move |state| (*slot, state))
+        });
+        let found = states.take(most).map(|(slot, (key, state))| {
+            cursor.0 = Some((slot, key.clone()));
+            ShareStatus {
+                group_id: Arc::clone(&key.group),
+                partition: key.partition,
+                start_offset: state.start_offset,
+                finished: u64::try_from(state.finished).unwrap_or(0),
+            }
+        });
+        found.collect()
     }
 
     /// What is ahead of a consumer that goes on at `offset`; `None` for partitions that are not here.

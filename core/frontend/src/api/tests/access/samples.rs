@@ -5,12 +5,14 @@ use chronik_controller::{AlterAcls, ControllerRequest};
 use chronik_messages::FrontendInput;
 use chronik_model::codec::field::Field;
 use chronik_protocol::messages::*;
+use chronik_protocol::own::clients::ClientsRequest;
 use chronik_protocol::own::handover::{HandoverRequest, HandoverStep};
 use chronik_protocol::own::mirror::MirrorRequest;
 use chronik_protocol::own::registry::RegistryRequest;
 use chronik_protocol::own::restore::RestoreRequest;
+use chronik_protocol::own::shares::SharesRequest;
 use chronik_protocol::own::turn::{TurnRequest, TurnStep};
-use chronik_protocol::{ApiKey, RequestHeader};
+use chronik_protocol::{ApiKey, RequestHeader, streams};
 use chronik_security::acl::{AclFields, AclFilter};
 use chronik_test_cluster::Cluster;
 
@@ -62,6 +64,20 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::OffsetDelete => ask!(OffsetDeleteRequest, group_id: GROUP),
         ApiKey::ConsumerGroupHeartbeat => ask!(ConsumerGroupHeartbeatRequest, group_id: GROUP),
         ApiKey::ConsumerGroupDescribe => ask!(ConsumerGroupDescribeRequest, group_ids: vec![GROUP]),
+        ApiKey::ShareGroupHeartbeat => ask!(ShareGroupHeartbeatRequest, group_id: GROUP),
+        ApiKey::ShareGroupDescribe => ask!(ShareGroupDescribeRequest, group_ids: vec![GROUP]),
+        ApiKey::DescribeShareGroupOffsets => ask!(DescribeShareGroupOffsetsRequest, groups: one()),
+        ApiKey::AlterShareGroupOffsets => ask!(AlterShareGroupOffsetsRequest, group_id: GROUP),
+        ApiKey::DeleteShareGroupOffsets => ask!(DeleteShareGroupOffsetsRequest, group_id: GROUP),
+        ApiKey::ShareFetch => ask!(ShareFetchRequest, group_id: Some(GROUP)),
+        ApiKey::ShareAcknowledge => ask!(ShareAcknowledgeRequest, group_id: Some(GROUP)),
+        ApiKey::StreamsGroupHeartbeat => return Some(raw(row, &streams::encode(&chronik_model::streams::Heartbeat::default()))),
+        ApiKey::StreamsGroupDescribe => return Some(raw(row, &streams::encode(&streams::DescribeRequest { group_ids: vec!["t".into()], include_authorized_operations: false }))),
+        ApiKey::InitializeShareGroupState => ask!(InitializeShareGroupStateRequest, topics: vec![of!(initialize_share_group_state_request::InitializeStateData, partitions: one())]),
+        ApiKey::ReadShareGroupState => ask!(ReadShareGroupStateRequest, topics: vec![of!(read_share_group_state_request::ReadStateData, partitions: one())]),
+        ApiKey::WriteShareGroupState => ask!(WriteShareGroupStateRequest, topics: vec![of!(write_share_group_state_request::WriteStateData, partitions: one())]),
+        ApiKey::DeleteShareGroupState => ask!(DeleteShareGroupStateRequest, topics: vec![of!(delete_share_group_state_request::DeleteStateData, partitions: one())]),
+        ApiKey::ReadShareGroupStateSummary => ask!(ReadShareGroupStateSummaryRequest, topics: vec![of!(read_share_group_state_summary_request::ReadStateSummaryData, partitions: one())]),
         ApiKey::CreateTopics => ask!(CreateTopicsRequest, topics: vec![of!(create_topics_request::CreatableTopic, name: name("new"), num_partitions: 1, replication_factor: 1)]),
         ApiKey::DeleteTopics => ask!(DeleteTopicsRequest, topic_names: vec![name("t")]),
         ApiKey::CreatePartitions => ask!(CreatePartitionsRequest, topics: vec![of!(create_partitions_request::CreatePartitionsTopic, name: name("t"), count: 9, assignments: None)]),
@@ -89,6 +105,8 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::Handover => return Some(raw(row, &HandoverRequest { mirror: "m".into(), step: HandoverStep::List }.encode())),
         ApiKey::Registry => return Some(raw(row, &RegistryRequest::End.encode())),
         ApiKey::Remote => return Some(raw(row, &chronik_protocol::own::remote::RemoteRequest::Describe.encode())),
+        ApiKey::Shares => return Some(raw(row, &SharesRequest { node: chronik_model::NodeId(1), group: "t".into(), partitions: Vec::new(), max_ranges: 0 }.encode())),
+        ApiKey::Clients => return Some(raw(row, &ClientsRequest { node: chronik_model::NodeId(1), instance: None }.encode())),
         ApiKey::DescribeAcls => ask!(DescribeAclsRequest),
         ApiKey::CreateAcls => ask!(CreateAclsRequest, creations: one()),
         ApiKey::DeleteAcls => ask!(DeleteAclsRequest, filters: one()),

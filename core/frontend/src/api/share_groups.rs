@@ -1,0 +1,76 @@
+//! What the APIs of share groups share. Each is UNSUPPORTED_VERSION until the cluster has level 1.
+
+use chronik_coordinator::{GroupRequest, GroupResponse, ShareGroupRequest, ShareGroupResponse};
+use chronik_messages::ClusterView;
+use chronik_model::ErrorCode;
+use chronik_protocol::messages::{GroupId, StrBytes};
+
+use super::access::{NOT_ALLOWED, is_refusal};
+use super::groups::GroupQuestion;
+use super::support::text;
+
+/// A code with its message, which may be empty.
+pub(super) type Refusal = (ErrorCode, String);
+
+/// A question about one share group, or the code that refuses it.
+pub(super) fn question(
+    view: &ClusterView,
+    group_id: GroupId,
+    request: Result<ShareGroupRequest, ErrorCode>,
+) -> GroupQuestion {
+    let served = view.has_share_groups().then_some(());
+    let request = served.ok_or(ErrorCode::UnsupportedVersion).and(request);
+    let request = request.map(|request| GroupRequest::Share {
+        group_id: group_id.to_string(),
+        request,
+    });
+    (group_id, request)
+}
+
+/// The same for the requests of administrators, which refuse the empty group id.
+pub(super) fn named_question(
+    view: &ClusterView,
+    group_id: GroupId,
+    request: ShareGroupRequest,
+) -> GroupQuestion {
+    let request = (!group_id.is_empty()).then_some(request);
+    question(view, group_id, request.ok_or(ErrorCode::InvalidGroupId))
+}
+
+/// The answer to altering or deleting offsets.
+pub(super) fn pick_changed(response: GroupResponse) -> Option<Result<Vec<ErrorCode>, Refusal>> {
+    if let GroupResponse::Share(ShareGroupResponse::Changed(answer)) = response {
+        Some(answer)
+    } else {
+        None
+    }
+}
+
+/// What the coordinator has said, or why it has said nothing.
+pub(super) fn flatten<T>(answer: Result<Result<T, Refusal>, ErrorCode>) -> Result<T, Refusal> {
+    answer.unwrap_or_else(|error| Err((error, String::new())))
+}
+
+/// The message of a refusal, as the generated structs hold it.
+pub(super) fn message((error, message): Refusal) -> Option<StrBytes> {
+    let own = (!message.is_empty()).then_some(message);
+    own.or_else(|| explain(error)).map(text)
+}
+
+/// The message of a code that comes without one.
+pub(super) fn explain(error: ErrorCode) -> Option<String> {
+    let message = if error == ErrorCode::UnsupportedVersion {
+        "share groups need level 1 of chronik.version: finish the upgrade of the cluster"
+    } else if error == ErrorCode::UnknownTopicOrPartition {
+        "there is no such topic or partition"
+    } else if error == ErrorCode::InvalidGroupId {
+        "the group id must not be empty"
+    } else if error == ErrorCode::InvalidRequest {
+        "the group id, the member id or the ranges are not valid"
+    } else if is_refusal(error) {
+        NOT_ALLOWED
+    } else {
+        return None;
+    };
+    Some(message.to_owned())
+}

@@ -1,0 +1,244 @@
+//! The orders of share groups on their way to the state coordinators. Like replies, they wait for the high watermark.
+//!
+//! A look at a share-partition takes two calls: one for the summary of its state, and then one for the high watermark of
+//! its leader. The second is tried once, because a description should not wait for a partition without a leader.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_coordinator::{GroupCoordinator, Intention, SharePosition, StateAction, StateOrder};
+use chronik_messages::{Asker, CallKind, Errand, OFFSETS_TOPIC, PartitionAnswer};
+use chronik_model::batch::partition_for_group;
+use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
+use chronik_protocol::calls;
+use chronik_share::state::{ShareKey, StateEpoch, StateOp, StateResponse, decode_ranges};
+use chronik_storage::LogSlot;
+
+use crate::calls::{Call, CallAnswer, Flight, Leader};
+use crate::coordinators::{Context, Coordinators, Host, State};
+use crate::state_calls::{StateAnswer, StateCaller, StateCalls};
+use crate::{Shard, ShardOutputs};
+
+/// All looks at one share-partition share a call, so there are no more calls than share-partitions.
+const LOOKER: StateCaller = StateCaller::Summary(0);
+
+/// The orders of the group coordinators of one shard.
+#[derive(Debug, Default)]
+pub(in crate::coordinators) struct Orders {
+    /// By their partition, the high watermark that commits them, and their number.
+    uncommitted: BTreeMap<(LogSlot, Offset, u64), StateOrder>,
+    /// How many there were so far.
+    count: u64,
+    /// The changes that are on their way, and of which coordinator each is.
+    changing: BTreeMap<ShareKey, LogSlot>,
+    /// The leaders of these are asked at the end of this step.
+    due: Vec<Look>,
+}
+
+/// A look that has its summary.
+#[derive(Debug)]
+pub(crate) struct Look {
+    key: ShareKey,
+    number: u64,
+    start_offset: Offset,
+    finished: i32,
+    leader_epoch: LeaderEpoch,
+}
+
+/// A look, and the name of its topic.
+struct EndCall(Look, String);
+
+impl Call for EndCall {
+    const KIND: CallKind = CallKind::Ends;
+
+    fn errand(self, leader: Leader, asker: Asker, _serial: u64) -> (Errand, Flight) {
+        let errand = Errand::End(asker, leader.partition);
+        (errand, Flight::Ends(vec![self.0]))
+    }
+
+    fn frame(calls: Vec<(Leader, Self)>, number: i32, _serial: u64) -> (Bytes, Flight) {
+        let wanted = (calls.iter()).map(|(leader, it)| (&*it.1, leader.partition.partition.0));
+        let frame = calls::ends_frame(number, wanted);
+        let looks = calls.into_iter().map(|(_, it)| it.0);
+        (frame, Flight::Ends(looks.collect()))
+    }
+}
+
+impl Host<GroupCoordinator> {
+    /// Takes the new orders of a coordinator, whose records are appended.
+    pub(super) fn hold_orders(&mut self, slot: LogSlot, cx: &mut Context<'_>) {
+        let orders = self.get_mut(slot).machine.take_state_orders();
+        if orders.is_empty() {
+            return;
+        }
+        for order in orders {
+            let until = self.get_mut(slot).written.end_of(&order.group_id);
+            self.shared.count += 1;
+            let place = (slot, until, self.shared.count);
+            self.shared.uncommitted.insert(place, order);
+        }
+        let high_watermark = cx.replicas.committed_end(slot);
+        self.shared.send(slot, high_watermark, cx.state_calls);
+    }
+}
+
+impl Orders {
+    /// The next coordinator of the partition orders what is still open.
+    pub(super) fn cancel(&mut self, slot: LogSlot, calls: &mut StateCalls) {
+        self.uncommitted.retain(|(of, ..), _| *of != slot);
+        for (key, _) in self.changing.extract_if(.., |_, of| *of == slot) {
+            calls.cancel(StateCaller::Group, &key);
+        }
+    }
+
+    fn send(&mut self, slot: LogSlot, high_watermark: Offset, calls: &mut StateCalls) {
+        let committed = (slot, Offset::ZERO, 0)..=(slot, high_watermark, u64::MAX);
+        for (_, order) in self.uncommitted.extract_if(committed, |_, _| true) {
+            let key = ShareKey {
+                group: order.group_id,
+                partition: order.partition,
+            };
+            match order.action {
+                StateAction::Look(number) => calls.call(LOOKER, key, StateOp::Summary, number),
+                StateAction::Change(intention) => {
+                    let token = intention.state_epoch.cast_unsigned().into();
+                    self.changing.insert(key.clone(), slot);
+                    calls.call(StateCaller::Group, key, operation(intention), token);
+                }
+            }
+        }
+    }
+}
+
+impl Coordinators {
+    /// The high watermark of a partition has moved to `end`: the intentions below it can no longer be lost.
+    #[inline]
+    pub(crate) fn release_orders(&mut self, slot: LogSlot, end: Offset, calls: &mut StateCalls) {
+        if !self.groups.shared.uncommitted.is_empty() {
+            self.groups.shared.send(slot, end, calls);
+        }
+    }
+
+    /// Whether [`Shard::ask_for_ends`] has anything to send.
+    #[inline]
+    pub(crate) const fn wants_ends(&self) -> bool {
+        !self.groups.shared.due.is_empty()
+    }
+}
+
+impl Shard {
+    /// A change of state has ended.
+    pub(crate) fn share_state_changed(&mut self, now: Now, answer: &StateAnswer) {
+        let StateAnswer { key, result, .. } = answer;
+        self.coordinators.groups.shared.changing.remove(key);
+        let state_epoch = u32::try_from(answer.token).map(u32::cast_signed);
+        let state_epoch = state_epoch.expect("the token is a state epoch");
+        let is_fenced = *result == Err(ErrorCode::FencedStateEpoch);
+        if let Some(machine) = self.coordinator_of(&key.group) {
+            let subject = (&key.group, key.partition);
+            machine.state_changed(now.mono, subject, state_epoch, is_fenced);
+        }
+    }
+
+    /// The summary of a look is there.
+    pub(crate) fn share_state_summarized(&mut self, now: Now, answer: StateAnswer) {
+        if let Ok(StateResponse::State(state)) = answer.result
+            && let Some(start_offset) = state.start_offset
+        {
+            return self.coordinators.groups.shared.due.push(Look {
+                key: answer.key,
+                number: answer.token,
+                start_offset,
+                finished: state.finished,
+                leader_epoch: state.leader_epoch,
+            });
+        }
+        let position = SharePosition {
+            start_offset: None,
+            leader_epoch: LeaderEpoch::NONE,
+            lag: None,
+        };
+        self.tell_position(now, &answer.key, answer.token, position);
+    }
+
+    /// Asks leaders for the high watermarks that looks need. Returns whether there were any.
+    pub(crate) fn ask_for_ends(&mut self, now: Now, out: &mut ShardOutputs) -> bool {
+        if !self.coordinators.wants_ends() {
+            return false;
+        }
+        let view = Arc::clone(self.replicas.view());
+        // ListOffsets refuses a partition that is named twice, so each group has its own requests.
+        let mut by_group: BTreeMap<Arc<str>, BTreeMap<TopicPartition, _>> = BTreeMap::new();
+        for look in std::mem::take(&mut self.coordinators.groups.shared.due) {
+            let partition = look.key.partition;
+            let topic = view.image.topic(partition.topic_id);
+            let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition);
+            match topic.and_then(|it| Ok((Leader::of(it, partition.partition)?, &it.name))) {
+                Ok((leader, name)) => {
+                    let calls = by_group.entry(Arc::clone(&look.key.group)).or_default();
+                    calls.insert(partition, (leader, EndCall(look, name.to_string())));
+                }
+                Err(error) => self.end_look(now, &look, Err(error)),
+            }
+        }
+        for calls in by_group.into_values() {
+            let calls = calls.into_values().collect();
+            self.calls.send(view.node_id, calls, out);
+        }
+        true
+    }
+
+    /// A leader has named its high watermarks, or can not be reached.
+    pub(crate) fn ends_answered(&mut self, now: Now, looks: &[Look], answer: CallAnswer<'_>) {
+        let ends = match answer {
+            CallAnswer::Frame(frame) => calls::end_results(frame, looks.len()),
+            CallAnswer::Errand(PartitionAnswer::Offset { offset, .. }) => vec![Ok(offset)],
+            CallAnswer::Errand(PartitionAnswer::Failed(error)) => vec![Err(error)],
+            CallAnswer::Errand(_) => vec![Err(ErrorCode::UnknownServerError)],
+        };
+        for (look, end) in looks.iter().zip(ends) {
+            self.end_look(now, look, end);
+        }
+    }
+
+    fn end_look(&mut self, now: Now, look: &Look, end: Result<Offset, ErrorCode>) {
+        let ahead = end.map(|end| end.0.saturating_sub(look.start_offset.0));
+        let position = SharePosition {
+            start_offset: Some(look.start_offset),
+            leader_epoch: look.leader_epoch,
+            lag: Some(ahead.map(|it| it.saturating_sub(look.finished.into()).max(0))),
+        };
+        self.tell_position(now, &look.key, look.number, position);
+    }
+
+    fn tell_position(&mut self, now: Now, key: &ShareKey, number: u64, position: SharePosition) {
+        if let Some(machine) = self.coordinator_of(&key.group) {
+            machine.state_seen(now.mono, (&key.group, key.partition), number, position);
+        }
+    }
+
+    /// The coordinator of a group, if it answers on this shard.
+    fn coordinator_of(&mut self, group_id: &str) -> Option<&mut GroupCoordinator> {
+        let topic = self.replicas.view().image.topic_by_name(OFFSETS_TOPIC)?;
+        let slot = self.replicas.led_slot(TopicPartition {
+            topic_id: topic.id,
+            partition: partition_for_group(group_id, topic.partitions.len()),
+        })?;
+        let hosted = self.coordinators.groups.hosted.get_mut(&slot)?;
+        (hosted.state == State::Ready).then_some(&mut hosted.machine)
+    }
+}
+
+fn operation(intention: Intention) -> StateOp {
+    let state_epoch = StateEpoch(intention.state_epoch);
+    match intention.start {
+        Some(start) => StateOp::Initialize {
+            state_epoch,
+            start_offset: start.offset,
+            // No bytes stand for no ranges.
+            ranges: decode_ranges(&start.ranges).unwrap_or_default(),
+        },
+        None => StateOp::Delete { state_epoch },
+    }
+}
