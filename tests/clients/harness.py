@@ -243,12 +243,13 @@ class KafkaBroker(Broker):
         self.controller_port = free_port()
         # Levels of features that are not those of a new cluster, such as "share.version=0".
         self.features: list[str] = []
+        self.class_path = [f"{KAFKA_LIB}/*"]
 
     def command(self) -> list[str]:
         config = _write_properties(self.root / "server.properties", self._properties() | self.properties)
         if not self.data_dir.exists():
             self._format(config)
-        return [*self._java(), *self.jvm_flags, "-cp", f"{KAFKA_LIB}/*", "kafka.Kafka", str(config)]
+        return [*self._java(), *self.jvm_flags, "-cp", ":".join(self.class_path), "kafka.Kafka", str(config)]
 
     def _properties(self) -> dict[str, str]:
         return {

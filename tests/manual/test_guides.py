@@ -39,7 +39,17 @@ def test_the_tutorial_does_what_it_shows(terminal: Terminal) -> None:
 
 
 @pytest.mark.parametrize(
-    "page", ["../README.md", "use/topics.md", "use/transactions.md", "use/console.md", "use/schema-commands.md"]
+    "page",
+    [
+        "../README.md",
+        "use/topics.md",
+        "use/transactions.md",
+        "use/queues.md",
+        "use/stuck-records.md",
+        "operate/client-metrics.md",
+        "use/console.md",
+        "use/schema-commands.md",
+    ],
 )
 def test_a_page_does_what_it_shows(terminal: Terminal, page: str) -> None:
     start_broker(terminal)

@@ -51,7 +51,6 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 BOB, EVE = Login(PLAIN, "bob", "password-of-bob"), Login(PLAIN, "eve", "password-of-eve")
 SESSION_MS, DELAY_MS, MAX_BYTES = 400, 30, 20_000
-PUSH_TELEMETRY = 72
 # One of them is larger than a frame may be before the login.
 VALUES = [b"first", b"x" * (3 * MAX_BYTES), b"last"]
 
@@ -245,11 +244,6 @@ def test_counts_in_a_frame_cost_no_memory_before_a_login(new_broker):
 def unsigned(number: int) -> bytes:
     """As a varint."""
     return bytes([number]) if number < 0x80 else bytes([number & 0x7F | 0x80]) + unsigned(number >> 7)
-
-
-def test_telemetry_is_not_unpacked(server: Server):
-    """CVE-2026-111073: PushTelemetry is not served."""
-    assert PUSH_TELEMETRY not in wire.api_versions(server.port, PATIENCE_S)
 
 
 def test_strangers_keep_no_memory_from_users(new_broker, topic: str):

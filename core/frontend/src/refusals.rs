@@ -69,9 +69,10 @@ impl Frontend {
     }
 
     /// `body` is that of an ApiVersions request.
-    pub(super) fn note_software(&mut self, id: ConnectionId, body: &[u8]) {
+    pub(super) fn note_software(&mut self, id: ConnectionId, body: &bytes::Bytes) {
         let connection = self.connection(id).expect("a request has a connection");
         connection.is_java = body.starts_with(JAVA_CLIENT);
+        connection.note_software(body);
     }
 
     /// A Metadata request is due. Returns whether its connection is closed in place of an answer.

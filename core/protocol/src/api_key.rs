@@ -147,6 +147,8 @@ api_keys! {
     Handover = 10_009 flexible NEVER,
     Registry = 10_011 flexible NEVER,
     Remote = 10_012 flexible NEVER,
+    Shares = 10_013 flexible NEVER,
+    Clients = 10_014 flexible NEVER,
 }
 
 impl ApiKey {

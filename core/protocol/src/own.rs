@@ -2,11 +2,13 @@
 //!
 //! ApiVersions names them only to [`OWN_CLIENT`], so Kafka's tools never meet a key that they do not know.
 
+pub mod clients;
 pub mod handover;
 pub mod mirror;
 pub mod registry;
 pub mod remote;
 pub mod restore;
+pub mod shares;
 pub mod turn;
 
 use bytes::Bytes;

@@ -88,6 +88,8 @@ pub(crate) struct Hub {
     wishes: Vec<Wishes>,
     pub(crate) memory: Arc<Memory>,
     pub(crate) connections: Arc<OpenConnections>,
+    /// The metrics that clients have pushed.
+    pub(crate) clients: Arc<crate::clients::Clients>,
     pub(crate) cluster: ClusterCounters,
     /// What the control thread saw in its last turn.
     pub(crate) raft: Mutex<Option<RaftReport>>,
@@ -172,6 +174,7 @@ impl Hub {
                 .collect(),
             memory,
             connections: Arc::default(),
+            clients: Arc::default(),
             cluster: ClusterCounters::default(),
             raft: Mutex::default(),
             services: Services::default(),

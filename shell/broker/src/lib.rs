@@ -2,6 +2,7 @@
 //! brings them.
 
 mod audit;
+mod clients;
 mod connection_limits;
 mod event_loop;
 mod hub;

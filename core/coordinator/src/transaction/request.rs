@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_model::ProducerId;
+use chronik_model::{Pattern, ProducerId};
 
 use super::import::ImportProducer;
 use super::state::{Producer, TxnPartition, TxnState};
-use crate::pattern::Pattern;
 
 /// The timeout of a producer whose transactions another system decides (KIP-939). They never time out.
 pub const NO_TIMEOUT: i32 = i32::MAX;

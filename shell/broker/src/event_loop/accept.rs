@@ -227,7 +227,10 @@ fn send_unpaced_if_local(stream: &TcpStream) {
 
 fn client(listener: usize, address: std::net::SocketAddr) -> Client {
     let host = address.ip().to_canonical().to_string();
-    Client::anonymous(listener, &host)
+    Client {
+        port: address.port(),
+        ..Client::anonymous(listener, &host)
+    }
 }
 
 #[cfg(test)]

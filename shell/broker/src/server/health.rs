@@ -96,6 +96,7 @@ pub(super) fn store_sampler(
             memory_by_kind,
             search: IndexSample::default(),
             throttled: hub.connections.quotas().throttled(hub.clock.mono()),
+            clients: hub.clients.sample(hub.clock.mono()),
             tls: hub.tls.sample(),
             journal_used_bytes: hub.journal.used_files() * file_bytes,
             journal_limit_bytes,

@@ -340,6 +340,7 @@ fn start_loops(
         let mut frontend = Frontend::new(frontend, Arc::clone(&view))
             .with_logins(parts.logins.clone(), crate::logins::seed());
         frontend.share_ledger(hub.connections.quotas());
+        frontend.share_clients(Arc::clone(&hub.clients) as _);
         loops.push(EventLoop::new(
             config,
             poll,

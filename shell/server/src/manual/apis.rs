@@ -41,12 +41,14 @@ fn subject(api: ApiKey) -> &'static str {
 
 /// The sections, each with the keys of its APIs.
 #[rustfmt::skip] // A table has one line for each row.
-const SUBJECTS: [(&str, &[i16]); 7] = [
+const SUBJECTS: [(&str, &[i16]); 9] = [
     ("Records", &[0, 1, 2, 21, 23]),
     ("Topics", &[3, 19, 20, 37, 75]),
     ("Consumer groups", &[8, 9, 10, 11, 12, 13, 14, 15, 16, 42, 47, 68, 69]),
+    ("Share groups and streams groups", &[76, 77, 78, 79, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92]),
     ("Producers and transactions", &[22, 24, 25, 26, 27, 28, 61, 65, 66]),
     ("Settings and quotas", &[32, 33, 44, 48, 49, 74]),
+    ("Client metrics", &[71, 72]),
     ("Logins and ACLs", &[17, 29, 30, 31, 36, 38, 39, 40, 41, 50, 51]),
     ("Cluster", &[18, 34, 35, 43, 45, 46, 55, 57, 60, 64]),
 ];
@@ -71,11 +73,11 @@ With `transaction.two.phase.commit.enable=true`, InitProducerId also has version
 const OWN: &str = "
 ## Chronik's own
 
-`chronik search`, `chronik backup restore`, `chronik cluster wait-turn`, `chronik remote`, mirrors and the schema registry send these. ApiVersions does not name them to other clients.
+`chronik search`, `chronik backup restore`, `chronik cluster wait-turn`, `chronik remote`, `chronik group describe`, the console, mirrors and the schema registry send these. ApiVersions does not name them to other clients.
 ";
 
 const UNSERVED: &str = "
 ## Not served
 
-These belong to share groups, streams groups, client metrics, and the protocol between Kafka's own nodes. So a node of Chronik can not join a cluster of Kafka.
+These belong to the protocol between Kafka's own nodes. So a node of Chronik can not join a cluster of Kafka.
 ";

@@ -104,7 +104,7 @@ fn values(key: &ConfigKey) -> String {
 
 /// The sections about brokers, each with how the names of its keys begin.
 #[rustfmt::skip] // A table has one line for each row.
-const SUBJECTS: [(&str, &str); 17] = [
+const SUBJECTS: [(&str, &str); 18] = [
     ("Node and cluster", "broker. chronik.cores chronik.removed. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
     ("Listeners and connections", "advertised. chronik.forwarding. connections. controller.listener. fetch. inter. listener max. security. socket."),
     ("Disk and memory", "chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
@@ -114,11 +114,12 @@ const SUBJECTS: [(&str, &str); 17] = [
     ("Tiered storage", "chronik.remote. follower.fetch.last. log.local. log.segment.delete. remote."),
     ("Replication and leaders", "auto.leader. chronik.slow. follower. leader. min. replica. unclean."),
     ("Consumer groups and offsets", "group. offset"),
+    ("Share groups", "errors.deadletterqueue. group.share. share."),
     ("Transactions and producers", "add. producer. transaction"),
     ("TLS", "ssl."),
     ("Logins (SASL)", "connection.failed. connections.max.reauth. delegation. org.apache.kafka.sasl. principal. sasl."),
     ("ACLs and quotas", "allow. authorizer. client.quota. controller.quota. quota. super."),
-    ("Logging, metrics and console", "console. log.format log.level metrics."),
+    ("Logging, metrics and console", "console. log.format log.level metrics. telemetry."),
     ("Search", "chronik.search. search."),
     ("Schema registry and REST", "registry. rest."),
     ("Mirrors", "chronik.mirror."),

@@ -1,0 +1,82 @@
+"""The pages of a share group and of clients, on one node and on three."""
+
+from contextlib import closing
+
+import pytest
+from clusters import Cluster
+from confluent_kafka import Producer
+from consoles import MARKUP, PATIENCE_S, Api, escaped
+from playwright.sync_api import expect
+from sharing import RELEASE, Line, Member, Queue
+
+from clients.deadline import wait_until
+from queues.conftest import servers
+
+__all__ = ["servers"]
+
+pytestmark = pytest.mark.chronik_only
+
+CLIENT_METRICS = 16
+PHONE = {"width": 360, "height": 720}
+
+
+def test_a_share_group_shows_who_holds_what(servers: Cluster, topic: str, visit):
+    times = {"chronik.share.redelivery.backoff.ms": 60_000, "share.record.lock.duration.ms": 60_000}
+    queue = Queue(servers.bootstrap, topic, settings=times, group=MARKUP)
+    queue.produce(10)
+    # This node has to ask another one.
+    node = max(servers.nodes, key=lambda it: it.port != queue.leader())
+    person, member = visit(node, "groups"), Member(queue)
+    member.take(6)
+    assert member.acknowledge((5, 5, RELEASE)) == 0
+    described = Api(node).get(f"groups/{escaped(MARKUP)}")
+    assert (described["record_ranges"], described["partitions"][0]["held"]) == (2, 5)
+    person.sees("share", person.rows("Groups"))
+    person.follow(MARKUP)
+    person.sees("10 records behind, 1 member, share protocol")
+    person.sees("0 to 4held1", person.rows("Unfinished records").filter(has_text=f"queues ({member.id})"))
+    person.sees("5backs off1", person.rows("Unfinished records").last)
+    person.check_page()
+    person.page.set_viewport_size(PHONE)
+    person.check_page()
+
+    member.leave()
+    person.sees("The group has no members")
+    person.click("Reset offsets")
+    person.dialog.get_by_label("Move to").select_option("latest")
+    person.click("Preview")
+    person.sees("skips 10", person.dialog)
+    person.click("Reset")
+    person.sees("0 records behind, 0 members")
+    assert queue.offsets() == {0: (10, 0)}
+
+
+def test_clients_show_their_software_and_what_they_push(servers: Cluster, topic: str, visit):
+    queue, api = Queue(servers.bootstrap, topic), Api(servers.nodes[0])
+    person = visit(servers.nodes[0])
+    person.follow("Clients")
+    person.sees("chronik config set --client-metrics")
+    with closing(Line(servers.nodes[-1].port)) as line:
+        line.ask("GetTelemetrySubscriptions")
+        person.sees("queuesunknownunknownUser:ANONYMOUS127.0.0.1", person.rows("Clients"))
+
+    settings = [{"name": "metrics", "value": "*"}, {"name": "interval.ms", "value": "2000"}]
+    subscription = {"resourceType": CLIENT_METRICS, "resourceName": "all", "configs": settings}
+    queue.ask("IncrementalAlterConfigs", resources=[subscription])
+    wait_until("every node", PATIENCE_S, lambda: all(Api(it).get("clients")["subscriptions"] for it in servers.nodes))
+    producer = Producer({"bootstrap.servers": servers.bootstrap, "client.id": MARKUP})
+    producer.produce(topic, b"value")
+    assert producer.flush(PATIENCE_S) == 0
+    person.sees("Subscriptions: all")
+    person.sees(" ms", person.rows("Clients").filter(has_text="confluent-kafka-python"))
+    person.check_page()
+    (client,) = api.get("clients?q=CONFLUENT")["items"]
+    assert api.get(f"clients/{client['instance']}?q=latency")["total"] > 0
+    api.ask("GET", "clients/nobody", status=404)
+    person.follow(MARKUP)
+    person.page.get_by_label("Filter metrics").fill("creation_total")
+    expect(person.rows("Metrics")).to_have_count(1)
+    person.sees("producer_connection_creation_total")
+    person.check_page()
+    person.page.set_viewport_size(PHONE)
+    person.check_page()
