@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from by_hand import SMALL
 from clusters import Cluster
 from jvm import Jvm
 from nodes import PATIENCE_S
@@ -18,7 +19,7 @@ from clients.harness import REPOSITORY
 from clients.kafka_tools import run_tool
 from differential.scenarios.streams_groups import part, running
 
-MISSING_INTERNAL_TOPICS = 3
+MISSING_INTERNAL_TOPICS, GROUP_ID_NOT_FOUND = 3, 69
 AT_ONCE = {"streams.initial.rebalance.delay.ms": 0, "streams.assignment.interval.ms": 0}
 TOOL = "org.apache.kafka.tools.streams.StreamsGroupCommand"
 
@@ -91,6 +92,19 @@ def test_a_member_is_told_when_its_topics_are_made_and_why_they_are_not(servers:
     assert (answer["status"], answer["heartbeatIntervalMs"], thread.tasks) == ([], 5_000, running(0, 1))
 
 
+@pytest.mark.chronik_only
+def test_any_forwarding_listener_serves_a_group(cluster: Cluster):
+    cluster.start(SMALL | {"chronik.forwarding.listeners": "PLAINTEXT"})
+    queues = [Queue(cluster.bootstrap, "lines", 2, AT_ONCE, group=group) for group in "abc"]
+    for queue in queues:
+        # All use one node, which coordinates only some of the groups.
+        queue.ports = queue.ports[:1]
+        thread = Thread(queue, "first")
+        wait_until("tasks", PATIENCE_S, lambda thread=thread: thread.beat()["activeTasks"])
+    groups = queues[0].ask("StreamsGroupDescribe", groupIds=list("abcd"))["groups"]
+    assert [(one["groupState"], one["errorCode"]) for one in groups] == [("Stable", 0)] * 3 + [("", GROUP_ID_NOT_FOUND)]
+
+
 def tool(queue: Queue, *arguments: str) -> list[list[str]]:
     """The words of each line that `kafka-streams-groups` prints."""
     printed = run_tool(TOOL, "--bootstrap-server", queue.bootstrap, *arguments)
@@ -145,5 +159,5 @@ def test_kafka_streams_waits_for_its_source_and_the_tool_manages_its_group(three
     internal = lambda: [one for one in lines.ask("Metadata", topics=None)["topics"] if one["name"].startswith("words-")]
     assert len(internal()) == 2
     tool(lines, "--delete", "--group", "words", "--delete-all-internal-topics")
-    assert described(lines)["errorCode"] == 69
+    assert described(lines)["errorCode"] == GROUP_ID_NOT_FOUND
     wait_until("the internal topics to be gone", PATIENCE_S, lambda: not internal())

@@ -25,6 +25,7 @@ use chronik_protocol::messages::{ApiVersionsResponse, StrBytes};
 use chronik_protocol::own::OWN_CLIENT;
 use chronik_protocol::{Reader, WireError};
 
+use super::streams_group_heartbeat::check_level;
 use super::support::ReplyTo;
 use super::{Context, HandlerError, Outcome, Request, all_versions};
 
@@ -44,7 +45,7 @@ pub(super) struct Feature {
 }
 
 /// All features that are reported.
-pub(super) fn features(view: &ClusterView) -> [Feature; 4] {
+pub(super) fn features(view: &ClusterView) -> [Feature; 6] {
     [
         Feature {
             name: "metadata.version",
@@ -55,6 +56,16 @@ pub(super) fn features(view: &ClusterView) -> [Feature; 4] {
             name: "group.version",
             supported: 0..=1,
             level: 1,
+        },
+        Feature {
+            name: "share.version",
+            supported: 0..=1,
+            level: view.has_share_groups().into(),
+        },
+        Feature {
+            name: "streams.version",
+            supported: 0..=1,
+            level: check_level(view).is_ok().into(),
         },
         Feature {
             name: TRANSACTION_VERSION,

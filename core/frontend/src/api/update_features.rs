@@ -1,7 +1,7 @@
 //! UpdateFeatures (API 57), v0 to v2 (KIP-584): changes the level of `transaction.version`, and raises that of `chronik.version`.
 //!
 //! - The controller decides on `chronik.version`, also where the request validates only. That level never falls.
-//! - The other features have one level each. Asking for that level succeeds and changes nothing.
+//! - `share.version` follows that level. The other features have one level each. Asking for that level succeeds and changes nothing.
 //! - One refused feature refuses the whole request, with INVALID_UPDATE_VERSION at the top of the answer.
 //! - v1 replaces `allow_downgrade` by a type of upgrade, and can validate only. v2 has no results per feature.
 
@@ -150,9 +150,4 @@ const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
 /// Features of Kafka 4.3 that ApiVersions does not report. Tools take them for level 0.
-const ABSENT: [&str; 4] = [
-    "eligible.leader.replicas.version",
-    "kraft.version",
-    "share.version",
-    "streams.version",
-];
+const ABSENT: [&str; 2] = ["eligible.leader.replicas.version", "kraft.version"];
