@@ -18,6 +18,7 @@ NEW_DRILLS = 300
 NEW_MIRRORS = 600
 NEW_REGISTRIES = 600
 NEW_TIERS = 600
+NEW_QUEUES = 600
 NEW_FLAPPING_DISKS = 8
 HOSTILE_FRAMES = "1000000"
 # Most tests wait for a broker or a client most of the time: three at once take half as long.
@@ -68,7 +69,8 @@ def seeds(shell: Shell) -> None:
     mirrors = (simulator, "mirror", "--seeds", f"{first}..{first + NEW_MIRRORS}")
     registries = (simulator, "registry", "--seeds", f"{first}..{first + NEW_REGISTRIES}")
     tiered = (simulator, "run", "--seeds", f"{first}..{first + NEW_TIERS}", "--tiering", "always")
-    ranges = [simulate, (*simulate, "--brokers", "3..5"), tiered, (*tiered, "--brokers", "3..5")]
+    queues = (simulator, "run", "--seeds", f"{first}..{first + NEW_QUEUES}", "--queues", "always")
+    ranges = [it for alone in (simulate, tiered, queues) for it in (alone, (*alone, "--brokers", "3..5"))]
     _run_all(shell, [*ranges, drills, flapping, mirrors, registries, hostile])
 
 

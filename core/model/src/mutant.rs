@@ -282,6 +282,22 @@ mod chosen {
         AbsenceNotConfirmed: "a node that lacks the registry's topic does not ask the controller",
         DoubtForgotten: "after an append without an answer the registry decides anew",
         DoubtTrusted: "after an append without an answer the registry takes any record at that offset for its own",
+        StandbyBesideActive: "a standby task goes to the process that has the task active",
+        ResetKeepsStateEpoch: "a share group resets its offsets without a new state epoch",
+        ShareReadWithoutFence: "the read of a new leader does not fence the leader before it at the state coordinator",
+        LateShareWriteApplied: "the state coordinator applies a write that a later one has overtaken",
+        ShareUpdateNotCumulative: "an update of a share-partition has only the last changes, and compaction drops the others",
+        FinishedBeforeDeadLetter: "a record is finished before its dead letter is committed",
+        AcknowledgedBeforeCommit: "an acknowledgement of a share group is answered before its write is committed",
+        ReadWithoutFence: "a new leader reads the state of a share-partition without its leader epoch",
+        ShareStateNotCut: "a new leader keeps the state of offsets that other records have taken",
+        ShareCutAtHighWatermark: "a new leader cuts the state of a share-partition at its high watermark",
+        StartOffsetNotWritten: "the first start offset of a share-partition stays in memory",
+        NoWakeAfterRelease: "no waiting member is woken once a record was released",
+        AbortedRecordLent: "a share group with read_committed gets aborted records",
+        AnybodyAcknowledges: "a member may acknowledge the records of another",
+        WriteHasLastChangeOnly: "a write of a share-partition lacks the earlier changes that are not confirmed",
+        BadRecordTakesItsBatch: "records that have failed often are delivered in full batches up to their last attempt",
     }
 
     thread_local! {

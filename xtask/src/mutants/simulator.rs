@@ -127,7 +127,7 @@ impl Simulator {
 
 /// The packages that have a `killed_by!`, and the server, which gives dependencies their usual features.
 /// The mutant of a `killed_by!` in another package is left to the seeds.
-const WITH_KILLING_TESTS: [&str; 11] = [
+const WITH_KILLING_TESTS: [&str; 13] = [
     "controller",
     "coordinator",
     "frontend",
@@ -135,9 +135,11 @@ const WITH_KILLING_TESTS: [&str; 11] = [
     "quorum",
     "server",
     "shard",
+    "share",
     "sim",
     "status",
     "storage",
+    "streams",
     "tier",
 ];
 
@@ -145,8 +147,9 @@ const WITH_KILLING_TESTS: [&str; 11] = [
 pub(super) fn killed_by_tests() -> Result<Vec<String>, String> {
     let packages = WITH_KILLING_TESTS.map(|it| format!("--package=chronik-{it}"));
     let packages = packages.each_ref().map(String::as_str);
-    let test = ["test", "--locked", "--lib", "--test=classic", "::is_killed"];
-    let said = cargo_with_mutants(&[&test[..], &packages].concat())?;
+    let test = ["test", "--locked", "::is_killed"];
+    let targets = ["--lib", "--test=classic", "--test=consumer"];
+    let said = cargo_with_mutants(&[&test[..], &targets, &packages].concat())?;
     let paths = said
         .lines()
         .filter_map(|line| line.split_once("::is_killed"));

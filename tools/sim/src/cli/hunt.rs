@@ -63,6 +63,9 @@ const OF_TIERS: Range<Mutant> = Mutant::UploadsUnstable..FIRST_OF_REGISTRY;
 /// The mutants from this one on need the schema registry.
 const FIRST_OF_REGISTRY: Mutant = Mutant::SchemaAppendedAnywhere;
 
+/// The mutants from this one on need share groups or streams groups instead.
+const FIRST_OF_QUEUES: Mutant = Mutant::StandbyBesideActive;
+
 /// Mutants of mirrors with the case that finds them. For the others the cases take turns.
 const CASES: &[(Mutant, MirrorCase)] = &[
     (Mutant::RefusalOrphans, MirrorCase::Refused),
@@ -94,7 +97,7 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
         name => Some(name.parse::<Mutant>()?),
     };
     let has_mirrors = chosen.is_none_or(|it| OF_MIRRORS.contains(&it));
-    let has_registry = chosen.is_none_or(|it| it >= FIRST_OF_REGISTRY);
+    let has_registry = chosen.is_none_or(|it| (FIRST_OF_REGISTRY..FIRST_OF_QUEUES).contains(&it));
     let mut worlds: Vec<World> = Vec::new();
     if has_registry {
         worlds.push(Box::new(|seed| registry(Seed(seed), true, None)));
@@ -147,8 +150,21 @@ fn tiered(brokers: RangeInclusive<u16>) -> Options {
     }
 }
 
+/// Runs with share groups and streams groups from their beginning on.
+fn with_queues(brokers: RangeInclusive<u16>) -> Options {
+    Options {
+        queues: Share::Always,
+        access: Share::Never,
+        upgrade: Share::Never,
+        ..Options::of_brokers(brokers)
+    }
+}
+
 /// The runs of one cluster that may find a mutant.
 fn options(chosen: Option<Mutant>) -> Vec<Options> {
+    if chosen.is_some_and(|it| it >= FIRST_OF_QUEUES) {
+        return [1..=1, 3..=3].map(with_queues).into();
+    }
     let transactions = match chosen {
         None => Share::Sometimes,
         Some(mutant) if OF_TRANSACTIONS.contains(&mutant) => Share::Always,

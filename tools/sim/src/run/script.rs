@@ -40,17 +40,21 @@ pub struct Options {
 pub enum Share {
     /// No seed.
     Never,
-    /// One seed in three. The others run as with `never`.
+    /// One seed in three; with queues, one in eight. The others run as with `never`.
     Sometimes,
     /// Every seed.
     Always,
 }
 
 impl Share {
-    fn has(self, mut rng: Rng) -> bool {
+    fn has(self, rng: Rng) -> bool {
+        self.has_one_in(3, rng)
+    }
+
+    fn has_one_in(self, seeds: u64, mut rng: Rng) -> bool {
         match self {
             Self::Never => false,
-            Self::Sometimes => rng.below(3) == 0,
+            Self::Sometimes => rng.below(seeds) == 0,
             Self::Always => true,
         }
     }
@@ -124,7 +128,8 @@ impl Script {
         if options.tiering.has(seed.stream(Purpose::Tiering, 0)) {
             super::tiering::draw(seed, &mut setup, !options.kinds.is_empty());
         }
-        if options.queues.has(seed.stream(Purpose::Queues, 0)) {
+        // These seeds take longer than others.
+        if (options.queues).has_one_in(8, seed.stream(Purpose::Queues, 0)) {
             super::queues::draw(seed, &mut setup);
         }
         let mut rng = seed.stream(Purpose::Faults, 0);

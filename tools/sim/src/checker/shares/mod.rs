@@ -271,8 +271,10 @@ impl Shares {
                 let last = self.context.changes.last_mut();
                 let is_deletion = last.as_ref().is_some_and(|it| it.reset.to.is_none());
                 last.into_iter().for_each(|it| it.ended = now);
-                self.count("share-offsets-deleted", is_deletion.into());
-                self.count("share-offsets-reset", (!is_deletion).into());
+                self.count("share-offsets-changed", 1);
+                if is_deletion {
+                    self.count("share-offsets-deleted", 1);
+                }
             }
             ShareFact::Starts {
                 group,
@@ -441,7 +443,7 @@ const ECHO_MS: i64 = 4_000;
 /// In a cluster the coordinators may be away for longer.
 const CLUSTER_ECHO_MS: i64 = 15_000;
 /// The first five are those of the verdicts.
-const COUNTERS: [&str; 15] = [
+const COUNTERS: [&str; 14] = [
     "share-acks-gap",
     "share-acks-accept",
     "share-acks-release",
@@ -454,7 +456,6 @@ const COUNTERS: [&str; 15] = [
     "share-epochs-repeated",
     "share-members-stalled",
     "share-members-vanished",
-    "share-offsets-deleted",
-    "share-offsets-reset",
+    "share-offsets-changed",
     "share-redeliveries",
 ];
