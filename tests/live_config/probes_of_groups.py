@@ -3,6 +3,8 @@
 import struct
 import time
 
+from sharing import REJECT, Member, Queue
+
 from clients import wire
 from clients.deadline import wait_until
 from differential.scenarios.settings import GROUP, change, resource
@@ -129,6 +131,17 @@ def assignments_of_tasks_wait(lab: Lab):
 
     lab.set({"group.streams.assignment.interval.ms": HOUR_MS})
     lab.turns("group.streams.assignment.interval.ms", 0, second_member_is_assigned, False, True)
+
+
+@probe("errors.deadletterqueue.topic.name.prefix")
+def dead_letters_wait_for_the_prefix(lab: Lab):
+    letters = lab.topic({"errors.deadletterqueue.group.enable": "true"})
+    queue = Queue(lab.node.bootstrap, lab.topic(), settings={"errors.deadletterqueue.topic.name": letters})
+    queue.produce(1)
+    member = Member(queue)
+    assert member.take() and member.acknowledge((0, 0, REJECT)) == 0
+    lab.releases("errors.deadletterqueue.topic.name.prefix", letters, lambda: lab.read(letters))
+    member.leave()
 
 
 @probe("group.consumer.migration.policy")

@@ -84,7 +84,7 @@ pub(crate) struct RestoreOptions {
     /// Another name for the one topic that is selected.
     #[arg(long = "as", value_parser = parse_topic, value_name = "TOPIC")]
     pub(crate) rename: Option<TopicName>,
-    /// Groups whose offsets are restored, with * for any characters, or `none` [default: all; with --as none].
+    /// Groups whose offsets and settings are restored, with * for any characters, or `none` [default: all; with --as none].
     #[arg(long, value_delimiter = ',', value_name = "GROUP")]
     pub(crate) groups: Vec<String>,
     /// Whether ACLs and quotas are restored [default: all, if all topics come back to a cluster without others].

@@ -7,6 +7,7 @@ mod restoring;
 mod returning;
 mod rules;
 mod settings;
+mod shares;
 mod survey;
 mod transactions;
 
@@ -19,6 +20,7 @@ use chronik_client::{
 use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::messages::MetadataRequest;
 
+pub(crate) use groups::Listed;
 pub(crate) use logs::Read;
 pub(crate) use remote::heads_in;
 pub(crate) use settings::Owner;

@@ -3,6 +3,7 @@
 //! In that order every committed offset lies within the records, and a run that is interrupted leaves no snapshot.
 
 mod copy;
+mod groups;
 mod reuse;
 
 use std::collections::BTreeMap;
@@ -19,9 +20,10 @@ use crate::backup::Backup;
 use crate::cluster::{Cluster, Owner};
 use crate::error::BackupError;
 use crate::report::{Report, count, size};
-use crate::snapshot::{BACKUP_FORMAT_VERSION, Committed, Group, Partition, Snapshot, Topic};
+use crate::snapshot::{BACKUP_FORMAT_VERSION, Partition, Snapshot, Topic};
 use crate::work::Work;
 use copy::{Copier, Job};
+use groups::Groups;
 
 pub(crate) fn run(
     args: &CreateArgs,
@@ -32,7 +34,7 @@ pub(crate) fn run(
     let (cluster_id, _) = cluster.introduce()?;
     let mut notes = Vec::new();
     let (number, previous) = newest(backup, &cluster_id, &mut notes)?;
-    let (groups, groups_missing) = read_groups(cluster, args.allow_missing)?;
+    let groups = Groups::read(cluster, args.allow_missing, &mut notes)?;
     let registry_topic = cluster.registry_topic();
     let (found, unselected) = select(args, cluster, &registry_topic, &mut notes)?;
     let time_ms = now_ms();
@@ -47,13 +49,9 @@ pub(crate) fn run(
         cluster_id,
         topics: topics.collect::<Result<_, _>>()?,
         cluster_settings: cluster.settings(Owner::AllBrokers)?.0,
-        groups: Vec::new(),
         unselected,
-        groups_missing,
-        acls: Vec::new(),
-        quotas: Vec::new(),
-        rules_missing: Vec::new(),
         registry_topic: Some(registry_topic).filter(|it| it != DEFAULT_TOPIC),
+        ..Snapshot::default()
     };
     read_rules(&mut snapshot, cluster)?;
 
@@ -99,7 +97,7 @@ pub(crate) fn run(
             partition.held_back = behind.map_or(0, |it| it - partition.end).max(0);
         }
     }
-    snapshot.groups = within(groups, &snapshot);
+    groups.add_to(&mut snapshot);
     backup.publish(&snapshot)?;
     Ok(report(&snapshot, notes, began))
 }
@@ -140,26 +138,6 @@ fn newest(
         }
     }
     Ok((next, None))
-}
-
-/// All groups, and why some may be missing if that is allowed.
-fn read_groups(
-    cluster: &mut Cluster,
-    allow_missing: bool,
-) -> Result<(Vec<Group>, Option<String>), BackupError> {
-    let (names, missing) = match cluster.groups() {
-        Ok(names) => (names, None),
-        Err(error) if allow_missing => (cluster.some_groups(), Some(error.to_string())),
-        Err(error) => return Err(copy::without_snapshot(&error)),
-    };
-    let read = |name: String| {
-        Ok(Group {
-            offsets: cluster.committed(&name)?,
-            name,
-        })
-    };
-    let groups: Result<_, BackupError> = names.into_keys().map(read).collect();
-    Ok((groups?, missing))
 }
 
 /// The topics that are copied, and the names of the others. The cluster's own are neither.
@@ -260,22 +238,6 @@ fn check_same_topics(
     }
 }
 
-/// The offsets in the snapshot's partitions. A consumer of uncommitted records may be ahead of the stable end.
-fn within(mut groups: Vec<Group>, snapshot: &Snapshot) -> Vec<Group> {
-    let topics: BTreeMap<_, _> = snapshot.topics.iter().map(|it| (&it.name, it)).collect();
-    let end = |it: &Committed| {
-        let partitions = &topics.get(&it.topic)?.partitions;
-        Some(partitions.get(usize::try_from(it.partition).ok()?)?.end)
-    };
-    for group in &mut groups {
-        group
-            .offsets
-            .retain_mut(|it| end(it).map(|end| it.offset = it.offset.min(end)).is_some());
-    }
-    groups.retain(|group| !group.offsets.is_empty());
-    groups
-}
-
 fn report(snapshot: &Snapshot, mut notes: Vec<String>, began: Instant) -> Report {
     notes.extend(snapshot.missing());
     notes.extend(snapshot.held_back());
@@ -291,13 +253,13 @@ fn report(snapshot: &Snapshot, mut notes: Vec<String>, began: Instant) -> Report
             snapshot.number,
             count(snapshot.topics.len(), "topic"),
             count(partitions, "partition"),
-            count(snapshot.groups.len(), "group"),
+            count(snapshot.group_count(), "group"),
             size(snapshot.bytes()),
             size(new_bytes),
         ),
         figures: json!({
             "snapshot": snapshot.number, "time": time, "topics": snapshot.topics.len(), "partitions": partitions,
-            "groups": snapshot.groups.len(), "bytes": snapshot.bytes(), "new_bytes": new_bytes, "seconds": seconds,
+            "groups": snapshot.group_count(), "bytes": snapshot.bytes(), "new_bytes": new_bytes, "seconds": seconds,
             "acls": snapshot.acls.len(), "quotas": snapshot.quotas.iter().map(|it| it.values.len()).sum::<usize>(),
             "complete": snapshot.missing().is_empty(),
             "held_back_offsets": snapshot.partitions().map(|it| it.held_back).sum::<i64>(),

@@ -52,7 +52,7 @@ fn cells(snapshot: &Snapshot, format: OutputFormat) -> [Value; 7] {
         json!(calendar::format(snapshot.time_ms)),
         json!(snapshot.topics.len()),
         json!(snapshot.partitions().count()),
-        json!(snapshot.groups.len()),
+        json!(snapshot.group_count()),
         bytes(snapshot.bytes()),
         bytes(snapshot.new_bytes()),
         unselected

@@ -4,6 +4,7 @@
 //! The offsets come before the records, so a consumer that connects meanwhile finds its place and waits there.
 
 mod fill;
+mod groups;
 mod plan;
 mod rules;
 mod schemas;
@@ -45,7 +46,9 @@ pub(crate) fn run(
 
     let partitions = || plan.topics.iter().flat_map(|it| &it.source.partitions);
     let bytes = partitions().map(|it| it.bytes()).sum();
-    let offsets = plan.groups.iter().map(|it| it.offsets.len()).sum();
+    let starts = plan.share_groups.iter().map(|it| it.partitions.len());
+    let offsets = (plan.groups.iter().map(|it| it.offsets.len())).chain(starts);
+    let (offsets, groups) = (offsets.sum(), plan.groups.len() + plan.share_groups.len());
     let (time, seconds) = (
         calendar::format(snapshot.time_ms),
         began.elapsed().as_secs_f64(),
@@ -58,11 +61,11 @@ pub(crate) fn run(
             count(partitions().count(), "partition"),
             size(bytes),
             count(offsets, "offset"),
-            count(plan.groups.len(), "group"),
+            count(groups, "group"),
         ),
         figures: json!({
             "snapshot": snapshot.number, "time": time, "topics": plan.topics.len(), "partitions": partitions().count(),
-            "bytes": bytes, "sent_bytes": work.bytes(), "groups": plan.groups.len(), "group_offsets": offsets,
+            "bytes": bytes, "sent_bytes": work.bytes(), "groups": groups, "group_offsets": offsets,
             "seconds": seconds,
         }),
         notes,
@@ -101,8 +104,12 @@ fn carry_out(
             source,
         }));
     }
+    notes.extend(groups::restore_settings(plan, cluster));
     for group in &plan.groups {
         commit(group, cluster)?;
+    }
+    for group in &plan.share_groups {
+        groups::restore(group, cluster)?;
     }
     let others = cluster.others()?;
     // The second pass checks every end, and mends a log that has lost records while the others were filled.

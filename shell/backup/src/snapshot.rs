@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 pub(crate) use chronik_mirror::steward::Acl;
-use chronik_model::TopicName;
+use chronik_model::{Offset, TopicName};
+use chronik_share::state::{DeliveryState, StoredRange};
 use serde::{Deserialize, Serialize};
 
 use crate::data_file::DataFile;
@@ -22,7 +23,7 @@ const NAME_CHARACTERS: usize = 180;
 pub(crate) type Settings = BTreeMap<String, String>;
 
 /// The topics, groups and settings of a cluster at one time.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Snapshot {
     pub(crate) format: u32,
     /// Counts the snapshots of a backup from 1.
@@ -52,6 +53,12 @@ pub(crate) struct Snapshot {
     /// The cluster's `registry.topic`, unless that is `_schemas`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) registry_topic: Option<String>,
+    /// By name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) share_groups: Vec<ShareGroup>,
+    /// What was set on groups of any type, by their names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) group_settings: BTreeMap<String, Settings>,
 }
 
 /// The quotas of one entity.
@@ -111,6 +118,48 @@ pub(crate) struct Committed {
     pub(crate) metadata: String,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ShareGroup {
+    pub(crate) name: String,
+    /// By topic and index.
+    pub(crate) partitions: Vec<SharePartition>,
+}
+
+/// Where a share group stands in one partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SharePartition {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    /// All offsets below it are finished.
+    pub(crate) start: i64,
+    /// Offsets outside them were never delivered.
+    pub(crate) ranges: Vec<ShareRange>,
+}
+
+/// Offsets in one delivery state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ShareRange {
+    pub(crate) first: i64,
+    /// The offset behind the last one.
+    pub(crate) end: i64,
+    /// With Kafka's numbers.
+    pub(crate) state: i8,
+    pub(crate) deliveries: i16,
+}
+
+impl ShareRange {
+    /// `None` if no state can have it. Its records are then delivered again.
+    pub(crate) fn stored(&self) -> Option<StoredRange> {
+        let is_possible = (0..self.end).contains(&self.first) && self.deliveries >= 0;
+        Some(StoredRange {
+            first: Offset(self.first),
+            end: Offset(self.end),
+            state: DeliveryState::from_code(self.state).filter(|_| is_possible)?,
+            delivery_count: self.deliveries,
+        })
+    }
+}
+
 impl Snapshot {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let body = serde_json::to_string(self).expect("all keys are strings");
@@ -154,6 +203,11 @@ impl Snapshot {
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.topics.iter().flat_map(|topic| &topic.partitions)
+    }
+
+    /// How many groups of all types it has.
+    pub(crate) const fn group_count(&self) -> usize {
+        self.groups.len() + self.share_groups.len()
     }
 
     pub(crate) fn bytes(&self) -> u64 {

@@ -103,8 +103,7 @@ fn changes_settings(key: &ConfigKey, of_broker: bool) -> bool {
     set.any(|set| set != unset)
 }
 
-/// Every text in the code of the server, and the bounds that groups of the consumer protocol are held to. Bounds of share
-/// and streams groups stand beside them, but there are no such groups.
+/// Every text in the code of the server, and the bounds that groups are held to.
 fn names_in_code() -> BTreeSet<String> {
     let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/manual");
     let crates = SERVER_CRATES.map(|it| repository().join("shell").join(it).join("src"));
@@ -124,7 +123,7 @@ fn names_in_code() -> BTreeSet<String> {
     let bounds = code_of(&repository().join("core/model/src/config/group_keys.rs"));
     let bounds = bounds
         .split('"')
-        .filter(|text| text.starts_with("group.consumer."));
+        .filter(|text| text.starts_with("group."));
     // The keys for an outside registry are those of a client, behind a prefix.
     let client = ["client/src/login/registry.rs", "tls/src/settings.rs"];
     let client = client.map(|it| code_of(&repository().join("shell").join(it)));

@@ -6,8 +6,8 @@ use chronik_model::config::TopicTiering;
 
 use super::{Findings, Level, Survey, Topic, Trial, Unseen, size};
 
-/// The types of groups that Chronik has.
-const GROUP_KINDS: [&str; 2] = ["classic", "consumer"];
+/// The types of groups whose progress is their committed offsets.
+const GROUP_KINDS: [&str; 3] = ["classic", "consumer", "streams"];
 /// A move that takes more of a broker's free space, in percent, leaves little for new records.
 const TIGHT_PERCENT: u64 = 80;
 
@@ -120,13 +120,9 @@ pub(super) fn groups(survey: &Survey, found: &mut Findings) -> String {
         let has_offsets =
             found.needed(&group.has_offsets, "the offsets of some groups") == Some(&true);
         moved += usize::from(has_offsets);
-        if !GROUP_KINDS.contains(&group.kind.as_str()) {
-            let advice = match group.kind.as_str() {
-                "streams" => "Run these applications with group.protocol=classic.",
-                _ => {
-                    "Change these applications to consumer groups, or leave them and their topics at the source."
-                }
-            };
+        let is_backed_up = survey.is_by_backup && group.kind == "share";
+        if !GROUP_KINDS.contains(&group.kind.as_str()) && !is_backed_up {
+            let advice = "Let them finish their records at the source, and begin at the end of their topics here.";
             // Nothing tells which topics a share group reads.
             let level = if survey.is_whole || has_offsets {
                 Level::Problem
@@ -136,7 +132,7 @@ pub(super) fn groups(survey: &Survey, found: &mut Findings) -> String {
             found
                 .add(
                     level,
-                    &format!("Chronik has no {} groups", group.kind),
+                    &format!("the state of {} groups does not move", group.kind),
                     advice,
                 )
                 .about(&group.name);

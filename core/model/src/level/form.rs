@@ -50,7 +50,7 @@ impl Form<'_> {
             Self::Record(34, 0) | Self::Question(60) | Self::Request(10_008, 0) => ONE,
             Self::Record(35, 0) | Self::Question(61) | Self::Request(10_012, 0) => ONE,
             Self::Record(36, 0) | Self::Field("subscription") => ONE,
-            Self::Request(71 | 72, 0) => ONE,
+            Self::Request(71 | 72 | 10_013 | 10_014, 0) => ONE,
             Self::Key("chronik.remote.upload.ms") => ONE,
             Self::JournalOperation(15..=17) | Self::File("checkpoint", 6) => ONE,
             Self::JournalOperation(14) | Self::File("checkpoint", 5) => ONE,

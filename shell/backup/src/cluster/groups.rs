@@ -18,12 +18,25 @@ use crate::snapshot::Committed;
 /// Most offsets of one commit, which becomes one batch.
 const OFFSETS_AT_ONCE: usize = 200;
 
+/// A group as brokers list it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Listed {
+    pub(crate) has_members: bool,
+    pub(crate) is_share: bool,
+}
+
 impl Cluster {
     /// Every group, and whether it has members.
+    pub(crate) fn groups(&mut self) -> ClientResult<BTreeMap<String, bool>> {
+        let groups = self.all_groups()?.into_iter();
+        Ok(groups.map(|(name, it)| (name, it.has_members)).collect())
+    }
+
+    /// Every group.
     ///
     /// A broker lists the groups that it coordinates, and says nothing of those that have no coordinator at the moment.
     /// So the list counts only if every partition of the offsets had the same leader before and after.
-    pub(crate) fn groups(&mut self) -> ClientResult<BTreeMap<String, bool>> {
+    pub(crate) fn all_groups(&mut self) -> ClientResult<BTreeMap<String, Listed>> {
         self.patiently(None, |it| {
             let before = it.coordinators()?;
             let groups = it.listed_groups()?;
@@ -39,7 +52,7 @@ impl Cluster {
     }
 
     /// The groups of the brokers that answer.
-    pub(crate) fn some_groups(&mut self) -> BTreeMap<String, bool> {
+    pub(crate) fn some_groups(&mut self) -> BTreeMap<String, Listed> {
         let mut groups = BTreeMap::new();
         for node in self.client.nodes().unwrap_or_default() {
             groups.extend(self.groups_of(Target::Broker(node)).unwrap_or_default());
@@ -71,7 +84,7 @@ impl Cluster {
             .collect())
     }
 
-    fn listed_groups(&mut self) -> ClientResult<BTreeMap<String, bool>> {
+    fn listed_groups(&mut self) -> ClientResult<BTreeMap<String, Listed>> {
         let mut groups = BTreeMap::new();
         for node in self.client.nodes()? {
             groups.extend(self.groups_of(Target::Broker(node))?);
@@ -79,12 +92,15 @@ impl Cluster {
         Ok(groups)
     }
 
-    fn groups_of(&mut self, broker: Target) -> ClientResult<Vec<(String, bool)>> {
+    fn groups_of(&mut self, broker: Target) -> ClientResult<Vec<(String, Listed)>> {
         let answer = self.client.call(broker, &ListGroupsRequest::default())?;
         check(answer.error_code, None, "list the groups")?;
         let groups = answer.groups.into_iter().map(|group| {
-            let is_idle = matches!(&*group.group_state, "Empty" | "Dead");
-            (group.group_id.to_string(), !is_idle)
+            let listed = Listed {
+                has_members: !matches!(&*group.group_state, "Empty" | "Dead"),
+                is_share: group.group_type.eq_ignore_ascii_case("share"),
+            };
+            (group.group_id.to_string(), listed)
         });
         Ok(groups.collect())
     }

@@ -1,4 +1,4 @@
-//! Settings of topics, and those for all brokers.
+//! Settings of topics and of groups, and those for all brokers.
 
 use chronik_client::{ClientError, ClientResult, Target, check};
 use chronik_model::{NodeId, TopicName};
@@ -7,7 +7,7 @@ use chronik_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use chronik_protocol::messages::{
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, StrBytes,
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest, StrBytes,
 };
 
 use super::Cluster;
@@ -18,6 +18,7 @@ use chronik_protocol::own::registry::DEFAULT_TOPIC;
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Owner<'a> {
     Topic(&'a TopicName),
+    Group(&'a str),
     AllBrokers,
 }
 
@@ -26,6 +27,7 @@ impl Owner<'_> {
     fn on_wire(self) -> (i8, StrBytes, i8) {
         match self {
             Self::Topic(name) => (2, StrBytes::from_string(name.to_string()), 1),
+            Self::Group(name) => (32, StrBytes::from_string(name.to_owned()), 8),
             Self::AllBrokers => (4, StrBytes::default(), 3),
         }
     }
@@ -33,6 +35,7 @@ impl Owner<'_> {
     fn title(self) -> String {
         match self {
             Self::Topic(name) => format!("topic {name}"),
+            Self::Group(name) => format!("group {name}"),
             Self::AllBrokers => "the cluster".to_owned(),
         }
     }
@@ -68,6 +71,19 @@ impl Cluster {
             }
             Ok((own, others))
         })
+    }
+
+    /// The groups that have settings of their own, whether they exist or not. `None` if the cluster does not tell.
+    pub(crate) fn groups_with_settings(&mut self) -> ClientResult<Option<Vec<String>>> {
+        let types = vec![Owner::Group("").on_wire().0];
+        let request = ListConfigResourcesRequest::default().with_resource_types(types);
+        let answer = match self.patiently(None, |it| it.client.call(Target::Any, &request)) {
+            Err(ClientError::Unsupported { .. }) => return Ok(None),
+            answer => answer?,
+        };
+        let names = answer.config_resources.iter();
+        let names = names.map(|it| it.resource_name.to_string());
+        Ok((answer.error_code == 0).then(|| names.collect()))
     }
 
     /// The topic of the schema registry. It has the usual name if no broker tells another.

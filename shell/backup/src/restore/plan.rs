@@ -14,7 +14,7 @@ use crate::digest::sha256;
 use crate::elsewhere::Elsewhere;
 use crate::error::BackupError::{self, Usage};
 use crate::report::count;
-use crate::snapshot::{Committed, Group, Snapshot, Topic};
+use crate::snapshot::{Committed, Group, Settings, ShareGroup, SharePartition, Snapshot, Topic};
 
 /// The topics and groups of one restore, checked against the cluster.
 #[derive(Debug)]
@@ -25,6 +25,10 @@ pub(super) struct Plan<'a> {
     pub(super) topics: Vec<Planned<'a>>,
     /// With their offsets in these topics, under the new names.
     pub(super) groups: Vec<Group>,
+    /// The same for share groups.
+    pub(super) share_groups: Vec<ShareGroup>,
+    /// By the names of their groups.
+    pub(super) group_settings: Vec<(&'a String, &'a Settings)>,
     pub(super) notes: Vec<String>,
 }
 
@@ -54,6 +58,8 @@ impl<'a> Plan<'a> {
             snapshot,
             topics: Vec::new(),
             groups: Vec::new(),
+            share_groups: Vec::new(),
+            group_settings: Vec::new(),
             notes: Vec::new(),
         };
         for source in selected {
@@ -150,41 +156,20 @@ impl<'a> Plan<'a> {
         if *patterns == ["none"] || (patterns.is_empty() && self.options.rename.is_some()) {
             return Ok(());
         }
-        let groups = &self.snapshot.groups;
-        if let Some(pattern) = patterns
-            .iter()
-            .find(|it| !groups.iter().any(|group| matches(it, &group.name)))
-        {
-            return Err(Usage(format!(
-                "snapshot {} has no group {pattern}",
-                self.snapshot.number
-            )));
+        let snapshot = self.snapshot;
+        let names = (snapshot.groups.iter().map(|it| &it.name))
+            .chain(snapshot.share_groups.iter().map(|it| &it.name))
+            .chain(snapshot.group_settings.keys());
+        let is_idle = |pattern: &&String| !names.clone().any(|name| matches(pattern, name));
+        if let Some(pattern) = patterns.iter().find(is_idle) {
+            let number = snapshot.number;
+            return Err(Usage(format!("snapshot {number} has no group {pattern}")));
         }
-        let names: BTreeMap<_, _> = self
-            .topics
-            .iter()
-            .map(|it| (&it.source.name, &it.name))
-            .collect();
-        let renamed = |it: &Committed| {
-            Some(Committed {
-                topic: names.get(&it.topic)?.to_string(),
-                ..it.clone()
-            })
-        };
-        let is_wanted = |group: &&Group| {
-            patterns.is_empty() || patterns.iter().any(|it| matches(it, &group.name))
-        };
-        let groups = groups.iter().filter(is_wanted).map(|group| Group {
-            name: group.name.clone(),
-            offsets: group.offsets.iter().filter_map(renamed).collect(),
-        });
-        self.groups = groups.filter(|group| !group.offsets.is_empty()).collect();
-        let existing = cluster.groups()?;
-        for group in self
-            .groups
-            .iter()
-            .filter(|it| existing.get(&it.name) == Some(&true))
-        {
+        self.choose_groups();
+        let existing = cluster.all_groups()?;
+        super::groups::check(&self.share_groups, &existing, cluster)?;
+        let has_members = |it: &&Group| existing.get(&it.name).is_some_and(|it| it.has_members);
+        for group in self.groups.iter().filter(has_members) {
             if !lacking(group, cluster)?.is_empty() {
                 return Err(Usage(format!(
                     "group {} has members. Stop its consumers first, or choose with --groups NAMES or --groups none",
@@ -196,6 +181,52 @@ impl<'a> Plan<'a> {
         self.notes
             .extend(missing.map(|why| format!("some groups may be missing: {why}")));
         Ok(())
+    }
+
+    /// Takes the wanted groups, with what they have in the topics of this restore.
+    fn choose_groups(&mut self) {
+        let (snapshot, patterns) = (self.snapshot, &self.options.groups);
+        let is_named = |name: &str| patterns.iter().any(|it| matches(it, name));
+        let is_wanted = |name: &str| patterns.is_empty() || is_named(name);
+        let names = self.topics.iter().map(|it| (&it.source.name, &it.name));
+        let names: BTreeMap<_, _> = names.collect();
+        for group in snapshot.groups.iter().filter(|it| is_wanted(&it.name)) {
+            let offsets = group.offsets.iter().filter_map(|it| {
+                let topic = names.get(&it.topic)?.to_string();
+                Some(Committed {
+                    topic,
+                    ..it.clone()
+                })
+            });
+            let (name, offsets) = (group.name.clone(), offsets.collect());
+            self.groups.push(Group { name, offsets });
+        }
+        for group in snapshot
+            .share_groups
+            .iter()
+            .filter(|it| is_wanted(&it.name))
+        {
+            let partitions = group.partitions.iter().filter_map(|it| {
+                let topic = names.get(&it.topic)?.to_string();
+                Some(SharePartition {
+                    topic,
+                    ..it.clone()
+                })
+            });
+            let (name, partitions) = (group.name.clone(), partitions.collect());
+            self.share_groups.push(ShareGroup { name, partitions });
+        }
+        self.groups.retain(|it| !it.offsets.is_empty());
+        self.share_groups.retain(|it| !it.partitions.is_empty());
+        // A group may have settings before it has offsets.
+        let takes_all = patterns.is_empty() && self.options.topics.is_everything();
+        let settings = snapshot.group_settings.iter().filter(|(name, _)| {
+            takes_all
+                || is_named(name)
+                || self.groups.iter().any(|it| it.name == **name)
+                || self.share_groups.iter().any(|it| it.name == **name)
+        });
+        self.group_settings = settings.collect();
     }
 }
 

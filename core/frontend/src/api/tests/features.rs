@@ -3,7 +3,10 @@
 use chronik_model::{ErrorCode, Level};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::update_features_request::FeatureUpdateKey;
-use chronik_protocol::messages::{StrBytes, UpdateFeaturesRequest, UpdateFeaturesResponse};
+use chronik_protocol::messages::{
+    FindCoordinatorRequest, FindCoordinatorResponse, StrBytes, UpdateFeaturesRequest,
+    UpdateFeaturesResponse,
+};
 
 use super::Cluster;
 
@@ -50,14 +53,15 @@ fn a_refused_or_validated_update_changes_nothing() {
         &[(NAME, -1, DOWN)],
         &[(NAME, 1, 0)],
         &[(NAME, 1, DOWN), ("group.version", 0, DOWN)],
-        &[("share.version", 1, UP)],
+        &[("share.version", 0, DOWN)],
+        &[("share.version", 2, UP)],
         &[("no.such", 0, DOWN)],
     ] {
         check(request(2, updates), ErrorCode::InvalidUpdateVersion);
     }
     let validated = request(2, &[(NAME, 0, DOWN)]).with_validate_only(true);
     check(validated, ErrorCode::None);
-    let same = [("metadata.version", 30, UP), ("share.version", 0, DOWN)];
+    let same = [("metadata.version", 30, UP), ("share.version", 1, UP)];
     check(request(2, &same), ErrorCode::None);
 }
 
@@ -88,4 +92,21 @@ fn chronik_version_rises_with_the_rest_of_its_request_and_never_falls() {
     check(both(), ErrorCode::None, (1, 1));
     check(request(2, &[(LEVEL, 1, UP)]), ErrorCode::None, (1, 1));
     check(request(2, &[(LEVEL, 0, DOWN)]), REFUSED, (1, 1));
+}
+
+#[test]
+fn share_groups_come_with_level_1() {
+    for (level, expected) in [("0", ErrorCode::InvalidRequest), ("1", ErrorCode::None)] {
+        let mut cluster = Cluster::new(&[("chronik.version.initial", level)]);
+        let find = FindCoordinatorRequest::default()
+            .with_key_type(2)
+            .with_coordinator_keys(vec!["g:AQEBAQEBAQEBAQEBAQEBAQ:0".into()]);
+        let found: FindCoordinatorResponse = cluster.call(ApiKey::FindCoordinator, 6, &find);
+        assert_eq!(found.coordinators[0].error_code, expected.code());
+        let topic = cluster.view.image.topic_by_name("__share_group_state");
+        assert_eq!(topic.is_some(), expected.is_none());
+        let on = request(2, &[("share.version", 1, UP)]);
+        let response: UpdateFeaturesResponse = cluster.call(ApiKey::UpdateFeatures, 2, &on);
+        assert_eq!(response.error_code == 0, expected.is_none());
+    }
 }

@@ -1,0 +1,123 @@
+//! The groups of a snapshot: committed offsets, the state of share groups, and settings.
+
+use std::collections::BTreeMap;
+
+use chronik_client::ClientError;
+
+use super::copy::without_snapshot;
+use crate::cluster::{Cluster, Owner};
+use crate::error::BackupError;
+use crate::snapshot::{Group, Settings, ShareGroup, SharePartition, Snapshot};
+
+/// The groups of a cluster, as they were before the ends of its partitions are read.
+#[derive(Debug, Default)]
+pub(super) struct Groups {
+    consumers: Vec<Group>,
+    shares: Vec<ShareGroup>,
+    settings: BTreeMap<String, Settings>,
+    /// Why some may be absent.
+    missing: Option<String>,
+}
+
+impl Groups {
+    pub(super) fn read(
+        cluster: &mut Cluster,
+        allow_missing: bool,
+        notes: &mut Vec<String>,
+    ) -> Result<Self, BackupError> {
+        let mut all = Self::default();
+        let listed = match cluster.all_groups() {
+            Ok(listed) => listed,
+            Err(error) if allow_missing => {
+                all.missing = Some(error.to_string());
+                cluster.some_groups()
+            }
+            Err(error) => return Err(without_snapshot(&error)),
+        };
+        for (name, group) in listed {
+            if !group.is_share {
+                let offsets = cluster.committed(&name)?;
+                all.consumers.push(Group { name, offsets });
+                continue;
+            }
+            match read_share_group(cluster, name, notes) {
+                Ok(group) => all.shares.push(group),
+                Err(error) if allow_missing => all.missing = Some(error.to_string()),
+                Err(error) => return Err(without_snapshot(&error)),
+            }
+        }
+        all.read_settings(cluster, notes)?;
+        Ok(all)
+    }
+
+    /// A user who may not read them still gets a backup.
+    fn read_settings(
+        &mut self,
+        cluster: &mut Cluster,
+        notes: &mut Vec<String>,
+    ) -> Result<(), BackupError> {
+        let names = cluster.groups_with_settings()?;
+        let shares = || self.shares.iter().map(|it| it.name.clone()).collect();
+        for name in names.unwrap_or_else(shares) {
+            match cluster.settings(Owner::Group(&name)) {
+                Ok((own, _)) => self
+                    .settings
+                    .extend((!own.is_empty()).then_some((name, own))),
+                Err(error @ ClientError::Refused { .. }) => notes.push(error.to_string()),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds what lies in the snapshot's partitions. A consumer of uncommitted records may be ahead of the stable end.
+    pub(super) fn add_to(mut self, snapshot: &mut Snapshot) {
+        let topics: BTreeMap<_, _> = snapshot.topics.iter().map(|it| (&it.name, it)).collect();
+        let end = |topic: &String, index: i32| {
+            let partitions = &topics.get(topic)?.partitions;
+            Some(partitions.get(usize::try_from(index).ok()?)?.end)
+        };
+        for group in &mut self.consumers {
+            group.offsets.retain_mut(|it| {
+                let end = end(&it.topic, it.partition);
+                end.map(|end| it.offset = it.offset.min(end)).is_some()
+            });
+        }
+        for group in &mut self.shares {
+            group.partitions.retain_mut(|it| {
+                let end = end(&it.topic, it.partition);
+                end.map(|end| cut(it, end)).is_some()
+            });
+        }
+        self.consumers.retain(|group| !group.offsets.is_empty());
+        self.shares.retain(|group| !group.partitions.is_empty());
+        (snapshot.groups, snapshot.share_groups) = (self.consumers, self.shares);
+        (snapshot.group_settings, snapshot.groups_missing) = (self.settings, self.missing);
+    }
+}
+
+fn read_share_group(
+    cluster: &mut Cluster,
+    name: String,
+    notes: &mut Vec<String>,
+) -> Result<ShareGroup, ClientError> {
+    let mut positions = cluster.share_starts(&name)?;
+    if let Err(why) = cluster.add_share_ranges(&name, &mut positions) {
+        notes.push(format!(
+            "share group {name} has only its start offsets, so a restore repeats some finished records: {why}"
+        ));
+    }
+    let mut partitions: Vec<_> = positions.into_values().collect();
+    partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    Ok(ShareGroup { name, partitions })
+}
+
+/// After a restore, other records take the offsets from `end` on.
+fn cut(partition: &mut SharePartition, end: i64) {
+    let start = partition.start.min(end);
+    partition.start = start;
+    partition.ranges.retain_mut(|range| {
+        (range.first, range.end) = (range.first.max(start), range.end.min(end));
+        range.first < range.end
+    });
+}

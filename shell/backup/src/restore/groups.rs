@@ -1,0 +1,86 @@
+//! Share groups and the settings of groups at a restore. Both are in place before the topics open.
+
+use std::collections::BTreeMap;
+
+use chronik_client::ClientResult;
+
+use super::plan::Plan;
+use crate::cluster::{Cluster, Listed, Owner};
+use crate::error::BackupError::{self, Usage};
+use crate::snapshot::{ShareGroup, SharePartition};
+
+const CHOOSE: &str = "choose with --groups NAMES or --groups none";
+
+/// Finds what speaks against restoring these share groups.
+pub(super) fn check(
+    groups: &[ShareGroup],
+    existing: &BTreeMap<String, Listed>,
+    cluster: &mut Cluster,
+) -> Result<(), BackupError> {
+    // A cluster that does not have share groups yet refuses this question.
+    if let Some(group) = groups.first()
+        && let Err(error) = cluster.share_starts(&group.name)
+    {
+        return Err(Usage(format!("{error}. Mend that, or {CHOOSE}")));
+    }
+    for group in groups {
+        let (name, found) = (&group.name, existing.get(&group.name));
+        if found.is_some_and(|it| !it.is_share) {
+            return Err(Usage(format!(
+                "group {name} exists and is no share group. Delete it first, or {CHOOSE}"
+            )));
+        }
+        if found.is_some_and(|it| it.has_members) && !is_in_place(group, cluster)? {
+            return Err(Usage(format!(
+                "group {name} has members. Stop its consumers first, or {CHOOSE}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Sets the state of a share group. Members may have joined since an earlier run did so.
+pub(super) fn restore(group: &ShareGroup, cluster: &mut Cluster) -> Result<(), BackupError> {
+    match cluster.set_share_state(&group.name, &group.partitions) {
+        Err(_) if is_in_place(group, cluster)? => Ok(()),
+        result => Ok(result?),
+    }
+}
+
+/// Gives groups the settings that they had. A value of the cluster's own stays. Returns notes.
+pub(super) fn restore_settings(plan: &Plan<'_>, cluster: &mut Cluster) -> Vec<String> {
+    let mut notes = Vec::new();
+    for (name, settings) in &plan.group_settings {
+        let mut wanted = (*settings).clone();
+        let owner = Owner::Group(name);
+        let set = cluster.settings(owner).and_then(|(present, _)| {
+            for (key, own) in present {
+                notes.extend(wanted.remove(&key).filter(|old| *old != own).map(|old| {
+                    format!("{key}={old} of group {name} is not restored: this cluster has {own}")
+                }));
+            }
+            match wanted.is_empty() {
+                true => Ok(()),
+                false => cluster.set(owner, &wanted),
+            }
+        });
+        // The others need not be lost with a value that this cluster does not allow.
+        for (key, value) in wanted.into_iter().filter(|_| set.is_err()) {
+            let alone = cluster.set(owner, &[(key.clone(), value.clone())].into());
+            let note = |why| format!("{key}={value} of group {name} is not restored: {why}");
+            notes.extend(alone.err().map(note));
+        }
+    }
+    notes
+}
+
+/// Whether the cluster has all start offsets of the group.
+fn is_in_place(group: &ShareGroup, cluster: &mut Cluster) -> ClientResult<bool> {
+    let start_of = |it: &SharePartition| (it.topic.clone(), it.partition, it.start);
+    let mut present: Vec<_> = (cluster.share_starts(&group.name)?.values())
+        .map(start_of)
+        .collect();
+    present.sort();
+    let mut wanted = group.partitions.iter();
+    Ok(wanted.all(|it| present.binary_search(&start_of(it)).is_ok()))
+}
