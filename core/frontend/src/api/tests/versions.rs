@@ -251,7 +251,7 @@ fn api_versions(cluster: &mut Cluster, version: i16) {
             if version == 3 {
                 vec![7]
             } else {
-                vec![7, 0, 0, 0, 0]
+                vec![7, 0, 0, 0, 0, 0]
             }
         );
         assert_eq!(
