@@ -4,6 +4,7 @@
 //! becomes due, its timer is set, or it is dropped. A shard without any has no deadline, and nothing to review.
 
 mod acquire;
+mod bounds;
 mod dead_letters;
 mod line;
 mod load;
@@ -20,12 +21,13 @@ use chronik_controller::MetadataDelta;
 use chronik_messages::{
     DescribedShare, PartitionAnswer, ShardReply, ShareMember, ShareReply, ShareRequest, Ticket,
 };
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition, mutant};
+use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition, mutant};
 use chronik_share::partition::{Counters, SharePartition};
 use chronik_share::state::{ShareKey, StateEpoch};
 use rustc_hash::FxHashMap;
 
 use self::acquire::Asking;
+use self::bounds::Bounds;
 use self::dead_letters::Mail;
 pub(crate) use self::dead_letters::Posted;
 use self::line::{Line, Waiter};
@@ -33,7 +35,6 @@ pub(crate) use self::questions::OWN_FRONTEND;
 use self::questions::Question;
 use self::window::Windows;
 use self::writes::{Answers, ParkedAck};
-use crate::replicas::Replicas;
 use crate::state_calls::StateCaller;
 use crate::{Shard, ShardOutputs};
 
@@ -125,15 +126,6 @@ struct Rest {
     until: Mono,
     /// What fetches are told meanwhile.
     error: ErrorCode,
-}
-
-/// The offsets of a partition that this node leads.
-#[derive(Debug, Clone, Copy)]
-struct Bounds {
-    epoch: LeaderEpoch,
-    log_start: Offset,
-    last_stable: Offset,
-    high_watermark: Offset,
 }
 
 impl Shares {
@@ -320,40 +312,6 @@ impl Hosted {
         ];
         let idle_at = idle_at.unwrap_or_else(|| now.plus_ms(IDLE_MS));
         times.into_iter().flatten().fold(idle_at, Mono::min)
-    }
-}
-
-impl Bounds {
-    /// The end of what the members of a group may read.
-    const fn end_for(&self, machine: &SharePartition) -> Offset {
-        match machine.config().read_committed {
-            true => self.last_stable,
-            false => self.high_watermark,
-        }
-    }
-}
-
-impl Replicas {
-    /// Fails with the code for a member, unless this node serves the partition.
-    fn share_bounds(&self, partition: TopicPartition) -> Result<Bounds, ErrorCode> {
-        let slot = self.led_slot(partition);
-        let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let (led, log) = (self.led(slot), self.online(slot)?);
-        let attached = self.view().image.attached_head(partition);
-        if led.has_resigned || led.is_restoring || self.is_attached(partition) != attached.is_some()
-        {
-            return Err(ErrorCode::NotLeaderOrFollower);
-        }
-        // All that a bucket has is committed and decided.
-        let head = attached.or_else(|| self.head(partition));
-        let (start, end) = head.map_or((Offset::ZERO, Offset::ZERO), |it| (it.start, it.end()));
-        let high_watermark = led.replica.high_watermark();
-        Ok(Bounds {
-            epoch: led.replica.leader_epoch(),
-            log_start: log.log_start.max(start),
-            last_stable: log.last_stable_offset(high_watermark).max(end),
-            high_watermark: high_watermark.max(end),
-        })
     }
 }
 

@@ -263,7 +263,8 @@ impl Cluster {
         self.heartbeat(id, wish, Vec::new());
     }
 
-    fn heartbeat(&mut self, id: i32, wish: BrokerWish, reports: Vec<PartitionReport>) {
+    /// A broker sends a heartbeat with this wish, and with news of its partitions.
+    pub fn heartbeat(&mut self, id: i32, wish: BrokerWish, reports: Vec<PartitionReport>) {
         self.tell(ControllerInput::Heartbeat(Heartbeat {
             node_id: NodeId(id),
             broker_epoch: self.view.image.broker(NodeId(id)).unwrap().epoch,

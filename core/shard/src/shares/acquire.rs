@@ -165,6 +165,8 @@ impl Shard {
             self.read_window(now, &key, from, round.records, out);
         }
         let hosted = self.shares.hosted.get_mut(&key).expect("it is open");
+        let tail_bytes = self.config.limits.tail_bytes;
+        self.shares.windows.shrink(hosted.number, tail_bytes);
         if loan.taken().is_empty() {
             return hosted.error().map_or(Ok(()), Err);
         }

@@ -19,8 +19,13 @@ const OK: ErrorCode = ErrorCode::None;
 impl Bench {
     /// The node loses all that it leads, and leads it again in a later epoch.
     fn lead_anew(&mut self) {
-        for wish in [BrokerWish::Fence(Cause::Shutdown), BrokerWish::Unfence] {
-            self.cluster.wish(1, wish);
+        for wish in [
+            BrokerWish::Fence(Cause::Shutdown),
+            BrokerWish::Unfence,
+            BrokerWish::Stay,
+        ] {
+            let reports = self.reports.clone();
+            self.cluster.heartbeat(1, wish, reports);
             self.show_view();
         }
     }

@@ -12,7 +12,7 @@ use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 use chronik_model::{Mono, Offset, mutant};
 use chronik_share::partition::{Acquired, Loan, SharePartition, Span};
 
-/// Most windows of a shard, and most bytes of all but the newest.
+/// Most windows of a shard, and most bytes of all but the one in use.
 const MAX_WINDOWS: usize = 64;
 const MAX_WINDOW_BYTES: usize = 8 << 20;
 /// A window that nobody uses gives its memory back after this time.
@@ -96,13 +96,23 @@ impl Windows {
     /// Takes the place of its owner's last window.
     pub(super) fn insert(&mut self, window: Window) {
         self.remove(window.owner);
-        let size = |it: &Window| it.bytes + it.opened_bytes;
-        while self.0.len() >= MAX_WINDOWS
-            || self.0.iter().map(size).sum::<usize>() > MAX_WINDOW_BYTES
-        {
+        if self.0.len() >= MAX_WINDOWS {
             self.0.pop_front();
         }
         self.0.push_back(window);
+    }
+
+    /// Drops the oldest windows of other owners until theirs fit. They count as replies in the memory budget, so they get at
+    /// most half of what the shard's tail may have.
+    pub(super) fn shrink(&mut self, owner: u64, tail_bytes: usize) {
+        let size = |it: &Window| it.bytes + it.opened_bytes;
+        let others = self.0.iter().filter(|it| it.owner != owner);
+        let mut bytes: usize = others.map(size).sum();
+        self.0.retain(|it| {
+            let stays = it.owner == owner || bytes <= MAX_WINDOW_BYTES.min(tail_bytes / 2);
+            bytes -= if stays { 0 } else { size(it) };
+            stays
+        });
     }
 
     pub(super) fn remove(&mut self, owner: u64) {

@@ -110,7 +110,8 @@ impl SharePartition {
     /// waits for, which is 0 if nothing has to be stored.
     ///
     /// # Errors
-    /// INVALID_RECORD_STATE if the member does not hold an offset, or renews in a group that does not allow it.
+    /// INVALID_RECORD_STATE if the member does not hold an offset, or renews in a group that does not allow it. As in Kafka,
+    /// INVALID_REQUEST for an offset behind the records in flight, if there are any.
     pub fn acknowledge(
         &mut self,
         now: Mono,
@@ -124,6 +125,9 @@ impl SharePartition {
         let spans = spans.filter(|(span, _)| !span.is_empty());
         let mut floor = self.ranges.start();
         for (span, kind) in spans.clone() {
+            if span.end > self.ranges.end() && self.ranges.start() < self.ranges.end() {
+                return Err(ErrorCode::InvalidRequest);
+            }
             let is_refused = kind == AckKind::Renew && !self.config.renew_enable;
             if is_refused || span.start < floor || !self.holds(member, &span) {
                 return Err(ErrorCode::InvalidRecordState);

@@ -129,7 +129,8 @@ fn acknowledgements_count_all_or_none_and_only_from_the_holder() {
     story.take("a", 5, true);
     story.take("b", 5, true);
     assert_eq!(story.ack("a", &[(0, 1, ACCEPT), (5, 5, ACCEPT)]), NOT_HELD);
-    assert_eq!(story.ack("b", &[(9, i64::MAX, ACCEPT)]), NOT_HELD);
+    let beyond = story.ack("b", &[(9, i64::MAX, ACCEPT)]);
+    assert_eq!(beyond, Err(ErrorCode::InvalidRequest));
     assert_eq!(story.ack("a", &[(0, 1, ACCEPT), (1, 2, REJECT)]), NOT_HELD);
     assert_eq!(story.ack("a", &[(0, 0, RENEW)]), NOT_HELD);
     assert_eq!(story.ack("a", &[(0, 4, ACCEPT)]), Ok(()));

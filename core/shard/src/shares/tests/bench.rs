@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_controller::{
     AlterConfigs, ChangeOrigin, ConfigChange, ConfigOp, ConfigResource, ControllerRequest,
-    ResourceChanges,
+    PartitionReport, ResourceChanges,
 };
 use chronik_messages::{
-    Acks, Acquire, AcquiredPart, Asker, PartitionAnswer, PartitionOp, ProducePart,
-    SHARE_STATE_TOPIC, ShardInput, ShardReply, ShardRequest, ShareMember, ShareReply, ShareRequest,
-    Ticket,
+    Acks, Acquire, AcquiredPart, Asker, Message, PartitionAnswer, PartitionOp, ProducePart,
+    QuorumInput, SHARE_STATE_TOPIC, ShardInput, ShardReply, ShardRequest, ShareMember, ShareReply,
+    ShareRequest, Ticket,
 };
 use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec};
 use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, PartitionIndex, TopicPartition};
@@ -35,6 +35,8 @@ pub(super) struct Bench {
     pub(super) partition: TopicPartition,
     pub(super) is_disk_paused: bool,
     pub(super) is_journal_paused: bool,
+    /// What the shard has for the controller.
+    pub(super) reports: Vec<PartitionReport>,
     state_partition: TopicPartition,
     disk: SimDisk,
     disk_requests: Vec<DiskRequest>,
@@ -65,6 +67,7 @@ impl Bench {
             partition: first_partition(topic_id),
             is_disk_paused: false,
             is_journal_paused: false,
+            reports: Vec::new(),
             state_partition,
             disk: SimDisk::default(),
             disk_requests: Vec::new(),
@@ -106,6 +109,11 @@ impl Bench {
         self.shard.step(self.now, input, &mut out);
         self.replies.extend(out.replies);
         self.disk_requests.extend(out.disk);
+        for message in out.messages {
+            if let Message::Quorum(QuorumInput::Reports(reports)) = message {
+                self.reports.extend(reports);
+            }
+        }
     }
 
     /// Ends the turn, and lets the journal and the disk do all that they are asked, unless they are paused.

@@ -149,6 +149,7 @@ fn a_read_that_outlives_its_leader_lends_nothing() {
         ErrorCode::NotLeaderOrFollower
     );
     bench.is_disk_paused = false;
+    bench.run();
     assert_eq!(bench.take("b", 2), [(0, 1, 1)]);
 }
 
