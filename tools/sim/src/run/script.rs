@@ -31,6 +31,8 @@ pub struct Options {
     pub upgrade: Share,
     /// Which seeds have a bucket and tiered topics. They begin at the newest level.
     pub tiering: Share,
+    /// Which seeds have share groups and streams groups.
+    pub queues: Share,
 }
 
 /// Which seeds have something.
@@ -38,17 +40,21 @@ pub struct Options {
 pub enum Share {
     /// No seed.
     Never,
-    /// One seed in three. The others run as with `never`.
+    /// One seed in three; with queues, one in eight. The others run as with `never`.
     Sometimes,
     /// Every seed.
     Always,
 }
 
 impl Share {
-    fn has(self, mut rng: Rng) -> bool {
+    fn has(self, rng: Rng) -> bool {
+        self.has_one_in(3, rng)
+    }
+
+    fn has_one_in(self, seeds: u64, mut rng: Rng) -> bool {
         match self {
             Self::Never => false,
-            Self::Sometimes => rng.below(3) == 0,
+            Self::Sometimes => rng.below(seeds) == 0,
             Self::Always => true,
         }
     }
@@ -82,6 +88,7 @@ impl Default for Options {
             sickness: Share::Sometimes,
             upgrade: Share::Sometimes,
             tiering: Share::Never,
+            queues: Share::Sometimes,
         }
     }
 }
@@ -120,6 +127,10 @@ impl Script {
         }
         if options.tiering.has(seed.stream(Purpose::Tiering, 0)) {
             super::tiering::draw(seed, &mut setup, !options.kinds.is_empty());
+        }
+        // These seeds take longer than others.
+        if (options.queues).has_one_in(8, seed.stream(Purpose::Queues, 0)) {
+            super::queues::draw(seed, &mut setup);
         }
         let mut rng = seed.stream(Purpose::Faults, 0);
         let kinds = kinds.into_iter();

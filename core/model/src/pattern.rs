@@ -1,15 +1,10 @@
-//! Subscriptions by regular expression.
+//! Regular expressions that clients send: for topics, transactional ids and client metrics.
 //!
-//! A pattern has to match a topic's whole name. Matching takes time linear in the name, and both the
-//! pattern's text and what it compiles to are bounded, so no pattern is dear. Kafka's engine is
-//! RE2/J; the syntax of both is that of RE2 for all that subscriptions are made of. Topics that
-//! Kafka calls internal are matched like others, as Kafka's coordinator does it.
-
-use std::collections::BTreeSet;
+//! A pattern has to match a whole name. Matching takes time linear in the name, and both the
+//! pattern's text and what it compiles to are bounded, so no pattern is dear. Kafka's engine for topics is
+//! RE2/J; the syntax of both is that of RE2 for all that subscriptions are made of.
 
 use regex::RegexBuilder;
-
-use crate::topics::Topics;
 
 /// Longest pattern, in bytes.
 const MAX_PATTERN_BYTES: usize = 4_096;
@@ -22,14 +17,14 @@ const MAX_NESTING: u32 = 50;
 
 /// A pattern that can be matched.
 #[derive(Debug)]
-pub(crate) struct Pattern(regex::Regex);
+pub struct Pattern(regex::Regex);
 
 impl Pattern {
     /// Compiles `pattern`.
     ///
     /// # Errors
     /// Why it is not a regular expression, or not one that is served, in a sentence without an end.
-    pub(crate) fn new(pattern: &str) -> Result<Self, String> {
+    pub fn new(pattern: &str) -> Result<Self, String> {
         if pattern.len() > MAX_PATTERN_BYTES {
             return Err(format!("longer than {MAX_PATTERN_BYTES} bytes"));
         }
@@ -40,19 +35,9 @@ impl Pattern {
     }
 
     /// Whether it matches the whole of `name`.
-    pub(crate) fn matches(&self, name: &str) -> bool {
+    #[must_use]
+    pub fn matches(&self, name: &str) -> bool {
         self.0.is_match(name)
-    }
-
-    /// Names of the topics that match.
-    pub(crate) fn resolve(&self, topics: &dyn Topics) -> BTreeSet<String> {
-        let mut names = BTreeSet::new();
-        topics.for_each(&mut |topic| {
-            if self.matches(topic.name) {
-                names.insert(topic.name.to_owned());
-            }
-        });
-        names
     }
 }
 
