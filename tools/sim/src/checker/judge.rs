@@ -234,7 +234,8 @@ impl Watch for Judge {
         for (name, count) in self.checker.transactions.counts(self.cluster.is_some()) {
             counters.add(name, count);
         }
-        for (name, count) in (self.checker.shares.counts.iter()).chain(&self.checker.threads.counts) {
+        for (name, count) in (self.checker.shares.counts.iter()).chain(&self.checker.threads.counts)
+        {
             counters.add(name, *count);
         }
         let (access, restore) = (&self.checker.access, &self.checker.restore);

@@ -126,7 +126,10 @@ impl Checker {
         match &entry.what {
             _ if !self.shares.is_on() => {}
             Event::Fact(fact) => self.shares.overhear(fact),
-            Event::World(what) => (self.shares).happened(entry.at, what, !self.records.has_followers),
+            Event::World(what) => {
+                let is_alone = !self.records.has_followers;
+                self.shares.happened(entry.at, what, is_alone);
+            }
         }
         match &entry.what {
             Event::Fact(fact) => self.fact(entry, fact),
