@@ -64,7 +64,7 @@ impl Bench {
             whole: false,
         });
         let calls = &mut self.shard.state_calls;
-        calls.call(StateCaller::Leader, self.key.clone(), write, 0);
+        calls.call(StateCaller::Group, self.key.clone(), write, 0);
         self.step(ShardInput::EndTurn)
     }
 
