@@ -47,7 +47,7 @@ def test_a_share_group_shows_who_holds_what(servers: Cluster, topic: str, visit)
     person.click("Preview")
     person.sees("skips 10", person.dialog)
     person.click("Reset")
-    person.sees("0 records behind, 0 members")
+    person.sees("Empty 0 records behind, 0 members")
     assert queue.offsets() == {0: (10, 0)}
 
 
@@ -58,7 +58,7 @@ def test_clients_show_their_software_and_what_they_push(servers: Cluster, topic:
     person.sees("chronik config set --client-metrics")
     with closing(Line(servers.nodes[-1].port)) as line:
         line.ask("GetTelemetrySubscriptions")
-        person.sees("queuesunknownunknownUser:ANONYMOUS127.0.0.1", person.rows("Clients"))
+        person.sees("queues unknownunknownUser:ANONYMOUS127.0.0.1", person.rows("Clients"))
 
     settings = [{"name": "metrics", "value": "*"}, {"name": "interval.ms", "value": "2000"}]
     subscription = {"resourceType": CLIENT_METRICS, "resourceName": "all", "configs": settings}

@@ -8,6 +8,7 @@ import pytest
 from clusters import Cluster
 from nodes import PATIENCE_S
 from sharing import ACCEPT, REJECT, RELEASE, Member, Queue, kill_and_start
+from test_streams_groups import AT_ONCE, Thread
 
 from clients.deadline import wait_until
 from clients.harness import server_binary
@@ -144,6 +145,18 @@ def test_an_empty_group_is_reset_described_and_deleted(servers: Cluster, topic: 
     member.leave()
     run(queue, "group", "delete", queue.group)
     assert "GROUP_ID_NOT_FOUND" in run(queue, "group", "describe", queue.group, status=1).stderr
+
+
+def test_describe_shows_the_tasks_of_a_streams_group(one_node: Cluster, topic: str):
+    queue = Queue(one_node.bootstrap, topic, 2, AT_ONCE)
+    thread = Thread(queue, "first")
+    wait_until("tasks", PATIENCE_S, lambda: thread.beat()["activeTasks"])
+    (group,) = ask(queue, "group", "describe", queue.group)
+    (member,) = group["members"]
+    assert (group["type"], member["process"], member["active"]) == ("streams", "first", ["0_0", "0_1"])
+    assert [(it["topic"], it["member"]) for it in group["partitions"]] == [(topic, "first")] * 2
+    assert "0_0,0_1" in run(queue, "group", "describe", queue.group).stdout
+    assert "is a streams group" in run(queue, "group", "describe", queue.group, "--records", status=2).stderr
 
 
 def test_doctor_names_dead_letters_that_can_not_be_written(one_node: Cluster, topic: str):

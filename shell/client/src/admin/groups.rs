@@ -56,6 +56,8 @@ pub fn list(client: &mut Client, states: &[String]) -> ClientResult<Vec<ListedGr
         }));
     }
     groups.sort();
+    // Through a forwarding listener, as in the console, each broker lists the groups of all.
+    groups.dedup_by(|a, b| a.group == b.group);
     Ok(groups)
 }
 

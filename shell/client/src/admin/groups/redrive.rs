@@ -104,6 +104,8 @@ impl Redrive {
             let done = done
                 .iter()
                 .find(|it| it.topic == from && it.partition == index.0);
+            // A place beyond the end is one in an earlier topic of this name.
+            let done = done.filter(|it| it.offset <= end.0);
             parts.push((
                 index,
                 done.map_or(start, |it| start.max(Offset(it.offset))),
