@@ -101,7 +101,7 @@ pub struct RestSample {
 }
 
 /// The store at the moment of a scrape.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StoreSample {
     /// Bytes of the memory budget in use.
     pub memory_used_bytes: u64,
@@ -121,6 +121,8 @@ pub struct StoreSample {
     pub registry: RegistrySample,
     /// The accounts of quotas that were throttled lately.
     pub throttled: Vec<(Account, Throttled)>,
+    /// The clients with the metrics that they have pushed, and the sums of their store.
+    pub clients: (Vec<chronik_telemetry::Instance>, chronik_telemetry::Counts),
     /// The ports with TLS.
     pub tls: Vec<TlsSample>,
     /// The memory budget.
@@ -341,6 +343,7 @@ impl Metrics {
                 family.write_status(&mut page, status);
             }
         }
+        table::write_pushed(&mut page, &scrape.store.clients.0);
         page.finish()
     }
 }

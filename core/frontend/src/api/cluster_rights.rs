@@ -15,6 +15,7 @@ use chronik_protocol::messages::{
     describe_user_scram_credentials_response::DescribeUserScramCredentialsResult,
     list_partition_reassignments_response as listed_moves,
 };
+use chronik_protocol::own::clients::{ClientsResponse, Field};
 use chronik_security::authorizer::Resource;
 
 use super::access::{NOT_ALLOWED, not_allowed};
@@ -89,7 +90,13 @@ fn refuse(request: &Request<'_>) -> Result<Bytes, HandlerError> {
         ApiKey::DescribeQuorum => reply.encode(&refused!(wire::DescribeQuorumResponse)),
         ApiKey::UpdateFeatures => reply.encode(&refused!(wire::UpdateFeaturesResponse)),
         ApiKey::UnregisterBroker => reply.encode(&refused!(wire::UnregisterBrokerResponse)),
+        ApiKey::InitializeShareGroupState
+        | ApiKey::ReadShareGroupState
+        | ApiKey::WriteShareGroupState
+        | ApiKey::DeleteShareGroupState
+        | ApiKey::ReadShareGroupStateSummary => super::share_group_state::refuse(request, REFUSED),
         ApiKey::Turn => turn::answer(reply, Err(error)),
+        ApiKey::Clients => reply.frame(&ClientsResponse::Err(REFUSED).encode()),
         ApiKey::ListConfigResources => {
             reply.encode(&wire::ListConfigResourcesResponse::default().with_error_code(CODE))
         }

@@ -20,6 +20,7 @@ mod registry;
 mod replicated;
 mod rights;
 mod schemas;
+mod share_fetch;
 mod suspects;
 mod topics;
 mod transactions;
@@ -156,13 +157,20 @@ impl Cluster {
                 });
                 after(&context(&self.view, &self.identity), answers.collect())
             }
+            Outcome::GroupThen(..) => panic!("only a frontend goes on after a group"),
             Outcome::Transactions(requests, after) => {
                 let answers = requests.iter().map(|_| transactions::answer());
+                after(&context(&self.view, &self.identity), answers.collect())
+            }
+            Outcome::ShareState(requests, after) => {
+                let done = || Ok(chronik_share::state::StateResponse::Done).into();
+                let answers = requests.iter().map(|_| done());
                 after(&context(&self.view, &self.identity), answers.collect())
             }
             Outcome::Status(_, after) | Outcome::Search(_, after) | Outcome::Registry(_, after) => {
                 after(&context(&self.view, &self.identity), Vec::new())
             }
+            Outcome::Telemetry(_) => panic!("only a frontend has a desk"),
             Outcome::Random(then) => self.finish(then([7; 16])),
             Outcome::ProducerId(after) => after(Ok(NEW_PRODUCER_ID)),
             Outcome::Loggers(changes, then) => {
@@ -242,7 +250,9 @@ fn partition_answer(op: PartitionOp) -> PartitionAnswer {
         PartitionOp::Mirror(_) | PartitionOp::Ends | PartitionOp::Registry(_) => {
             PartitionAnswer::Failed(ErrorCode::InvalidRequest)
         }
-        PartitionOp::PreviewRetention(_) => PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower),
+        PartitionOp::PreviewRetention(_) | PartitionOp::DescribeShare(..) => {
+            PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower)
+        }
         PartitionOp::WriteMarker(_) => PartitionAnswer::LogEnd(Offset(1)),
         PartitionOp::Size => PartitionAnswer::Size(1000),
         PartitionOp::Producers => PartitionAnswer::Producers(vec![ProducerSummary {
