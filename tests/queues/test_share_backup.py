@@ -1,5 +1,6 @@
 """Share groups and the settings of groups in a backup."""
 
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -7,7 +8,7 @@ from backups import SMALL, backup, read_snapshot, refusal, write_snapshot
 from clusters import Cluster
 from sharing import ACCEPT, GROUP_RESOURCE, REJECT, RELEASE, Member, Queue
 
-from clients.harness import Broker
+from clients.harness import PEER, Broker, ChronikBroker
 from differential.exchange import Peer
 from security.acls import AUTHORIZER, Acl, grant
 
@@ -33,6 +34,15 @@ def started(new_broker, **properties: str) -> Broker:
     return broker
 
 
+@pytest.fixture
+def target(tmp_path: Path) -> Iterator[Broker]:
+    """An empty broker of Chronik, also if the source is Kafka."""
+    broker = ChronikBroker(tmp_path, SMALL)
+    broker.start()
+    yield broker
+    broker.close()
+
+
 def work_on(queue: Queue, partition: int = 0) -> Member:
     """Of ten records, 0, 1, 4, 5 and 7 are finished and 6 is released. The member holds the others."""
     queue.produce(10, partition)
@@ -42,7 +52,9 @@ def work_on(queue: Queue, partition: int = 0) -> Member:
     return member
 
 
-def test_a_restored_group_gets_only_its_unfinished_records(servers: Cluster, new_broker, topic: str, tmp_path: Path):
+def test_a_restored_group_gets_only_its_unfinished_records(
+    servers: Cluster, target: Broker, topic: str, tmp_path: Path
+):
     queue = Queue(servers.bootstrap, topic, 3, {"share.delivery.count.limit": 7})
     members = [work_on(queue, partition) for partition in range(3)]
 
@@ -51,11 +63,11 @@ def test_a_restored_group_gets_only_its_unfinished_records(servers: Cluster, new
     assert (report["groups"], report["notes"]) == (1, [])
     # The backup has fenced no leader.
     assert [member.acknowledge((2, 3, ACCEPT)) for member in members] == [0] * 3
-    target = started(new_broker)
     assert backup("restore", tmp_path / "b", "--replicas", 1, brokers=target.bootstrap)["group_offsets"] == 3
     restored = Restored(target.bootstrap, topic, 3)
     assert restored.own_settings() == {"share.auto.offset.reset": "earliest", "share.delivery.count.limit": "7"}
-    assert restored.offsets() == dict.fromkeys(range(3), (2, 5))
+    # Kafka stores a start offset that is one write behind, and has the finished records as a range.
+    assert restored.offsets() == dict.fromkeys(range(3), (0 if PEER == "kafka" else 2, 5))
     target.kill9()
     target.start()
     for partition in range(3):

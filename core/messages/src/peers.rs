@@ -73,7 +73,7 @@ pub enum PeersInput {
         /// The whole frame, length prefix included.
         frame: Bytes,
     },
-    /// A request for a transaction; [`crate::ShardInput::Called`] follows.
+    /// A request for a transaction or a share group; [`crate::ShardInput::Called`] follows.
     Call {
         /// The node.
         to: NodeId,

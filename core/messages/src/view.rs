@@ -1,11 +1,14 @@
 //! What every machine reads of the cluster: the metadata image and the settings resolved from it.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use chronik_controller::{Endpoint, IncarnationId, MetadataDelta, MetadataImage, TopicImage};
 use chronik_coordinator::{TopicInfo, Topics};
-use chronik_model::config::{BrokerConfig, Layers, TopicConfig, TopicTiering, max_request_bytes};
+use chronik_model::config::{
+    BrokerConfig, Layers, ShareConfig, TopicConfig, TopicTiering, max_request_bytes,
+};
 use chronik_model::rights::Operation::Describe;
 use chronik_model::{BrokerEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use chronik_security::authorizer::{Authorizer, Resource};
@@ -134,6 +137,21 @@ impl ClusterView {
     #[inline]
     pub fn is_live(&self) -> bool {
         self.is_current && self.image.live_epoch(self.node_id).is_some()
+    }
+
+    /// Whether the level of the cluster allows share groups.
+    #[must_use]
+    pub fn has_share_groups(&self) -> bool {
+        self.image.level() >= chronik_model::Form::InternalTopic(crate::SHARE_STATE_TOPIC).level()
+    }
+
+    /// The effective settings of a share group. Those of a group with overrides are resolved anew with each call.
+    #[must_use]
+    pub fn share_config(&self, group_id: &str) -> Cow<'_, ShareConfig> {
+        match self.image.group_configs(group_id) {
+            Some(overrides) => Cow::Owned(ShareConfig::resolve(overrides, &self.layers())),
+            None => Cow::Borrowed(&self.broker.shares.defaults),
+        }
     }
 
     /// Whether sick nodes are set aside.
