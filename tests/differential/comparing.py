@@ -24,6 +24,7 @@ OWN = {
     "usableBytes",
     "producerId",
     "sessionId",
+    "subscriptionId",
     "finalizedFeaturesEpoch",
 }
 # How many steps a group took: one for a change, or one more for what follows from it.
@@ -33,7 +34,9 @@ QUORUM = {"leaderEpoch", "highWatermark", "logEndOffset"}
 LEADER_EPOCHS = {"leaderEpoch", "committedLeaderEpoch", "epoch", "coordinatorEpoch"}
 # Sets of what has no name to be told apart by.
 UNORDERED = {"resources", "acls", "matchingAcls", "abortedTransactions", "activeProducers"}
-WORDS = {"errorMessage", "batchIndexErrorMessage"}
+# Ranges of offsets. Where a broker parts equal neighbours means nothing.
+RANGES = {"acquiredRecords", "stateBatches"}
+WORDS = {"errorMessage", "batchIndexErrorMessage", "acknowledgeErrorMessage", "statusDetail"}
 # How Kafka says in words that nothing is wrong.
 NOTHING_WRONG = (None, "", "NONE")
 # Where a log begins and ends, and what is aborted in it: no client reads that beside an error.
@@ -86,7 +89,7 @@ def plain(value: Any, peer: Peer, api: str, name: str = "") -> Any:
     if isinstance(value, dict):
         return {key: plain(one, peer, api, key) for key, one in value.items()}
     if isinstance(value, list):
-        elements = [plain(one, peer, api, name) for one in value]
+        elements = [plain(one, peer, api, name) for one in (_merged(value) if name in RANGES else value)]
         is_set = name in UNORDERED or (api, name) == ("DescribeTransactions", "partitions")
         return sorted(elements, key=str) if is_set else elements
     if name in WORDS:
@@ -97,11 +100,24 @@ def plain(value: Any, peer: Peer, api: str, name: str = "") -> Any:
         return value if value in (None, -1, 0) else "(own)"
     if isinstance(value, bytes):
         return plain(batches.describe(value), peer, api) if name == "records" else value.hex()
-    if name in LEADER_EPOCHS and value >= 0:
-        return value - peer.first_epoch
+    if name in LEADER_EPOCHS and value >= 0 and api != "StreamsGroupDescribe":
+        # The answers about share groups have 0 where there is no epoch.
+        return value if value == 0 and "Share" in api else value - peer.first_epoch
     if isinstance(value, str):
         return "(uuid)" if name == "memberId" and KAFKA_UUID.fullmatch(value) else _plain_text(value, peer)
     return "(now)" if value is not None and abs(value - time.time() * 1_000) < NOW_WITHIN_MS else value
+
+
+def _merged(ranges: list[dict[str, int]]) -> list[dict[str, int]]:
+    merged: list[dict[str, int]] = []
+    for one in ranges:
+        if merged and one == merged[-1] | {
+            "firstOffset": merged[-1]["lastOffset"] + 1,
+            "lastOffset": one["lastOffset"],
+        }:
+            one = one | {"firstOffset": merged.pop()["firstOffset"]}
+        merged.append(one)
+    return merged
 
 
 def _plain_text(value: str, peer: Peer) -> str:

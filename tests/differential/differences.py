@@ -131,8 +131,30 @@ MEANT: tuple[Difference, ...] = (
                 "ApiVersions",
                 "It has version 5, as in Kafka 4.4.",
             ),
+            Row(
+                Subject.SETTINGS,
+                "`errors.deadletterqueue.*`",
+                "Topics, groups and brokers have these keys of Kafka 4.4, for [dead "
+                "letters](../use/queues.md#dead-letters).",
+            ),
+            Row(
+                Subject.SETTINGS,
+                "DescribeConfigs",
+                "A key of a group that has no key of the broker behind it lists no default among its synonyms.",
+            ),
+            Row(
+                Subject.SHARES,
+                "`share.coordinator.state.topic.segment.bytes`",
+                "The default is 8 MiB, and `__share_group_state` is compacted. Kafka's default is 100 MiB, and a "
+                "job trims the topic.",
+                "A new coordinator has little to load.",
+            ),
         ),
         (
+            r"(configs\[|, )errors\.deadletterqueue\.",
+            r"\.synonyms\[share\.",
+            r"^keys of groups: .*, share\.(auto\.offset\.reset|isolation\.level|renew\..*): default$",
+            r", share\.coordinator\.state\.topic\.segment\.bytes: default$",
             r"configs\[flush\.messages\]",
             r", (log\.flush\.interval|flush)\.messages: ",
             r"^keys of brokers: .*, follower\.fetch\.last\.tiered\.offset\.enable: default$",
@@ -190,34 +212,14 @@ MEANT: tuple[Difference, ...] = (
                 "There are no Kerberos logins (GSSAPI).",
             ),
             Row(
-                Subject.MISSING,
-                "ShareFetch and the other APIs of share groups",
-                "There are no share groups.",
-            ),
-            Row(
-                Subject.MISSING,
-                "StreamsGroupHeartbeat, StreamsGroupDescribe",
-                "There are no groups of the streams protocol. Kafka Streams works with the classic protocol.",
-            ),
-            Row(
-                Subject.MISSING,
-                "GetTelemetrySubscriptions, PushTelemetry",
-                "Clients can not send metrics to the broker.",
-            ),
-            Row(
                 Subject.SETTINGS,
                 "`sasl.*`",
                 "The keys of [logins](../operate/logins.md) are read only at the start.",
             ),
         ),
         (
-            apis(*range(76, 80), *range(83, 93)),
             r"^keys of brokers: .*, (ssl|sasl|principal)\..*: takes",
             r"^keys of brokers: .*, sasl\.(enabled\.mechanisms|jaas\.config|mechanism\.inter\..*): changes",
-            r"eatures\[(share|streams)\.version\]",
-            r"configs\[(share|streams)\.",
-            r"^keys of groups: .*, (share|streams)\.",
-            r", client metrics",
         ),
     ),
     Difference(
@@ -262,8 +264,36 @@ MEANT: tuple[Difference, ...] = (
                 "GROUP_ID_NOT_FOUND.",
                 "The member rejoins instead of failing, for example after a [restore](../operate/backup.md).",
             ),
+            Row(
+                Subject.STREAMS,
+                "StreamsGroupHeartbeat",
+                "A member whose group does not exist gets UNKNOWN_MEMBER_ID. Kafka answers GROUP_ID_NOT_FOUND.",
+                "The member rejoins instead of failing.",
+            ),
+            Row(
+                Subject.STREAMS,
+                "StreamsGroupHeartbeat",
+                "While internal topics are being created or the first assignment is delayed, the response names a "
+                "shorter heartbeat interval.",
+                "The application starts sooner.",
+            ),
+            Row(
+                Subject.STREAMS,
+                "StreamsGroupHeartbeat",
+                "Static members, task offsets, and a new topology for an empty group are "
+                "[accepted](../use/streams.md). Kafka 4.3 refuses them.",
+            ),
+            Row(
+                Subject.SHARES,
+                "ShareGroupHeartbeat",
+                "While a member waits for its first partitions, the response names a heartbeat interval of 100 ms.",
+                "It gets its first records sooner.",
+            ),
         ),
         (
+            r"StreamsGroupHeartbeat v0, a group that is not there: errorCode$",
+            r"StreamsGroupHeartbeat .*: heartbeatIntervalMs$",
+            r"^streams groups: more than Kafka: StreamsGroupHeartbeat |ListGroups .*groups\[streams-groups-more-than-",
             r"^topics: describe: Metadata .*, made by asking: topics.*errorCode",
             r"ConsumerGroupHeartbeat v\d+, (a group that is not there|a stranger of the other protocol): errorCode$",
         ),
@@ -277,8 +307,13 @@ MEANT: tuple[Difference, ...] = (
                 "says why.",
                 "Clients take that code for a fault of the server, and retry.",
             ),
+            Row(
+                Subject.SHARES,
+                "ShareGroupHeartbeat and the requests for offsets",
+                "The refusal of an empty group id has no message.",
+            ),
         ),
-        (r", an unknown isolation level: connection$",),
+        (r", an unknown isolation level: connection$", r"ShareGroup\w+ v\d, no group: errorMessage$"),
         kafka="-1 ",
     ),
     Difference(
@@ -340,8 +375,26 @@ MEANT: tuple[Difference, ...] = (
                 "The response to a retried batch does not claim that the broker has set its timestamp. Kafka's does.",
                 "The client would report a wrong timestamp.",
             ),
+            Row(
+                Subject.SHARES,
+                "ShareAcknowledge, ShareFetch",
+                "An acknowledgement of a finished record gets INVALID_RECORD_STATE, also below the start offset. "
+                "Kafka confirms it there.",
+                "A member whose lock has ended would take its acknowledgement for the one that counts.",
+            ),
+            Row(
+                Subject.SHARES,
+                "DescribeShareGroupOffsets",
+                "The start offset is the first unfinished record. Kafka's is that from before the last "
+                "acknowledgement.",
+            ),
         ),
-        (r", the largest time of what is gone: ", r", the first again: .*logAppendTimeMs$"),
+        (
+            r", below the start offset: .*errorCode$",
+            r"DescribeShareGroupOffsets v\d, (with (finished|two) records.*|at the end): .*startOffset$",
+            r", the largest time of what is gone: ",
+            r", the first again: .*logAppendTimeMs$",
+        ),
     ),
     Difference(
         (
@@ -389,8 +442,26 @@ MEANT: tuple[Difference, ...] = (
                 "`config.providers`",
                 "A variable for which its provider has no value stops the start.",
             ),
+            Row(
+                Subject.TELEMETRY,
+                "IncrementalAlterConfigs",
+                "APPEND and SUBTRACT work on the `metrics` of a subscription. Kafka refuses them.",
+            ),
+            Row(
+                Subject.TELEMETRY,
+                "GetTelemetrySubscriptions",
+                "It asks for cumulative values. Kafka asks for deltas.",
+                "A node keeps only the [last push](../operate/client-metrics.md) of a client.",
+            ),
+            Row(
+                Subject.TELEMETRY,
+                "ApiVersions",
+                "It always lists GetTelemetrySubscriptions and PushTelemetry. Kafka needs a plug-in for them.",
+            ),
         ),
         (
+            r"^client metrics: .*, (one more prefix|one less|the prefixes): ",
+            r"GetTelemetrySubscriptions .*: deltaTemporality$",
             rf"^keys of brokers: .*, ({'|'.join(LIVE)}): (changes|takes)",
             r", (message\.max|max\.message)\.bytes: takes",
             rf"^keys of brokers: .*, ({'|'.join(LOOSE)}): takes",

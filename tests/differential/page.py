@@ -12,6 +12,9 @@ class Subject(StrEnum):
     SETTINGS = "Settings"
     RECORDS = "Producing and consuming"
     TOPICS = "Topics and groups"
+    SHARES = "Share groups"
+    STREAMS = "Streams groups"
+    TELEMETRY = "Client metrics"
     TRANSACTIONS = "Transactions"
     TIERS = "Tiered storage"
     CLUSTER = "Cluster"
@@ -55,6 +58,60 @@ too, and are not listed.
 """
 
 OTHERS = (
+    Row(
+        Subject.SHARES,
+        "AlterShareGroupOffsets",
+        "The response does not have the id of a topic that the user may not read.",
+    ),
+    Row(
+        Subject.SHARES,
+        "`share.partition.max.record.locks`",
+        "It counts unfinished records, and also holds inside a batch. Kafka counts all offsets from the "
+        "start offset on.",
+        "One slow record does not stop its partition.",
+    ),
+    Row(
+        Subject.SHARES,
+        "`share.auto.offset.reset`",
+        "The first start offset is stored before the first fetch is answered, and a partition that is added"
+        " later begins at 0.",
+        "With `latest`, Kafka can skip records that were written after the group has joined.",
+    ),
+    Row(
+        Subject.SHARES,
+        "ShareFetch",
+        "A member that acquires a small part of a batch is sent only those records. Kafka sends the whole batch.",
+    ),
+    Row(
+        Subject.SHARES,
+        "ShareFetch",
+        "Markers of transactions and gaps between batches are never acquired, and BatchSize does not split "
+        "the acquired ranges.",
+    ),
+    Row(
+        Subject.SHARES,
+        "ShareFetch",
+        "Any record ends the wait, whatever MinBytes says. The wait is short while the connection holds "
+        "unacknowledged records.",
+        "An acknowledgement must not wait behind the member's own fetch.",
+    ),
+    Row(
+        Subject.SHARES,
+        "DescribeShareGroupOffsets",
+        "Only the group's coordinator answers it, also if it names its topics.",
+    ),
+    Row(
+        Subject.SHARES,
+        "WriteShareGroupState",
+        "The coordinator counts the finished records itself, and ignores DeliveryCompleteCount. A start "
+        "offset never moves back.",
+    ),
+    Row(
+        Subject.SHARES,
+        "InitializeShareGroupState",
+        "A request with the stored state epoch changes nothing.",
+        "The group coordinator repeats it after a failover.",
+    ),
     Row(
         Subject.SETTINGS,
         "`broker.heartbeat.interval.ms`",

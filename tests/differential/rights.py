@@ -19,6 +19,7 @@ from differential.comparing import Line, differences, plain
 from differential.exchange import Peer, Request, TopicId
 from differential.questions import Answers, Question
 from differential.running import with_names
+from differential.scenarios import share_groups
 from differential.scenarios.groups import find
 from differential.scenarios.transacting import FIRST, UNKNOWN_PRODUCER, Writer
 from differential.scenarios.writing import NEVER_USED, ask, create, delete, fetch, offsets_at, produce, topic
@@ -45,20 +46,22 @@ OPERATIONS = {
 KINDS = ["literal", "prefixed", "wildcard", "denied"]
 # The names of a case. Only the first topic exists.
 TOPIC, MISSING, MADE, GROUP, MEMBERS, TRANSACTION = "~t", "~missing", "~made", "~g", "~members", "~x"
+SHARING, STREAMING = "~sharing", "~streaming"
 NAMES = {
     "Topic": [TOPIC, MISSING, MADE],
-    "Group": [GROUP, MEMBERS],
+    "Group": [GROUP, MEMBERS, SHARING, STREAMING],
     "Cluster": [CLUSTER],
     "TransactionalId": [TRANSACTION],
 }
 # They need no right, or are about logins.
-NOT_ASKED = {"ApiVersions", "SaslHandshake", "SaslAuthenticate"} | {
+NOT_ASKED = {"ApiVersions", "SaslHandshake", "SaslAuthenticate", "GetTelemetrySubscriptions", "PushTelemetry"} | {
     f"{verb}DelegationToken" for verb in ("Create", "Renew", "Expire", "Describe")
 }
 # What differs, and why. The patterns are those of `Line.place`.
 MEANT = {
     r"Metadata .*, made by asking: ": "A topic that is made because somebody asks for it is in the answer.",
     r"Fetch .*, as a follower: ": "On a listener for clients a follower is served as a consumer.",
+    r"AlterShareGroupOffsets .*topicId$": "The id of a topic that is refused is not told.",
 }
 
 
@@ -191,6 +194,25 @@ def _of_groups() -> Iterator[Request]:
     yield from _configs("a group", 32, GROUP, "consumer.session.timeout.ms", "50000")
     yield ask("OffsetDelete", "", groupId=GROUP, topics=_named(TOPIC, partitions=[{"partitionIndex": 0}]))
     yield ask("DeleteGroups", "", groupsNames=[MEMBERS])
+    yield from _of_share_groups()
+    topology = {"subtopologies": [{"subtopologyId": "0", "sourceTopics": [TOPIC]}]}
+    tasks = {"activeTasks": [], "standbyTasks": [], "warmupTasks": []}
+    member = {"memberId": "first", "processId": "one", "rebalanceTimeoutMs": 60_000}
+    yield ask("StreamsGroupHeartbeat", "", groupId=STREAMING, **member, topology=topology, **tasks)
+    yield ask("StreamsGroupDescribe", "", groupIds=[STREAMING], includeAuthorizedOperations=True)
+
+
+def _of_share_groups() -> Iterator[Request]:
+    session, where = share_groups.Session("first"), {"groupId": SHARING, "topicId": TopicId(TOPIC)}
+    yield session.fetch("", **where)
+    yield session.acknowledge("", **where, shareSessionEpoch=share_groups.CLOSE)
+    yield share_groups.offsets("a topic", TOPIC, group=SHARING)
+    yield share_groups.offsets("everything", None, group=SHARING)
+    for about, name in (("a missing topic", MISSING), ("a topic", TOPIC)):
+        yield share_groups.drop(about, name, group=SHARING)
+        yield share_groups.reset(about, name=name, group=SHARING)
+    yield share_groups.beat("", "first", 0, [TOPIC], group=SHARING)
+    yield share_groups.look("", SHARING, includeAuthorizedOperations=True)
 
 
 def _of_transactions() -> Iterator[Request]:
@@ -231,6 +253,9 @@ def _of_cluster() -> Iterator[Request]:
     yield ask("DescribeQuorum", "", topics=[{"topicName": "__cluster_metadata", "partitions": [{}]}])
     level = {"feature": "transaction.version", "maxVersionLevel": 2}
     yield ask("UpdateFeatures", "", featureUpdates=[level])
+    yield replace(share_groups.FIND, since=6)
+    for verb in ("Initialize", "Read", "Write", "Summary", "Delete"):
+        yield share_groups.state(verb, "", GROUP, TopicId(TOPIC))
     yield ask("UnregisterBroker", "", brokerId=77)
     yield ask("ListConfigResources", "", resourceTypes=[4])
     yield from _configs("all brokers", 4, "", "log.retention.ms", "100000")
@@ -279,11 +304,18 @@ def ask_matrix(broker: Broker, versions: dict[str, range]) -> Answers:
 
 
 def _prepare(admin: Peer, case: Case) -> None:
-    """One group has an offset of the topic, and the other one a member that owns it. A transaction has the topic."""
+    """One group has an offset of the topic, and the other one a member that owns it. A transaction has the topic.
+
+    A share group is at its start.
+    """
     owner = Writer(FIRST, TRANSACTION)
     for request in (owner.init(""), owner.add("", TOPIC, 0)):
         admin.exchange(replace(request, body=with_names(request.body, case.mark)), request.among[0])
     admin.ask("OffsetCommit", **with_names(_commit("", TOPIC).body, case.mark))
+    admin.ask("AlterShareGroupOffsets", **with_names(share_groups.reset("", name=TOPIC, group=SHARING).body, case.mark))
+    # Kafka leaves a partition out of its answer until a fetch has made it load the state.
+    loading = share_groups.Session("admin").fetch("", groupId=SHARING, topicId=TopicId(TOPIC))
+    admin.ask("ShareFetch", **with_names(loading.body, case.mark))
     join = with_names(_join("", MEMBERS, "first").body, case.mark)
     has_topic = lambda: (admin.ask("ConsumerGroupHeartbeat", **join)["assignment"] or {}).get("topicPartitions")
     wait_until("a member with a partition", admin.patience_s, has_topic)

@@ -17,7 +17,7 @@ from differential.keys import SUBJECTS, ask_for_keys
 from differential.questions import Answers
 from differential.recorded import Record
 from differential.running import ask_everything, common_versions
-from differential.scenarios import SCENARIOS
+from differential.scenarios import SCENARIOS, client_metrics, share_groups
 from security.acls import REFUSALS
 
 pytestmark = pytest.mark.skipif(
@@ -32,6 +32,10 @@ PROPERTIES = {
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": "50",
     "group.initial.rebalance.delay.ms": "0",
     "group.consumer.assignment.interval.ms": "0",
+    "group.share.assignment.interval.ms": "0",
+    "group.streams.assignment.interval.ms": "0",
+    "group.streams.initial.rebalance.delay.ms": "0",
+    "share.coordinator.state.topic.num.partitions": "1",
 }
 # With this one, which is for clusters, Kafka keeps `min.insync.replicas` as a setting made at run time.
 FEATURES = ["eligible.leader.replicas.version=0"]
@@ -51,6 +55,7 @@ def kafka(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
     with scratch(request.session, tmp_path_factory, "kafka") as root:
         broker = KafkaBroker(root, PROPERTIES)
         broker.features = FEATURES
+        client_metrics.add_receiver(broker)
         rights.add_logins(broker)
         try:
             broker.start()
@@ -94,6 +99,8 @@ def ask(broker: Broker, of_other: dict[str, range], scenarios: set[str]) -> Reco
     """Asks in the versions that the other server has, too."""
     peer = Peer(broker)
     peer.prepare()
+    # The topic of the state coordinator is there, whichever scenarios are selected.
+    peer.ask("FindCoordinator", **share_groups.FIND.body)
     answers = ask_everything(peer, common_versions(of_other, peer.served), scenarios) | ask_for_keys(peer, scenarios)
     peer.close()
     return Record(peer.served, answers)
