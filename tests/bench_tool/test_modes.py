@@ -10,7 +10,7 @@ from benching import BOUND_MISSED, OK, Bench, bench, measured, wait_for_records
 
 from clients.deadline import wait_until
 from clients.harness import Broker
-from clients.reading import create_topic
+from clients.reading import admin, create_topic
 
 DRIVERS = ["librdkafka", "native"]
 RECORDS = 5_000
@@ -124,6 +124,20 @@ def test_the_warm_up_is_not_counted(broker: Broker, topic: str, tmp_path):
     read = measured(tmp_path, *load, "--mode", "consume")
     assert found["results"]["records"] == 100
     assert read["results"]["records"] > 100
+
+
+def test_members_of_a_share_group_accept_what_the_topic_holds(broker: Broker, topic: str, tmp_path):
+    common = ["-b", broker.bootstrap, "--topic", topic, "--driver", "native"]
+    measured(tmp_path, *common, "--partitions", 3, "--batch-size", 4_000, "--message-count", 600)
+    share = [*common, "--mode", "share"]
+    for load in ([], ["--connections", 5, "--poll-records", 2, "--record-limit"]):
+        results = measured(tmp_path, *share, *load)["results"]
+        assert (results["records"], results["failed"]) == (600, 0) and results["latency"]["p99_ms"] > 0
+    counted = measured(tmp_path, *share, "--poll-records", 1, "--record-limit", "--message-count", 20)
+    assert counted["results"]["records"] == 20
+    client = admin(broker.bootstrap)
+    groups = client.list_consumer_groups().result(30).valid
+    assert not [group for group in groups if group.group_id.startswith("chronik-bench-")]
 
 
 @pytest.mark.parametrize("driver", DRIVERS)

@@ -66,7 +66,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 0, value_name = "RECORDS")]
     pub(crate) message_count: u64,
     /// Load before the measurement, not counted [default: 1s; 0 with --message-count or --mode
-    /// consume].
+    /// consume and share].
     #[arg(long, value_parser = parse_duration_or_zero, value_name = "DURATION")]
     pub(crate) warmup: Option<Duration>,
     /// Who must have a record before it is acknowledged: 0 nobody, 1 the leader, all (or -1) every
@@ -102,6 +102,13 @@ pub(crate) struct Args {
     /// Records in each transaction of --mode transaction [default: 100].
     #[arg(long, value_parser = positive, value_name = "RECORDS")]
     pub(crate) transaction_records: Option<usize>,
+    /// Records that a member of --mode share asks for at a time [default: 500].
+    #[arg(long, value_parser = positive, value_name = "RECORDS")]
+    pub(crate) poll_records: Option<usize>,
+    /// With --mode share: never acquire more than --poll-records. Without it a broker rounds up to the end
+    /// of a batch.
+    #[arg(long)]
+    pub(crate) record_limit: bool,
     /// Which records of transactions are read [default: read_committed, which is librdkafka's own; with
     /// --driver native read_uncommitted].
     #[arg(long, value_enum)]
@@ -156,6 +163,9 @@ pub(crate) enum Mode {
     Transaction,
     /// Reading what the topic holds, from its start to the end it has at the start.
     Consume,
+    /// Reading what the topic holds as a queue, with --connections members [default: 1] of a new share
+    /// group; latency from accepting records to the confirmation. Needs --driver native.
+    Share,
     /// Writing and reading; latency from sending a record to receiving it.
     RoundTrip,
     /// Asking for the topic's metadata.
@@ -211,6 +221,7 @@ impl Args {
         if let Some(problem) = self
             .contradiction()
             .or_else(|| self.misplaced_transactions())
+            .or_else(|| self.misplaced_shares())
             .or_else(|| self.misplaced_answers())
             .or_else(|| self.impossible_size())
         {
@@ -229,7 +240,7 @@ impl Args {
         }
         self.idempotent |= self.mode == Mode::Transaction;
         let records = (self.message_count > 0).then_some(self.message_count);
-        let finite = records.is_some() || self.mode == Mode::Consume;
+        let finite = records.is_some() || self.reads_backlog();
         let duration = match self.duration {
             Some(duration) => Some(duration),
             None if finite => None,
@@ -340,6 +351,20 @@ impl Args {
         Some(problem.to_owned())
     }
 
+    fn misplaced_shares(&self) -> Option<String> {
+        let shares = self.mode == Mode::Share;
+        let problem = if !shares && (self.poll_records.is_some() || self.record_limit) {
+            "--poll-records and --record-limit are for --mode share"
+        } else if shares && self.driver != Driver::Native {
+            "--mode share needs --driver native"
+        } else if shares && (self.threads > 1 || self.pipeline.is_some()) {
+            "each member of --mode share has a thread and one request: leave out --threads and --pipeline"
+        } else {
+            return None;
+        };
+        Some(problem.to_owned())
+    }
+
     fn misplaced_answers(&self) -> Option<String> {
         (self.mode == Mode::Consume && self.answers.is_some())
             .then(|| "--mode consume has no latency: leave out --answers".to_owned())
@@ -361,6 +386,11 @@ impl Args {
     /// Whether a topic that is not there is created.
     pub(crate) const fn creates_topic(&self) -> bool {
         self.create_topic || self.partitions.is_some() || self.replication_factor.is_some()
+    }
+
+    /// Whether the run reads what the topic holds at its start, and ends with that.
+    pub(crate) const fn reads_backlog(&self) -> bool {
+        matches!(self.mode, Mode::Consume | Mode::Share)
     }
 
     /// The codec of batches.
@@ -386,7 +416,9 @@ impl Args {
     /// Client handles, or connections of the native driver.
     pub(crate) fn connections(&self) -> usize {
         self.connections.unwrap_or(match self.driver {
-            Driver::Native if self.mode != Mode::Transaction => self.concurrency,
+            Driver::Native if !matches!(self.mode, Mode::Transaction | Mode::Share) => {
+                self.concurrency
+            }
             Driver::Librdkafka | Driver::Native => 1,
         })
     }
@@ -395,6 +427,11 @@ impl Args {
     pub(crate) fn transaction_size(&self) -> usize {
         self.transaction_records
             .unwrap_or(DEFAULT_TRANSACTION_RECORDS)
+    }
+
+    /// Records that a member of a share group asks for at a time.
+    pub(crate) fn poll_size(&self) -> usize {
+        self.poll_records.unwrap_or(DEFAULT_POLL_RECORDS)
     }
 
     /// The isolation level of readers.
@@ -432,6 +469,7 @@ fn linger(text: &str) -> Result<f64, String> {
 const DEFAULT_DURATION: Duration = Duration::from_secs(10);
 const DEFAULT_WARMUP: Duration = Duration::from_secs(1);
 const DEFAULT_TRANSACTION_RECORDS: usize = 100;
+const DEFAULT_POLL_RECORDS: usize = 500;
 const MAX_COUNT: usize = 10_000_000;
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
@@ -446,7 +484,7 @@ Exit status:
 Figures: records and bytes count when they are answered, those of the warm-up excepted. The time
 runs from the end of the warm-up to the last answer, or to the end of --duration if that is later.
 Rates are of all that was answered in this time, with what was still in flight when it began.
-1 MB is 1,000,000 bytes of record values (--driver native --mode consume counts whole batches).
+1 MB is 1,000,000 bytes of record values (--driver native counts the whole batches that it reads).
 Latencies are exact to three significant digits and rounded up. Client CPU is that of all threads
 of this process. Ctrl-C ends a measurement early, with its report; so it does reading back.";
 

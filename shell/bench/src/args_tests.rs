@@ -41,6 +41,7 @@ fn a_run_ends_by_time_or_by_count() {
     check("--message-count 10000 -d 1m", Some(60), Some(10_000), 0);
     check("--message-count 10 --warmup 2s", None, Some(10), 2);
     check("--mode consume", None, None, 0);
+    check("--mode share --driver native", None, None, 0);
     check("--warmup 0", Some(10), None, 0);
 }
 
@@ -117,6 +118,9 @@ fn contradictions_are_refused_with_what_to_change() {
     check("--mode transaction --acks 1", "--acks all");
     check("--mode transaction --rate 5", "--rate is for");
     check("--isolation-level read_committed", "is for --mode consume");
+    check("--mode share", "needs --driver native");
+    check("--record-limit", "are for --mode share");
+    check("--mode share --driver native --threads 2", "one request");
     check("-s 100000000", "at most");
     check("-c 0", "from 1");
     check("--linger-ms=-1", "--linger-ms");

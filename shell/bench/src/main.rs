@@ -198,13 +198,13 @@ fn validate(
 fn ranges(plan: &Plan, cluster: &Cluster) -> Result<Vec<Range>, Failure> {
     let args = &plan.args;
     let client = &mut plan.client();
-    let reads = matches!(args.mode, Mode::Consume | Mode::RoundTrip) || args.validate;
+    let reads = args.reads_backlog() || args.mode == Mode::RoundTrip || args.validate;
     if !reads {
         return Ok(Vec::new());
     }
     // Others begin at the end, and must not meet records of an open transaction there.
     let isolation = match args.mode {
-        Mode::Consume => args.isolation(),
+        Mode::Consume | Mode::Share => args.isolation(),
         Mode::Produce | Mode::Transaction | Mode::RoundTrip | Mode::Metadata => {
             Isolation::ReadUncommitted
         }
@@ -218,7 +218,7 @@ fn ranges(plan: &Plan, cluster: &Cluster) -> Result<Vec<Range>, Failure> {
         });
     }
     let empty = ranges.iter().all(|range| range.begin >= range.end);
-    if args.mode == Mode::Consume && empty {
+    if args.reads_backlog() && empty {
         return Err(Failure::Usage(format!(
             "topic {} holds nothing to consume: write to it first, with --mode produce",
             args.topic

@@ -174,7 +174,7 @@ fn create_topic(args: &Args, client: &mut Client, wait: &mut Wait<'_>) -> Result
 fn led_topic(args: &Args, client: &mut Client, wait: &mut Wait<'_>) -> Result<Topic, Failure> {
     let if_missing = match args.mode {
         Mode::Produce | Mode::Transaction | Mode::RoundTrip => IfMissing::Create,
-        Mode::Consume | Mode::Metadata => IfMissing::Fail,
+        Mode::Consume | Mode::Share | Mode::Metadata => IfMissing::Fail,
     };
     loop {
         let topic = client.topic(&args.topic, if_missing).map_err(advised)?;

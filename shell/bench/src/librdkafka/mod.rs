@@ -24,6 +24,7 @@ pub(crate) fn jobs(setup: &Setup) -> Result<Vec<Job>, Failure> {
         Mode::Produce => produce::jobs(setup),
         Mode::Transaction => transaction::jobs(setup),
         Mode::Consume => consume::jobs(setup),
+        Mode::Share => unreachable!("the plan has the native driver for it"),
         Mode::RoundTrip => round_trip::jobs(setup),
         Mode::Metadata => metadata::jobs(setup),
     }

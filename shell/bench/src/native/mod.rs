@@ -7,6 +7,7 @@ mod event_loop;
 mod metadata;
 mod produce;
 mod secured;
+mod share;
 mod timer;
 mod transaction;
 
@@ -37,6 +38,10 @@ pub(crate) fn jobs(setup: &Setup) -> Result<Vec<Job>, Failure> {
             allow_open_files(3 * args.connections());
             return transaction::jobs(setup);
         }
+        Mode::Share => {
+            allow_open_files((setup.cluster.brokers.len() + 1) * args.connections());
+            return share::jobs(setup);
+        }
         Mode::Produce | Mode::Metadata | Mode::RoundTrip => args.connections(),
     };
     if args.mode == Mode::Consume && connections < setup.ranges.len() && leaders(setup) > 1 {
@@ -63,7 +68,7 @@ pub(crate) fn jobs(setup: &Setup) -> Result<Vec<Job>, Failure> {
             .collect::<Result<Vec<_>, _>>()?;
         let load: Box<dyn Load + Send> = match args.mode {
             Mode::Produce | Mode::RoundTrip => Box::new(produce::Producing::new(setup, &numbers)?),
-            Mode::Transaction => unreachable!("its producers have no event loop"),
+            Mode::Transaction | Mode::Share => unreachable!("its workers have no event loop"),
             Mode::Consume => Box::new(consume::Consuming::new(setup, &numbers, connections)),
             Mode::Metadata => Box::new(metadata::Asking::new(setup)?),
         };

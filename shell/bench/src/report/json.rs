@@ -106,9 +106,15 @@ fn settings(plan: &Plan, cluster: &Cluster) -> Value {
     });
     // Only where they apply: a comparison with an earlier file would name them as differences.
     let records = (args.mode == Mode::Transaction).then(|| json!(args.transaction_size()));
+    let polled = (args.mode == Mode::Share).then(|| json!(args.poll_size()));
     let isolation = args.isolation_level.map(|level| json!(level.name()));
     for (key, value) in [
         ("transaction_records", records),
+        ("poll_records", polled),
+        (
+            "record_limit",
+            args.record_limit.then_some(Value::Bool(true)),
+        ),
         ("isolation_level", isolation),
         ("read_along", args.read_along.then_some(Value::Bool(true))),
     ] {
