@@ -288,7 +288,7 @@ def test_old_records_and_share_groups_of_kafka_are_problems(
     found = findings(target, source.broker.bootstrap, status=3)
 
     assert subjects(found, "problem", "records", "before Kafka 0.11") == [f"{topic} [1]"]
-    assert subjects(found, "problem", "groups", "no share groups") == ["queue"]
+    assert subjects(found, "problem", "groups", "state of share groups") == ["queue"]
     assert "format 1" in run(source.broker, "backup", "create", tmp_path / "move", "--topic", topic, status=1)[1]
 
 

@@ -350,7 +350,7 @@ fn settings_of_brokers_that_stay_behind_are_named() {
 }
 
 #[test]
-fn groups_need_a_type_that_chronik_has_and_a_name_without_members() {
+fn groups_need_a_type_that_moves_and_a_name_without_members() {
     let change = |it: &mut Survey| {
         it.source.groups = Ok(vec![
             group("busy", "consumer", Ok(true)),
@@ -365,14 +365,12 @@ fn groups_need_a_type_that_chronik_has_and_a_name_without_members() {
             .into());
     };
     let busy = ("Problem groups", "have members", &["busy"][..]);
-    let words = ("Problem groups", "no streams groups", &["words"][..]);
     let idle = ("Warning groups", "same name", &["idle"][..]);
     check(
         change,
         &[
             busy,
-            ("Problem groups", "no share groups", &["queue"]),
-            words,
+            ("Problem groups", "state of share groups", &["queue"]),
             idle,
         ],
     );
@@ -384,9 +382,8 @@ fn groups_need_a_type_that_chronik_has_and_a_name_without_members() {
         partly,
         &[
             busy,
-            words,
             idle,
-            ("Warning groups", "no share groups", &["queue"]),
+            ("Warning groups", "state of share groups", &["queue"]),
         ],
     );
 }
