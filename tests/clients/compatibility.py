@@ -30,6 +30,9 @@ behaviour.
 
 In the tables, *yes* means passed and **no** means failed. *-* means not run,
 [for a reason](#what-failed-or-was-not-run-and-why) such as a feature that the client lacks.
+
+[Share groups](../use/queues.md) have tests of their own, on one node and on three: Java 4.3.1, confluent-kafka,
+the tests that come with franz-go, and Kafka's share tools. `tests/run --long queues` runs them.
 """
 
 
