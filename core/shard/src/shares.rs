@@ -115,6 +115,8 @@ struct Loaded {
     opens_with: u64,
     /// The last change that a write has.
     sent: u64,
+    /// From then on, a fetch has the stored state epoch looked at.
+    check_at: Mono,
     /// By their changes.
     acks: VecDeque<ParkedAck>,
     mail: Mail,

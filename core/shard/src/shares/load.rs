@@ -33,6 +33,9 @@ pub(super) const FIRST_PARTITION: TopicPartition = TopicPartition {
 
 /// Fetches wait so long for a load. After that the partition is empty for them, without an error.
 const PATIENCE_MS: i64 = 500;
+/// While members ask, the stored state epoch is looked at so often. A session can outlive its member's time in the group, so
+/// offsets may be reset under a share-partition in memory. One that has nothing to write would never be fenced.
+const CHECK_MS: i64 = 5_000;
 
 impl Shard {
     /// A member asks for a share-partition. If that is not in memory, its load begins.
@@ -71,10 +74,16 @@ impl Shard {
         });
         hosted.used_at = now;
         hosted.members.insert(Arc::clone(member), now);
+        if let Some(loaded) = hosted.loaded_mut().filter(|it| it.check_at <= now) {
+            loaded.check_at = now.plus_ms(CHECK_MS);
+            if loaded.machine.confirmed() == loaded.machine.last_change() {
+                (self.state_calls).call(StateCaller::Leader, key.clone(), StateOp::Summary, 0);
+            }
+        }
         hosted
     }
 
-    /// The state coordinator has answered a read or a write.
+    /// The state coordinator has answered a read, a write or a summary.
     pub(crate) fn share_state_answered(
         &mut self,
         now: Now,
@@ -84,12 +93,16 @@ impl Shard {
         let key = &answer.key;
         let hosted = self.shares.touch(key);
         let hosted = hosted.expect("the calls of a dropped share-partition are cancelled");
-        let error = match (answer.result, hosted.loaded().is_some()) {
-            (Ok(_), true) => return self.shares.confirm(key, answer.token, out),
-            (Ok(StateResponse::State(stored)), false) => {
+        let error = match (answer.result, hosted.loaded().map(|it| it.state_epoch)) {
+            (Ok(StateResponse::Done), Some(_)) => {
+                return self.shares.confirm(key, answer.token, out);
+            }
+            (Ok(StateResponse::State(stored)), None) => {
                 return self.state_read(now, key, &stored, out);
             }
-            (Err(ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch), _) => {
+            (Ok(StateResponse::State(stored)), Some(own)) if stored.state_epoch == own => return,
+            (Ok(StateResponse::State(_)), Some(_))
+            | (Err(ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch), _) => {
                 ErrorCode::NotLeaderOrFollower
             }
             (Err(ErrorCode::UnknownTopicOrPartition), _) => ErrorCode::UnknownTopicOrPartition,
@@ -142,7 +155,7 @@ impl Shard {
         if (LeaderEpoch(0)..replica.leader_epoch()).contains(&stored.written_epoch) {
             machine.back_off(now.mono);
         }
-        self.enter(key, loaded(machine, state_epoch, 0));
+        self.enter(key, loaded(now.mono, machine, state_epoch, 0));
     }
 
     /// Looks for the first start offset. A search by time needs the end of the log from before it, in case it finds nothing.
@@ -200,7 +213,7 @@ impl Shard {
         let start = latest.filter(|_| offset.0 < 0).unwrap_or(offset);
         let machine = SharePartition::new(config, start);
         let opens_with = machine.last_change();
-        hosted.phase = loaded(machine, *state_epoch, opens_with);
+        hosted.phase = loaded(now.mono, machine, *state_epoch, opens_with);
     }
 
     fn enter(&mut self, key: &ShareKey, phase: Phase) {
@@ -208,12 +221,13 @@ impl Shard {
     }
 }
 
-fn loaded(machine: SharePartition, state_epoch: StateEpoch, opens_with: u64) -> Phase {
+fn loaded(now: Mono, machine: SharePartition, state_epoch: StateEpoch, opens_with: u64) -> Phase {
     Phase::Loaded(Box::new(Loaded {
         machine,
         state_epoch,
         opens_with,
         sent: 0,
+        check_at: now.plus_ms(CHECK_MS),
         acks: VecDeque::new(),
         mail: Mail::default(),
     }))

@@ -161,6 +161,24 @@ fn a_reset_of_offsets_finds_no_old_state() {
 }
 
 #[test]
+fn a_reset_of_offsets_reaches_a_session_that_stays_open() {
+    let mut bench = Bench::new();
+    bench.produce(3);
+    bench.take("a", 9);
+    bench.pass(5_000);
+    let written = bench.state_records();
+    assert_eq!(bench.take("a", 9), []);
+    assert_eq!(bench.state_records(), written);
+    assert_eq!(bench.ack("a", (0, 2), ACCEPT), OK);
+    bench.initialize(2, Some(1));
+    for _ in 0..5 {
+        bench.pass(1_000);
+        assert_eq!(bench.take("a", 9), []);
+    }
+    assert_eq!(bench.take("a", 9), [(1, 2, 1)]);
+}
+
+#[test]
 fn the_state_does_not_outlive_its_records() {
     let mut bench = Bench::new();
     bench.produce(3);
