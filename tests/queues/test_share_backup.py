@@ -115,3 +115,37 @@ def test_a_restore_keeps_what_the_cluster_has_of_a_group(new_broker, topic: str,
     assert restored.own_settings("later") == {"share.session.timeout.ms": "50000"}
     assert restored.offsets() == {0: (2, 5)}
     assert backup("drill", place)["records"] == 10
+
+
+@pytest.mark.chronik_only
+def test_a_partition_that_was_added_while_a_group_had_no_members_is_read_from_its_start(
+    new_broker, topic: str, tmp_path: Path
+):
+    source, target = started(new_broker), started(new_broker)
+    queue = Queue(source.bootstrap, topic, 2)
+    work_on(queue).leave()
+    queue.configure({"share.auto.offset.reset": "latest"})
+    grown = queue.ask("CreatePartitions", topics=[{"name": topic, "count": 3, "assignments": None}], timeoutMs=30_000)
+    assert not grown["results"][0]["errorCode"]
+    queue.produce(4, 2)
+
+    assert backup("create", tmp_path / "b", brokers=source.bootstrap)["notes"] == []
+    backup("restore", tmp_path / "b", brokers=target.bootstrap)
+
+    restored = Restored(target.bootstrap, topic, 3)
+    # The group has never fetched from partition 1.
+    assert sorted(restored.offsets()) == [0, 2]
+    assert Member(restored, 2).take() == [(0, 3, 1)]
+
+
+@pytest.mark.chronik_only
+def test_committed_offsets_are_not_restored_into_a_share_group(new_broker, topic: str, tmp_path: Path):
+    source, target, place = started(new_broker), started(new_broker), tmp_path / "b"
+    Queue(source.bootstrap, topic).produce(1)
+    backup("create", place, brokers=source.bootstrap)
+    snapshot = read_snapshot(place, 1)
+    snapshot["groups"] = [{"name": "g", "offsets": [{"topic": topic, "partition": 0, "offset": 1, "metadata": ""}]}]
+    write_snapshot(place, snapshot)
+    Member(Queue(target.bootstrap, "other", group="g")).leave()
+
+    assert "is a share group" in refusal(2, "restore", place, brokers=target.bootstrap)

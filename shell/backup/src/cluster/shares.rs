@@ -26,7 +26,7 @@ const PARTS_AT_ONCE: usize = 2_000;
 pub(crate) type Positions = BTreeMap<(TopicId, i32), SharePartition>;
 
 impl Cluster {
-    /// The start offsets of a share group. A partition from which it has never fetched has none.
+    /// The start offsets of a share group. That of a partition from which it has never fetched is negative.
     pub(crate) fn share_starts(&mut self, group: &str) -> ClientResult<Positions> {
         let what = &format!("read the offsets of share group {group}");
         let groups = vec![OffsetsGroup {
@@ -46,7 +46,6 @@ impl Cluster {
                     // With a start offset, an error is about the lag only.
                     if partition.start_offset < 0 {
                         check(partition.error_code, None, what)?;
-                        continue;
                     }
                     let position = SharePartition {
                         topic: topic.topic_name.clone(),
@@ -68,7 +67,8 @@ impl Cluster {
         group: &str,
         positions: &mut Positions,
     ) -> Result<(), &'static str> {
-        let mut unread: Vec<(TopicId, i32)> = positions.keys().copied().collect();
+        let started = positions.iter().filter(|(_, it)| it.start >= 0);
+        let mut unread: Vec<(TopicId, i32)> = started.map(|(key, _)| *key).collect();
         let mut why = "a coordinator of its state did not answer";
         // Each node answers for the partitions whose state it keeps.
         for node in self.client.nodes().unwrap_or_default() {

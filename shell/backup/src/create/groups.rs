@@ -84,6 +84,9 @@ impl Groups {
             });
         }
         for group in &mut self.shares {
+            let of_topics = group.partitions.chunk_by(|a, b| a.topic == b.topic);
+            let all = of_topics.flat_map(|known| with_added(known, &end));
+            group.partitions = all.filter(|it| it.start >= 0).collect();
             group.partitions.retain_mut(|it| {
                 let end = end(&it.topic, it.partition);
                 end.map(|end| cut(it, end)).is_some()
@@ -110,6 +113,27 @@ fn read_share_group(
     let mut partitions: Vec<_> = positions.into_values().collect();
     partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     Ok(ShareGroup { name, partitions })
+}
+
+/// The partitions of one topic that a group knows, and those that were added since it had a member. It would read these from
+/// offset 0. A restored group can not tell them from the others, and would follow `share.auto.offset.reset`.
+fn with_added(
+    known: &[SharePartition],
+    end: &dyn Fn(&String, i32) -> Option<i64>,
+) -> Vec<SharePartition> {
+    let mut all = known.to_vec();
+    while let Some(last) = all.last()
+        && let Some(partition) = last.partition.checked_add(1)
+        && end(&last.topic, partition).is_some()
+    {
+        all.push(SharePartition {
+            topic: last.topic.clone(),
+            partition,
+            start: 0,
+            ranges: Vec::new(),
+        });
+    }
+    all
 }
 
 /// After a restore, other records take the offsets from `end` on.

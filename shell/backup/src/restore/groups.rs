@@ -11,12 +11,19 @@ use crate::snapshot::{ShareGroup, SharePartition};
 
 const CHOOSE: &str = "choose with --groups NAMES or --groups none";
 
-/// Finds what speaks against restoring these share groups.
+/// Finds what speaks against restoring the share groups of a plan, or against another group in the place of one.
 pub(super) fn check(
-    groups: &[ShareGroup],
+    plan: &Plan<'_>,
     existing: &BTreeMap<String, Listed>,
     cluster: &mut Cluster,
 ) -> Result<(), BackupError> {
+    let mut others = plan.groups.iter().map(|it| &it.name);
+    if let Some(name) = others.find(|name| existing.get(*name).is_some_and(|it| it.is_share)) {
+        return Err(Usage(format!(
+            "group {name} exists and is a share group. Delete it first, or {CHOOSE}"
+        )));
+    }
+    let groups = &plan.share_groups;
     // A cluster that does not have share groups yet refuses this question.
     if let Some(group) = groups.first()
         && let Err(error) = cluster.share_starts(&group.name)

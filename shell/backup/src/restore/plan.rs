@@ -167,7 +167,7 @@ impl<'a> Plan<'a> {
         }
         self.choose_groups();
         let existing = cluster.all_groups()?;
-        super::groups::check(&self.share_groups, &existing, cluster)?;
+        super::groups::check(self, &existing, cluster)?;
         let has_members = |it: &&Group| existing.get(&it.name).is_some_and(|it| it.has_members);
         for group in self.groups.iter().filter(has_members) {
             if !lacking(group, cluster)?.is_empty() {
