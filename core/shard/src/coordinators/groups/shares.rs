@@ -1,4 +1,4 @@
-//! The orders of share groups on their way to the state coordinators. Like replies, they wait for the high watermark.
+//! The orders of share groups on their way to the state coordinators. Like replies, changes wait for the high watermark.
 //!
 //! A look at a share-partition takes two calls: one for the summary of its state, and then one for the high watermark of
 //! its leader. The second is tried once, because a description should not wait for a partition without a leader.
@@ -73,7 +73,11 @@ impl Host<GroupCoordinator> {
             return;
         }
         for order in orders {
-            let until = self.get_mut(slot).written.end_of(&order.group_id);
+            let until = match order.action {
+                // Looks would pile up here while the high watermark stands still.
+                StateAction::Look(_) => Offset::ZERO,
+                StateAction::Change(_) => self.get_mut(slot).written.end_of(&order.group_id),
+            };
             self.shared.count += 1;
             let place = (slot, until, self.shared.count);
             self.shared.uncommitted.insert(place, order);
