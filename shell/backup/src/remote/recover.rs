@@ -28,7 +28,7 @@ use crate::work::Work;
 const FENCE_TIME: Duration = Duration::from_secs(120);
 
 /// What a cluster that comes back from its bucket is told.
-const NOT_IN_A_BUCKET: &str = "a bucket has no users, tokens, secret settings, settings of single brokers, mirrors or open transactions: set up again what you had";
+const NOT_IN_A_BUCKET: &str = "a bucket has no users, tokens, secret settings, settings of single brokers, mirrors or open transactions: set up again what you had. It has no offsets of share groups: reset them before members start";
 
 /// Arguments of `remote recover`.
 #[derive(Debug, Clone, Args)]
