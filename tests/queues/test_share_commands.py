@@ -203,6 +203,27 @@ def test_redrive_copies_each_original_once(servers: Cluster, topic: str, has_cop
     assert counts("--from-beginning") == expected
 
 
+@pytest.mark.parametrize("clock", ["CreateTime", "LogAppendTime"])
+def test_redrive_takes_no_record_of_a_topic_that_was_created_again(one_node: Cluster, topic: str, clock: str):
+    letters = f"dlq.{topic}"
+    create = lambda: Queue(
+        one_node.bootstrap, topic, 1, {DEAD_LETTER_TOPIC: letters}, {"message.timestamp.type": clock}
+    )
+    queue = create()
+    redrive = lambda: ask(queue, "group", "redrive", queue.group, "--to", topic)
+    counts = lambda: [(it["originals"], it["missing"]) for it in redrive()]
+    run(queue, "topic", "create", letters, "--config", TAKES_DEAD_LETTERS)
+    queue.produce([b"rejected"])
+    consume(queue, 1, "--acknowledge", "reject")
+    assert wait_until("a dead letter", PATIENCE_S, counts) == [(1, 0)]
+
+    run(queue, "topic", "delete", topic)
+    queue = create()
+    queue.produce([b"accepted"])
+    consume(queue, 1)
+    assert counts() == [(0, 1)]
+
+
 def test_redrive_reads_no_topic_but_those_of_the_group(one_node: Cluster, topic: str):
     queue, letters, other = Queue(one_node.bootstrap, topic), f"dlq.{topic}", f"{topic}-other"
     queue.produce(1)

@@ -14,6 +14,8 @@ const MOST_RECORD_BYTES: usize = 16 << 20;
 /// The most that the lengths and numbers of a record take, and those of a header.
 const RECORD_FRAMING_BYTES: usize = 32;
 const HEADER_FRAMING_BYTES: usize = 6;
+/// Of a record in a damaged batch.
+const NO_TIMESTAMP: i64 = -1;
 
 /// What the dead letters of one share-partition have in common.
 #[derive(Debug, Clone, Copy)]
@@ -124,7 +126,7 @@ impl Filling<'_> {
         if wanted.clone().next().is_some() && self.copy(batch).is_none() {
             let offsets = wanted.flat_map(|it| it.start.0..it.end.0);
             for offset in offsets.map(Offset) {
-                self.add(offset, None, None);
+                self.add((offset, NO_TIMESTAMP), None, None);
             }
         }
         if !self.is_full {
@@ -141,14 +143,19 @@ impl Filling<'_> {
         );
         let batch = batch::verify(batch.bytes()).ok()?;
         let add = |_, record: &batch::RecordView<'_>| {
-            self.add(record.offset, record.key, record.value);
+            self.add((record.offset, record.timestamp), record.key, record.value);
             !self.is_full
         };
         batch::each_record(&batch, &mut Decompressor::new(), limits, add).ok()
     }
 
     /// Adds the letter for a record, if that is dead and there is room.
-    fn add(&mut self, offset: Offset, key: Option<&[u8]>, value: Option<&[u8]>) {
+    fn add(
+        &mut self,
+        (offset, timestamp_ms): (Offset, i64),
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+    ) {
         let place = self.dead.partition_point(|it| it.span.end <= offset);
         let range = self.dead.get(place).filter(|it| it.span.contains(&offset));
         let Some(range) = range.filter(|_| offset >= self.next && !self.is_full) else {
@@ -160,7 +167,7 @@ impl Filling<'_> {
             DeadCause::Exhausted => "The record reached share.delivery.count.limit.",
         };
         let (partition, at) = (sender.partition.0.to_string(), offset.0.to_string());
-        let count = range.delivery_count.to_string();
+        let (count, timestamp) = (range.delivery_count.to_string(), timestamp_ms.to_string());
         let texts = [
             ("__dlq.errors.topic", sender.topic),
             ("__dlq.errors.partition", &partition),
@@ -168,6 +175,7 @@ impl Filling<'_> {
             ("__dlq.errors.group", sender.group),
             ("__dlq.errors.delivery.count", &count),
             ("__dlq.errors.message", message),
+            ("__dlq.errors.timestamp", &timestamp),
         ];
         let headers = texts
             .iter()

@@ -183,9 +183,12 @@ impl Run<'_> {
             return Ok(());
         };
         let has_copy = letter.key.is_some() || letter.value.is_some();
-        // A topic that was created again has other records at the same offsets.
+        let timestamp_ms = header(letter, "timestamp").and_then(|it| it.parse::<i64>().ok());
+        // A topic that was created again has other records at the same offsets. Its id does not tell: a restore changes it.
         let original = self.original(&source, offset)?.filter(|it| {
-            !has_copy || (it.view().key, it.view().value) == (letter.key, letter.value)
+            let it = it.view();
+            timestamp_ms.is_none_or(|ms| ms == it.timestamp)
+                && (!has_copy || (it.key, it.value) == (letter.key, letter.value))
         });
         let counts = self
             .counts
@@ -256,13 +259,16 @@ impl Run<'_> {
     }
 }
 
+/// The text of a dead letter's header, by its name without the prefix.
+fn header<'a>(letter: &RecordView<'a>, name: &str) -> Option<&'a str> {
+    let mut headers = letter.headers;
+    let found = headers.find(|it| it.key.strip_prefix(HEADER_PREFIX) == Some(name.as_bytes()));
+    str::from_utf8(found?.value?).ok()
+}
+
 /// The topic, partition and offset that a dead letter of this group names.
 fn origin(letter: &RecordView<'_>, group: &str) -> Option<((TopicName, i32), Offset)> {
-    let header = |name: &str| {
-        let mut headers = letter.headers;
-        let found = headers.find(|it| it.key.strip_prefix(HEADER_PREFIX) == Some(name.as_bytes()));
-        str::from_utf8(found?.value?).ok()
-    };
+    let header = |name| header(letter, name);
     header("group").filter(|it| *it == group)?;
     let topic = TopicName::new(header("topic")?).ok()?;
     let offset = header("offset")?.parse().ok().filter(|it| *it >= 0)?;
