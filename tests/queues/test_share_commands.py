@@ -8,6 +8,7 @@ import pytest
 from clusters import Cluster
 from nodes import PATIENCE_S
 from sharing import ACCEPT, REJECT, RELEASE, Member, Queue, kill_and_start
+from test_streams_groups import AT_ONCE, Thread
 
 from clients.deadline import wait_until
 from clients.harness import server_binary
@@ -146,6 +147,18 @@ def test_an_empty_group_is_reset_described_and_deleted(servers: Cluster, topic: 
     assert "GROUP_ID_NOT_FOUND" in run(queue, "group", "describe", queue.group, status=1).stderr
 
 
+def test_describe_shows_the_tasks_of_a_streams_group(one_node: Cluster, topic: str):
+    queue = Queue(one_node.bootstrap, topic, 2, AT_ONCE)
+    thread = Thread(queue, "first")
+    wait_until("tasks", PATIENCE_S, lambda: thread.beat()["activeTasks"])
+    (group,) = ask(queue, "group", "describe", queue.group)
+    (member,) = group["members"]
+    assert (group["type"], member["process"], member["active"]) == ("streams", "first", ["0_0", "0_1"])
+    assert [(it["topic"], it["member"]) for it in group["partitions"]] == [(topic, "first")] * 2
+    assert "0_0,0_1" in run(queue, "group", "describe", queue.group).stdout
+    assert "is a streams group" in run(queue, "group", "describe", queue.group, "--records", status=2).stderr
+
+
 def test_doctor_names_dead_letters_that_can_not_be_written(one_node: Cluster, topic: str):
     queue, letters = Queue(one_node.bootstrap, topic), f"dlq.{topic}"
     run(queue, "topic", "create", letters, "--config", TAKES_DEAD_LETTERS)
@@ -188,6 +201,27 @@ def test_redrive_copies_each_original_once(servers: Cluster, topic: str, has_cop
     assert copied[-2:] == [("k", "c", traced), ("k", "d", traced)]
     assert [it[:2] for it in copied[:-2]] == [("k", "b")] * has_copies
     assert counts("--from-beginning") == expected
+
+
+@pytest.mark.parametrize("clock", ["CreateTime", "LogAppendTime"])
+def test_redrive_takes_no_record_of_a_topic_that_was_created_again(one_node: Cluster, topic: str, clock: str):
+    letters = f"dlq.{topic}"
+    create = lambda: Queue(
+        one_node.bootstrap, topic, 1, {DEAD_LETTER_TOPIC: letters}, {"message.timestamp.type": clock}
+    )
+    queue = create()
+    redrive = lambda: ask(queue, "group", "redrive", queue.group, "--to", topic)
+    counts = lambda: [(it["originals"], it["missing"]) for it in redrive()]
+    run(queue, "topic", "create", letters, "--config", TAKES_DEAD_LETTERS)
+    queue.produce([b"rejected"])
+    consume(queue, 1, "--acknowledge", "reject")
+    assert wait_until("a dead letter", PATIENCE_S, counts) == [(1, 0)]
+
+    run(queue, "topic", "delete", topic)
+    queue = create()
+    queue.produce([b"accepted"])
+    consume(queue, 1)
+    assert counts() == [(0, 1)]
 
 
 def test_redrive_reads_no_topic_but_those_of_the_group(one_node: Cluster, topic: str):
