@@ -11,7 +11,6 @@ mod load;
 mod questions;
 #[cfg(test)]
 mod tests;
-mod window;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -24,6 +23,7 @@ use chronik_messages::{
 use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition, mutant};
 use chronik_share::partition::{Counters, SharePartition};
 use chronik_share::state::{ShareKey, StateEpoch};
+use chronik_share::window::Windows;
 use rustc_hash::FxHashMap;
 
 use self::acquire::Asking;
@@ -33,7 +33,6 @@ pub(crate) use self::dead_letters::Posted;
 use self::line::{Line, Waiter};
 pub(crate) use self::questions::OWN_FRONTEND;
 use self::questions::Question;
-use self::window::Windows;
 use self::writes::{Answers, ParkedAck};
 use crate::state_calls::StateCaller;
 use crate::{Shard, ShardOutputs};

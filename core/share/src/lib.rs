@@ -7,3 +7,4 @@ pub mod letters;
 pub mod partition;
 pub mod session;
 pub mod state;
+pub mod window;

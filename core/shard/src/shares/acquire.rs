@@ -3,12 +3,12 @@
 //! So a fetch that needs the disk is parked, and begins anew when the records are in memory. One that has records of another
 //! partition does not wait.
 
-use chronik_messages::{Acquire, AcquiredPart, ShareReply};
+use chronik_messages::{Acquire, AcquiredPart, Piece, ShareReply};
 use chronik_model::{ErrorCode, Now, Offset, TopicPartition};
 use chronik_share::partition::Loan;
 use chronik_share::state::ShareKey;
+use chronik_share::window::Parcel;
 
-use super::window::Parcel;
 use super::{Bounds, Shares, key_of};
 use crate::{Shard, ShardOutputs};
 
@@ -178,7 +178,7 @@ impl Shard {
         round.parts.push(AcquiredPart {
             partition: key.partition,
             error: ErrorCode::None,
-            records: parcel.pieces,
+            records: parcel.pieces.into_iter().map(Piece::Memory).collect(),
             bytes: parcel.bytes,
             acquired,
             count,

@@ -21,8 +21,8 @@ use chronik_protocol::calls::{letters_frame, letters_result};
 use chronik_share::letters::{self, Letters, Sender};
 use chronik_share::partition::Span;
 use chronik_share::state::ShareKey;
+use chronik_share::window::batches_of;
 
-use super::window::batches_of;
 use super::{Hosted, Loaded, OWN_FRONTEND};
 use crate::calls::{Call, CallAnswer, Flight, Leader};
 use crate::{Shard, ShardOutputs};

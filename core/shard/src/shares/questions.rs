@@ -2,12 +2,13 @@
 //! under the same rules. The answers are addressed to a frontend that does not exist, and are taken before the step ends.
 
 use chronik_messages::{
-    ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, InBucket, ShardReply, Ticket,
+    ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, InBucket, Piece, ShardReply,
+    Ticket,
 };
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition};
 use chronik_share::state::ShareKey;
+use chronik_share::window::{KEEP_MS, Window};
 
-use super::window::{KEEP_MS, Window};
 use super::{Rest, Shares};
 use crate::{Shard, ShardOutputs};
 
@@ -75,7 +76,13 @@ impl Shares {
         let hosted = self.hosted.get_mut(&question.key).expect("it has asked");
         let (is_loading, error) = (found.bucket == InBucket::Loading, found.error);
         let (from, is_committed) = question.read;
-        if let Some(window) = Window::new(now, (hosted.number, is_committed), from, found) {
+        let pieces = found.records.into_iter().map(|piece| match piece {
+            Piece::Memory(bytes) => bytes,
+            Piece::File(_) => panic!("the shard's own reads ask for no range of a file"),
+        });
+        let aborted = (found.aborted.iter()).map(|it| (it.producer_id, it.first_offset));
+        let owner = (hosted.number, is_committed);
+        if let Some(window) = Window::new(now, owner, from, pieces.collect(), aborted) {
             self.windows.insert(window);
             return self.sweep_by(now.plus_ms(KEEP_MS));
         }

@@ -1,14 +1,14 @@
 //! Which batches members get, and which offsets the leader finishes by itself.
 
-use chronik_messages::{AcquiredPart, FetchedPart, Piece, Pieces, SentMarker};
+use chronik_messages::{AcquiredPart, Piece, Pieces, SentMarker};
 use chronik_model::batch::{self, BatchBuilder, BatchSpec, ControlKind, Marker, ProducerState};
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 use chronik_model::config::ShareConfig;
 use chronik_model::{Mono, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition};
 use chronik_share::partition::SharePartition;
+use chronik_share::window::{Parcel, Window};
 
 use super::*;
-use crate::shares::window::{Parcel, Window};
 
 impl Bench {
     /// The only records of a transaction that is open afterwards.
@@ -195,7 +195,7 @@ fn records_below_the_log_start_expire() {
 fn a_gap_of_a_billion_offsets_is_not_acquired() {
     const FAR: i64 = 1_000_000_000;
     let check = |batches: &[&[i64]], expected: &[(i64, i64)]| {
-        let mut found = FetchedPart::empty(0, OK);
+        let mut pieces = Vec::new();
         for offsets in batches {
             let base_offset = Offset(offsets[0]);
             let mut builder = BatchBuilder::new(BatchSpec {
@@ -207,11 +207,10 @@ fn a_gap_of_a_billion_offsets_is_not_acquired() {
                     .append_at(Offset(*offset), 0, None, None, [])
                     .unwrap();
             }
-            found
-                .records
-                .push(Piece::Memory(builder.finish().unwrap().into()));
+            pieces.push(builder.finish().unwrap().into());
         }
-        let mut window = Window::new(Mono::default(), (1, false), Offset::ZERO, found).unwrap();
+        let mut window =
+            Window::new(Mono::default(), (1, false), Offset::ZERO, pieces, []).unwrap();
         let mut machine = SharePartition::new(ShareConfig::default(), Offset::ZERO);
         let (mut loan, mut parcel) = (machine.begin_loan(500, true), Parcel::new(1 << 20, true));
         window.pack(&mut machine, &mut loan, Offset(i64::MAX), &mut parcel);

@@ -4,19 +4,19 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
-use chronik_messages::{FetchedPart, Piece};
 use chronik_model::batch::{
     self, BatchBuilder, BatchHeader, BatchSpec, BatchView, ControlKind, EndTxnMarker, OwnedRecord,
 };
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
-use chronik_model::{Mono, Offset, mutant};
-use chronik_share::partition::{Acquired, Loan, SharePartition, Span};
+use chronik_model::{Mono, Offset, ProducerId, mutant};
+
+use crate::partition::{Acquired, Loan, SharePartition, Span};
 
 /// Most windows of a shard, and most bytes of all but the one in use.
 const MAX_WINDOWS: usize = 64;
 const MAX_WINDOW_BYTES: usize = 8 << 20;
 /// A window that nobody uses gives its memory back after this time.
-pub(super) const KEEP_MS: i64 = 1_000;
+pub const KEEP_MS: i64 = 1_000;
 /// A member that gets at most this part of a batch's records is sent a batch of those only.
 const SMALL_PART: i64 = 4;
 /// A batch of fewer bytes is sent whole.
@@ -28,11 +28,11 @@ const MAX_OPEN_BYTES: usize = 4 << 20;
 
 /// The windows of one shard, from the oldest read to the newest.
 #[derive(Debug, Default)]
-pub(super) struct Windows(VecDeque<Window>);
+pub struct Windows(VecDeque<Window>);
 
 /// All that a log has from one offset to the end of a batch.
 #[derive(Debug)]
-pub(super) struct Window {
+pub struct Window {
     /// The number of its share-partition.
     owner: u64,
     is_committed: bool,
@@ -58,17 +58,21 @@ struct Batch {
 
 /// The batches of one loan.
 #[derive(Debug)]
-pub(super) struct Parcel {
-    pub(super) pieces: Vec<Piece>,
-    pub(super) bytes: usize,
+pub struct Parcel {
+    /// Whole batches, in the order of their offsets.
+    pub pieces: Vec<Bytes>,
+    /// The size of them all.
+    pub bytes: usize,
     /// The next batch does not fit.
-    pub(super) is_full: bool,
+    pub is_full: bool,
     max_bytes: usize,
     at_least_one: bool,
 }
 
 impl Parcel {
-    pub(super) const fn new(max_bytes: usize, at_least_one: bool) -> Self {
+    /// An empty parcel. With `at_least_one` its first batch may be larger than `max_bytes`.
+    #[must_use]
+    pub const fn new(max_bytes: usize, at_least_one: bool) -> Self {
         Self {
             pieces: Vec::new(),
             bytes: 0,
@@ -80,13 +84,13 @@ impl Parcel {
 
     fn push(&mut self, bytes: Bytes) {
         self.bytes += bytes.len();
-        self.pieces.push(Piece::Memory(bytes));
+        self.pieces.push(bytes);
     }
 }
 
 impl Windows {
     /// The window of a share-partition, if it was read with this isolation level.
-    pub(super) fn of(&mut self, now: Mono, owner: u64, is_committed: bool) -> Option<&mut Window> {
+    pub fn of(&mut self, now: Mono, owner: u64, is_committed: bool) -> Option<&mut Window> {
         let is_own = |it: &&mut Window| (it.owner, it.is_committed) == (owner, is_committed);
         let window = self.0.iter_mut().rev().find(is_own)?;
         window.used_at = now;
@@ -94,7 +98,7 @@ impl Windows {
     }
 
     /// Takes the place of its owner's last window.
-    pub(super) fn insert(&mut self, window: Window) {
+    pub fn insert(&mut self, window: Window) {
         self.remove(window.owner);
         if self.0.len() >= MAX_WINDOWS {
             self.0.pop_front();
@@ -104,7 +108,7 @@ impl Windows {
 
     /// Drops the oldest windows of other owners until theirs fit. They count as replies in the memory budget, so they get at
     /// most half of what the shard's tail may have.
-    pub(super) fn shrink(&mut self, owner: u64, tail_bytes: usize) {
+    pub fn shrink(&mut self, owner: u64, tail_bytes: usize) {
         let size = |it: &Window| it.bytes + it.opened_bytes;
         let others = self.0.iter().filter(|it| it.owner != owner);
         let mut bytes: usize = others.map(size).sum();
@@ -115,36 +119,34 @@ impl Windows {
         });
     }
 
-    pub(super) fn remove(&mut self, owner: u64) {
+    /// Drops the window of a share-partition.
+    pub fn remove(&mut self, owner: u64) {
         self.0.retain(|it| it.owner != owner);
     }
 
     /// Drops the windows that nobody uses. Returns when the next one is due.
-    pub(super) fn expire(&mut self, now: Mono) -> Option<Mono> {
+    pub fn expire(&mut self, now: Mono) -> Option<Mono> {
         self.0.retain(|it| now < it.used_at.plus_ms(KEEP_MS));
         (!self.0.is_empty()).then(|| now.plus_ms(KEEP_MS))
     }
 }
 
 impl Window {
-    /// What a read from this offset has found. `None` if that is no batch.
-    pub(super) fn new(
+    /// What a read from this offset has found, with the producers and first offsets of the aborted transactions in it.
+    /// `None` if that is no batch.
+    pub fn new(
         now: Mono,
         (owner, is_committed): (u64, bool),
         from: Offset,
-        found: FetchedPart,
+        pieces: Vec<Bytes>,
+        aborted: impl IntoIterator<Item = (ProducerId, Offset)>,
     ) -> Option<Self> {
-        let in_memory = found.records.into_iter().map(|piece| match piece {
-            Piece::Memory(bytes) => bytes,
-            Piece::File(_) => panic!("the shard's own reads ask for no range of a file"),
-        });
-        let pieces: Vec<Bytes> = in_memory.collect();
-        let mut aborted = found.aborted.iter().peekable();
+        let mut aborted = aborted.into_iter().peekable();
         let (mut aborting, mut batches) = (BTreeSet::new(), Vec::new());
         for (piece, at, batch) in batches_of(&pieces) {
             let header = batch.header();
-            while let Some(begun) = aborted.next_if(|it| it.first_offset <= header.last_offset()) {
-                aborting.insert(begun.producer_id);
+            while let Some((producer_id, _)) = aborted.next_if(|it| it.1 <= header.last_offset()) {
+                aborting.insert(producer_id);
             }
             let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id());
             let marker = is_aborted.then(|| EndTxnMarker::of_batch(&batch)).flatten();
@@ -164,6 +166,7 @@ impl Window {
             });
         }
         let span = from.min(batches.first()?.span.start)..batches.last()?.span.end;
+        let bytes = pieces.iter().map(Bytes::len).sum();
         span.contains(&from).then_some(Self {
             owner,
             is_committed,
@@ -172,13 +175,13 @@ impl Window {
             pieces,
             batches,
             opened: None,
-            bytes: found.bytes,
+            bytes,
             opened_bytes: 0,
         })
     }
 
     /// Offers a loan the batches before `end`, and adds those to the parcel of which it takes something.
-    pub(super) fn pack(
+    pub fn pack(
         &mut self,
         machine: &mut SharePartition,
         loan: &mut Loan,
@@ -308,7 +311,8 @@ impl Window {
 }
 
 /// Each batch with its piece and its bytes there. Nothing follows bytes that are no batch: their offsets would look like a gap.
-pub(super) fn batches_of(pieces: &[Bytes]) -> Vec<(usize, Range<usize>, BatchView<'_>)> {
+#[must_use]
+pub fn batches_of(pieces: &[Bytes]) -> Vec<(usize, Range<usize>, BatchView<'_>)> {
     let mut found = Vec::new();
     for (piece, bytes) in pieces.iter().enumerate() {
         let mut end = 0;
