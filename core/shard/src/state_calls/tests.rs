@@ -5,7 +5,6 @@ use chronik_messages::{Message, PeersInput, SHARE_STATE_TOPIC, ShardInput};
 use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, PartitionIndex};
 use chronik_protocol::RequestHeader;
 use chronik_protocol::calls::is_call;
-use chronik_protocol::messages::frame_response;
 use chronik_share::state::{ShareKey, StateApi, StateEpoch, StateOp, StateResponse, StateWrite};
 use chronik_test_cluster::Cluster;
 
@@ -76,10 +75,9 @@ impl Bench {
         );
         let results = vec![(self.key.partition.topic_id, vec![result])];
         let body = StateApi::Write.encode_response(1, &results, true);
-        self.land(
-            number,
-            Some(frame_response(1, number, &body).unwrap().slice(4..)),
-        )
+        let no_tags = [0];
+        let frame = [&number.to_be_bytes()[..], &no_tags, &body].concat();
+        self.land(number, Some(frame.into()))
     }
 
     fn land(&mut self, number: i32, frame: Option<Bytes>) -> Vec<Sent> {
