@@ -24,9 +24,11 @@ mod page;
 mod plan;
 mod process;
 mod programs;
+mod queues;
 mod report;
 mod requests;
 mod stats;
+mod table;
 mod terminal;
 mod three;
 mod tiered;
@@ -62,6 +64,9 @@ fn run(options: &Options) -> Result<(), String> {
     }
     if options.tiered {
         return tiered::run(options);
+    }
+    if options.queues {
+        return queues::run(options);
     }
     let reports = match &options.from {
         Some(path) => report::read_all(path)?,

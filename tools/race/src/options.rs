@@ -36,6 +36,9 @@ pub(crate) struct Options {
     /// With --tiered: the objects in the bucket of the node that starts.
     #[arg(long, requires = "tiered", default_value_t = 20_000, value_parser = value_parser!(u32).range(200..=1_000_000))]
     pub(crate) objects: u32,
+    /// Measure share groups beside Kafka's, and print tables for one node and three. --only takes one and three.
+    #[arg(long, conflicts_with_all = ["nodes", "mirror", "tiered", "json", "from", "write"])]
+    pub(crate) queues: bool,
     /// Only these groups or workloads of tools/race/plan.toml: P1, or "P2 8 x 64".
     #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
     pub(crate) only: Vec<String>,

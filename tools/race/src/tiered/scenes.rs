@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use super::clients::{BATCH_RECORDS, Consumer, RECORDS_PER_MB, Sent, fill, write_steadily};
-use super::{Figure, Goal, wants};
+use super::wants;
 use crate::cluster::Cluster;
 use crate::goals::Bound::{AtLeast, AtMost};
 use crate::machine::calm_down;
@@ -15,6 +15,7 @@ use crate::options::Options;
 use crate::process::{Counters, memory_mb, run_on};
 use crate::requests::{Topic, at_least, wait_for};
 use crate::stats::quantile;
+use crate::table::{Figure, Goal};
 use crate::wire::Connection;
 
 const UPLOAD: Figure = Figure("Upload of a backlog, MB/s", Goal::Ratio(AtLeast, 1.0));
