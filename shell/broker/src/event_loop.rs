@@ -30,8 +30,8 @@ use chronik_http::ClientQuestion;
 use chronik_metrics::LoopCounters;
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_node::{
-    CloseReason, ConnectionId, Frontend, FrontendInput, FrontendOutput, Message,
-    Notice, PartitionAnswer, ShardId, ShardReply, ShardRequest, Ticket, VolumeBytes,
+    CloseReason, ConnectionId, Frontend, FrontendInput, FrontendOutput, Message, Notice,
+    PartitionAnswer, ShardId, ShardReply, ShardRequest, Ticket, VolumeBytes,
 };
 use chronik_runtime::freeze::Role;
 use chronik_runtime::log;

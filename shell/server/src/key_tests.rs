@@ -121,9 +121,7 @@ fn names_in_code() -> BTreeSet<String> {
         own += &code_of(&repository().join(file));
     }
     let bounds = code_of(&repository().join("core/model/src/config/group_keys.rs"));
-    let bounds = bounds
-        .split('"')
-        .filter(|text| text.starts_with("group."));
+    let bounds = bounds.split('"').filter(|text| text.starts_with("group."));
     // The keys for an outside registry are those of a client, behind a prefix.
     let client = ["client/src/login/registry.rs", "tls/src/settings.rs"];
     let client = client.map(|it| code_of(&repository().join("shell").join(it)));

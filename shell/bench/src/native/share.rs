@@ -120,9 +120,13 @@ impl Group {
             it.groups.iter().map(|group| group.error_code).collect()
         })?;
         let topics = answer.groups.iter().flat_map(|it| &it.topics);
-        let starts = topics.flat_map(|it| &it.partitions);
-        let starts = BTreeMap::from_iter(starts.map(|it| (it.partition_index, it.start_offset)));
-        let is_finished = |it: &Range| starts.get(&it.partition.0) >= Some(&it.end.0);
+        let stored = topics.flat_map(|it| &it.partitions);
+        let stored = BTreeMap::from_iter(stored.map(|it| (it.partition_index, it)));
+        // Kafka stores the start offset from before the last acknowledgement, but its lag is current.
+        let is_finished = |range: &Range| {
+            let stored = stored.get(&range.partition.0);
+            stored.is_some_and(|it| it.lag == 0 || it.start_offset >= range.end.0)
+        };
         Ok(self.ranges.iter().all(is_finished))
     }
 
