@@ -110,8 +110,12 @@ impl Script {
     pub fn draw(seed: Seed, options: &Options) -> Self {
         let mut setup = Setup::draw(seed, options.operations);
         let brokers = draw_brokers(seed, &options.brokers);
+        // Their members are always busy, so few seeds have queues, and those of one broker are shorter.
+        let has_queues = (options.queues).has_one_in(8, seed.stream(Purpose::Queues, 0));
         if brokers > 1 {
             setup.join(seed, brokers);
+        } else if has_queues {
+            setup.duration_ns /= 3;
         }
         if options.transactions.has(seed.stream(Purpose::Setup, 3)) {
             setup.transact(seed);
@@ -128,8 +132,7 @@ impl Script {
         if options.tiering.has(seed.stream(Purpose::Tiering, 0)) {
             super::tiering::draw(seed, &mut setup, !options.kinds.is_empty());
         }
-        // These seeds take longer than others.
-        if (options.queues).has_one_in(8, seed.stream(Purpose::Queues, 0)) {
+        if has_queues {
             super::queues::draw(seed, &mut setup);
         }
         let mut rng = seed.stream(Purpose::Faults, 0);
