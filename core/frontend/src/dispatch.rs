@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_controller::ControllerRequest;
 use chronik_messages::{Asker, ConnectionId, Pieces, QuorumInput, Ticket};
 use chronik_model::Now;
 use chronik_protocol::calls::is_call;
@@ -197,18 +198,9 @@ impl Frontend {
                 let random = self.logins.random();
                 self.start(now, id, then(random), out);
             }
-            Outcome::Controller(mut request, finish) => {
+            Outcome::Controller(request, finish) => {
                 if let Some(ticket) = self.push(id, Slot::Controller(finish)) {
-                    if let Some(connection) = self.connection(id) {
-                        assert!(!connection.barrier, "a request has passed a barrier");
-                        connection.barrier = true;
-                    }
-                    if self.throttles.is_on {
-                        self.count_mutations(now, ticket, &mut request);
-                    }
-                    let asker = Asker::Request(ticket);
-                    let ask = QuorumInput::Request { asker, request };
-                    out.push(FrontendOutput::Quorum(ask));
+                    self.ask_controller(now, ticket, request, out);
                 }
             }
             Outcome::Partitions(operations, finish) => {
@@ -254,6 +246,26 @@ impl Frontend {
                 }
             }
         }
+    }
+
+    /// Later requests of the connection wait behind a barrier until the controller has answered.
+    fn ask_controller(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        mut request: ControllerRequest,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        if let Some(connection) = self.connection(ticket.connection) {
+            assert!(!connection.barrier, "a request has passed a barrier");
+            connection.barrier = true;
+        }
+        if self.throttles.is_on {
+            self.count_mutations(now, ticket, &mut request);
+        }
+        let asker = Asker::Request(ticket);
+        let ask = QuorumInput::Request { asker, request };
+        out.push(FrontendOutput::Quorum(ask));
     }
 
     /// Works off what waited behind a barrier, up to the next one.

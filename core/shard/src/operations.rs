@@ -143,12 +143,9 @@ impl Shard {
                 Ok(Some(preview))
             }
         });
-        let answer = match answer {
-            Ok(Some(answer)) => answer,
-            Ok(None) => return,
-            Err(error) => PartitionAnswer::Failed(error),
-        };
-        out.answer(asker, answer);
+        if let Some(answer) = answer.transpose() {
+            out.answer(asker, answer.unwrap_or_else(PartitionAnswer::Failed));
+        }
     }
 
     fn delete_records(

@@ -65,12 +65,14 @@ pub struct Parcel {
     pub bytes: usize,
     /// The next batch does not fit.
     pub is_full: bool,
-    max_bytes: usize,
-    at_least_one: bool,
+    /// The most that it may have.
+    pub max_bytes: usize,
+    /// Its first batch may be larger.
+    pub at_least_one: bool,
 }
 
 impl Parcel {
-    /// An empty parcel. With `at_least_one` its first batch may be larger than `max_bytes`.
+    /// An empty parcel.
     #[must_use]
     pub const fn new(max_bytes: usize, at_least_one: bool) -> Self {
         Self {

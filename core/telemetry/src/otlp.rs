@@ -38,7 +38,7 @@ pub(crate) fn read(data: &[u8], terms: &Terms) -> Option<Reading> {
             each(resource, 1, |pair| {
                 group = Some(attribute(pair)?)
                     .filter(|it| it.0 == GROUP_ID)
-                    .or(group.take());
+                    .or_else(|| group.take());
                 Some(())
             })
         })?;

@@ -76,7 +76,7 @@ pub(super) fn handle(
 /// The ranges are copied, so that the group does not keep the whole request in memory.
 fn start_of(wanted: &Wanted) -> ShareStart {
     let offset = (wanted.start_offset >= 0).then_some(Offset(wanted.start_offset));
-    let ranges = offset.and(wanted.unknown_tagged_fields.get(&RANGES_TAG));
+    let ranges = offset.and_then(|_| wanted.unknown_tagged_fields.get(&RANGES_TAG));
     let ranges = ranges.map_or_else(Bytes::new, |it| Bytes::copy_from_slice(it));
     ShareStart { offset, ranges }
 }

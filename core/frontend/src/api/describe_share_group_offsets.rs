@@ -126,7 +126,7 @@ fn topic((wanted, id): Named, found: &Positions) -> DescribedTopic {
     let partitions = wanted.partitions.into_iter().map(|index| {
         let position = found.get(&partition(topic_id, index));
         let lag = position.and_then(|it| it.lag).unwrap_or(Ok(-1));
-        let error = refusal.or(lag.err()).unwrap_or(ErrorCode::None);
+        let error = refusal.or_else(|| lag.err()).unwrap_or(ErrorCode::None);
         DescribedPartition {
             partition_index: index,
             start_offset: (position.and_then(|it| it.start_offset)).map_or(-1, |it| it.0),

@@ -29,7 +29,7 @@ pub(super) fn handle(
     let group_ids = body.group_ids.into_iter().map(|id| GroupId(text(id)));
     let questions = once(group_ids.collect()).map(|group_id| {
         let describe = GroupRequest::Streams(StreamsRequest::Describe(group_id.to_string()));
-        let describe = allowed.and(named(&group_id, describe));
+        let describe = allowed.and_then(|()| named(&group_id, describe));
         (group_id, describe)
     });
     ask_each(

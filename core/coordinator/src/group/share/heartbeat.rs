@@ -304,7 +304,8 @@ fn check_request(group_id: &str, beat: &ShareHeartbeat) -> Result<(), Refusal> {
     } else if beat.member_epoch < LEAVE_EPOCH {
         "MemberEpoch is invalid."
     } else {
-        return check_id("GroupId", group_id).and(check_id("MemberId", &beat.member_id));
+        check_id("GroupId", group_id)?;
+        return check_id("MemberId", &beat.member_id);
     };
     Err(Refusal::new(ErrorCode::InvalidRequest, fault))
 }
