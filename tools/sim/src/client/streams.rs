@@ -31,6 +31,7 @@ pub fn thread(terms: &Terms, process: u64, source: String, dice: Dice) -> Box<dy
             epoch: 0,
             tasks: Roles::default(),
             target: Roles::default(),
+            is_reconciled: true,
             must_report: true,
         };
         client.pause(0, 1_000).await;
@@ -52,7 +53,9 @@ struct Thread {
     tasks: Roles,
     /// What it was told last.
     target: Roles,
-    /// As in Kafka Streams, it reports its tasks only after a change or a failure.
+    /// Whether it has acted on that. A new target needs a report even if it equals what the thread runs.
+    is_reconciled: bool,
+    /// As in Kafka Streams, it reports its tasks only after a new target or a failure.
     must_report: bool,
 }
 
@@ -64,11 +67,13 @@ impl Thread {
         match self.beat(client, self.epoch).await {
             Ok(reply) => {
                 self.epoch = reply.member_epoch;
-                self.target = reply.tasks.unwrap_or_else(|| self.target.clone());
+                if let Some(target) = reply.tasks.filter(|it| *it != self.target) {
+                    (self.target, self.is_reconciled) = (target, false);
+                }
                 // Sometimes it needs longer than a heartbeat to close its tasks.
-                self.must_report = self.tasks != self.target && client.dice.chance(80);
+                self.must_report = !self.is_reconciled && client.dice.chance(80);
                 if self.must_report {
-                    self.tasks = self.target.clone();
+                    (self.tasks, self.is_reconciled) = (self.target.clone(), true);
                 }
                 // The coordinator's clock may be a little faster.
                 self.tell(client, client.asked.plus_ms(SESSION_MS * 95 / 100));
