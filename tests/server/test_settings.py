@@ -69,9 +69,9 @@ def test_kafkas_own_file_starts_a_server(new_broker):
 
     assert wire.api_versions(broker.port)
     (idle,) = [line for line in broker.stderr().splitlines() if "accepted without effect" in line]
-    for key in ("num.network.threads", "share.coordinator.state.topic.min.isr"):
+    for key in ("num.network.threads", "num.io.threads"):
         assert key in idle
-    assert "log.retention.hours" not in idle
+    assert "log.retention.hours" not in idle and "share.coordinator.state.topic.min.isr" not in idle
 
 
 def test_keys_of_plug_ins_are_warned_of(new_broker):
