@@ -248,6 +248,7 @@ mod tests {
             compression_gzip_level: -1,
             compression_zstd_level: 3,
             delete_retention_ms: 86_400_000,
+            takes_dead_letters: false,
             flush_messages: 1,
             flush_ms: None,
             index_interval_bytes: 4096,

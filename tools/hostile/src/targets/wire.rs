@@ -11,7 +11,7 @@ use chronik_protocol::{ApiKey, Reader, WireError, streams};
 use chronik_share::state::StateApi;
 
 /// The generated messages, and those that are written by hand in their place.
-mod wire {
+mod bodies {
     pub(super) use chronik_protocol::messages::*;
     pub(super) use chronik_protocol::share::{
         DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
@@ -24,7 +24,7 @@ macro_rules! generated {
         fn generated_request(key: ApiKey, version: i16, body: &Bytes) -> Option<Result<(), String>> {
             Some(match key {
                 $(ApiKey::$api => {
-                    let decoded = wire::decode_request::<wire::$request>(body, version);
+                    let decoded = bodies::decode_request::<bodies::$request>(body, version);
                     decoded.map(drop).map_err(|error| error.to_string())
                 })*
                 _ => return None,
@@ -34,7 +34,7 @@ macro_rules! generated {
         fn generated_reply(key: ApiKey, version: i16, frame: &Bytes) -> Option<Result<i32, String>> {
             Some(match key {
                 $(ApiKey::$api => {
-                    let decoded = wire::decode_response::<wire::$response>(frame, key.code(), version);
+                    let decoded = bodies::decode_response::<bodies::$response>(frame, key.code(), version);
                     decoded.map(|(id, _)| id).map_err(|error| error.to_string())
                 })*
                 _ => return None,
@@ -176,7 +176,7 @@ pub(super) fn read_request(key: ApiKey, version: i16, body: &Bytes) -> Result<()
     if let Some(read) = read_by_own_codec(key, version, body) {
         return read.map_err(|error| error.to_string());
     }
-    let version = wire::generated_version(key.code(), version);
+    let version = bodies::generated_version(key.code(), version);
     generated_request(key, version, body).unwrap_or_else(|| Err("not served".to_owned()))
 }
 
@@ -204,11 +204,12 @@ fn read_api_versions(body: &Bytes) -> Result<(), WireError> {
 /// Why no client could read it.
 pub(super) fn read_reply(key: ApiKey, version: i16, frame: &Bytes) -> Result<i32, String> {
     if key == ApiKey::Produce && version >= FIRST_KNOWN_PRODUCE {
-        let decoded = wire::decode_response::<wire::ProduceResponse>(frame, key.code(), version);
+        let decoded =
+            bodies::decode_response::<bodies::ProduceResponse>(frame, key.code(), version);
         return decoded.map(|(id, _)| id).map_err(|error| error.to_string());
     }
     if key == ApiKey::Fetch {
-        let decoded = wire::decode_response::<wire::FetchResponse>(frame, key.code(), version);
+        let decoded = bodies::decode_response::<bodies::FetchResponse>(frame, key.code(), version);
         return decoded.map(|(id, _)| id).map_err(|error| error.to_string());
     }
     if version >= BY_ID_VERSION && matches!(key, ApiKey::OffsetCommit | ApiKey::OffsetFetch) {

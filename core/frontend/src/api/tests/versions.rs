@@ -41,18 +41,14 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         // They have one version, and no generated structs.
         ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe => {}
         // `chronik_share::state` reads and writes them.
-        ApiKey::InitializeShareGroupState
-        | ApiKey::ReadShareGroupState
-        | ApiKey::WriteShareGroupState
-        | ApiKey::DeleteShareGroupState
-        | ApiKey::ReadShareGroupStateSummary => {}
+        ApiKey::InitializeShareGroupState | ApiKey::DeleteShareGroupState => {}
+        ApiKey::ReadShareGroupState | ApiKey::ReadShareGroupStateSummary => {}
+        ApiKey::WriteShareGroupState => {}
         ApiKey::WriteTxnMarkers => super::markers::exercise(cluster, version),
         // The differential suite compares all their versions with Kafka.
-        ApiKey::ShareGroupHeartbeat
-        | ApiKey::ShareGroupDescribe
-        | ApiKey::DescribeShareGroupOffsets
-        | ApiKey::AlterShareGroupOffsets
-        | ApiKey::DeleteShareGroupOffsets => {}
+        ApiKey::ShareGroupHeartbeat | ApiKey::ShareGroupDescribe => {}
+        ApiKey::DescribeShareGroupOffsets | ApiKey::AlterShareGroupOffsets => {}
+        ApiKey::DeleteShareGroupOffsets => {}
         // `groups` and `offsets` go through all their versions.
         ApiKey::OffsetCommit
         | ApiKey::OffsetFetch
@@ -86,11 +82,8 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         | ApiKey::AlterPartitionReassignments
         | ApiKey::ListPartitionReassignments => {}
         // `transactions` does for these.
-        ApiKey::AddPartitionsToTxn
-        | ApiKey::AddOffsetsToTxn
-        | ApiKey::EndTxn
-        | ApiKey::DescribeTransactions
-        | ApiKey::ListTransactions => {}
+        ApiKey::AddPartitionsToTxn | ApiKey::AddOffsetsToTxn | ApiKey::EndTxn => {}
+        ApiKey::DescribeTransactions | ApiKey::ListTransactions => {}
         // They need a connection that logs in: `tests/security` goes through all their versions.
         ApiKey::SaslHandshake
         | ApiKey::SaslAuthenticate

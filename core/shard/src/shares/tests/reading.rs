@@ -1,6 +1,6 @@
 //! Which batches members get, and which offsets the leader finishes by itself.
 
-use chronik_messages::{AcquiredPart, Piece, Pieces, SentMarker};
+use chronik_messages::{AcquiredPart, Pieces, SentMarker};
 use chronik_model::batch::{self, BatchBuilder, BatchSpec, ControlKind, Marker, ProducerState};
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 use chronik_model::config::ShareConfig;
@@ -36,7 +36,7 @@ impl Bench {
         };
         let dispatch = Some(chronik_protocol::markers::Dispatch {
             leader_epoch: self.epoch(),
-            number: self.ticket().request.try_into().unwrap(),
+            number: self.ticket().request,
         });
         let sent = Box::new(SentMarker { marker, dispatch });
         assert_eq!(
