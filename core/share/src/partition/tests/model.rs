@@ -52,8 +52,9 @@ impl Run {
         let story = Story::new(|config| {
             config.max_record_locks = 3 + i32::try_from(rng.below(30)).unwrap();
             config.delivery_count_limit = 2 + i16::try_from(rng.below(5)).unwrap();
-            (config.backoff_ms, config.backoff_max_ms) = ([0, 10][usize::from(seed % 3 == 0)], 25);
-            config.dead_letters = (seed % 2 == 0).then(dead_letters);
+            (config.backoff_ms, config.backoff_max_ms) =
+                ([0, 10][usize::from(seed.is_multiple_of(3))], 25);
+            config.dead_letters = (seed.is_multiple_of(2)).then(dead_letters);
             config.lock_duration_ms = 50;
         });
         let mut run = Self {
