@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from tiers import tools
 from tiers.commands import REPOSITORY, TARGET, Shell, Timed, head_start, timed
 
-# Below 400 seeds the simulator does not check that everything was exercised. For one broker the long tier does.
-SEEDS, CLUSTER_SEEDS = "0..100", "0..400"
+# Below 400 seeds the simulator does not check that everything was exercised. The long tier does.
+SEEDS, CLUSTER_SEEDS = "0..100", "0..200"
 HOSTILE_FRAMES = "75000"
 # One of each implementation of the protocol that is in wide use, except librdkafka, which most other tests use.
 CLIENT_SUITES = ("java_4_3", "franz_go")

@@ -1,9 +1,9 @@
 //! What the servers of one product do, and what is measured of it.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use std::{io, thread};
+use std::{fs, io, thread};
 
 use super::clients::{BATCH_RECORDS, Consumer, RECORDS_PER_MB, Sent, fill, write_steadily};
 use super::wants;
@@ -207,6 +207,7 @@ impl Race<'_> {
         let latency = |sent: &[Sent]| p99_ms(sent.iter().map(|it| it.acknowledged - it.due));
         self.create(plain, &[])?;
         self.create(tiered, &[TIERED])?;
+        self.await_space()?;
         self.rest()?;
         let alone = latency(&write(plain)?);
         self.rest()?;
@@ -300,6 +301,20 @@ impl Race<'_> {
     /// Small topics have smaller segments.
     fn segment_mb(&self) -> u32 {
         SEGMENT_MB.min(self.options.backlog_mb.min(self.options.replica_mb) / 10)
+    }
+
+    /// Chronik gives the space of evicted segments back bit by bit, and a device that discards it delays commits meanwhile.
+    fn await_space(&self) -> Result<(), String> {
+        let is_removed = |link: PathBuf| link.to_string_lossy().ends_with(".log (deleted)");
+        wait_for(self.address(), "the space of removed segments", |_| {
+            for pid in self.cluster.pids() {
+                let files = fs::read_dir(format!("/proc/{pid}/fd"))?.flatten();
+                if (files.flat_map(|it| fs::read_link(it.path()))).any(is_removed) {
+                    return Err(io::Error::other("one is still open"));
+                }
+            }
+            Ok(())
+        })
     }
 
     fn rest(&self) -> Result<(), String> {
