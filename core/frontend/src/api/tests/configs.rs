@@ -369,7 +369,9 @@ fn unknown_resources_have_no_configs() {
     check(BROKER, "one", ErrorCode::InvalidRequest);
     check(LOGGER, "2", ErrorCode::InvalidRequest);
     check(METRICS, "", ErrorCode::InvalidRequest);
-    check(METRICS, "metrics", ErrorCode::None);
     check(GROUP, "", ErrorCode::InvalidRequest);
     check(3, "1", ErrorCode::InvalidRequest);
+    // As in Kafka, a subscription that is not there has the defaults.
+    let absent = describe(&mut cluster, METRICS, "metrics", None);
+    assert_eq!((absent.error_code, absent.configs.len()), (0, 3));
 }
