@@ -1,3 +1,4 @@
+import java.io.FileReader;
 import java.time.Duration;
 import java.util.List;
 import java.util.Properties;
@@ -7,13 +8,16 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** The load of Kafka's Java client; load.py has the arguments and the lines. */
+/** The load of Kafka's Java client; load.py has the arguments and the lines. CLIENT_PROPERTIES may name a file. */
 public class JavaClient {
     public static void main(String[] args) throws Exception {
         String name = args[0], topic = args[2];
         int partitions = Integer.parseInt(args[3]), rate = Integer.parseInt(args[4]), repeats = Integer.parseInt(args[5]);
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> System.out.println("failed " + error));
         var config = new Properties();
+        if (System.getenv("CLIENT_PROPERTIES") != null) {
+            config.load(new FileReader(System.getenv("CLIENT_PROPERTIES")));
+        }
         config.put("bootstrap.servers", args[1]);
         config.put("request.timeout.ms", "5000");
         config.put("socket.connection.setup.timeout.ms", "3000");

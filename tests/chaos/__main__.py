@@ -1,7 +1,7 @@
 """Three nodes under faults of every kind, with a check of every acknowledged record. Needs root.
 
     target/venv/bin/python tests/chaos short
-    target/venv/bin/python tests/chaos long [--minutes 120] [--seed 1] [--faults kill,pause]
+    target/venv/bin/python tests/chaos long [--minutes 120] [--seed 1] [--faults kill,pause] [--features all]
 
 The run has network and mount namespaces of its own, so its addresses, rules and disks end with it.
 """
@@ -11,9 +11,10 @@ import sys
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parents[1]
+FOLDERS = (".", "cluster", "crash", "backup", "remote", "schemas", "security", "transactions")
 
 if os.geteuid() != 0:
     sys.exit("tests/chaos makes network namespaces and mounts disks: run it as root")
-os.environ["PYTHONPATH"] = os.pathsep.join(str(TESTS / folder) for folder in (".", "cluster", "crash"))
+os.environ["PYTHONPATH"] = os.pathsep.join(str(TESTS / folder) for folder in FOLDERS)
 MAIN = "from chaos.campaign import main; main()"
 os.execvp("unshare", ["unshare", "--net", "--mount", sys.executable, "-c", MAIN, *sys.argv[1:]])

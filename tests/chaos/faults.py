@@ -194,7 +194,7 @@ def corrupt_segment(strike: Strike) -> None:
 
     def is_replaced() -> bool:
         cluster.wait_healed(TOPIC)
-        next(messages(cluster.bootstrap, [TopicPartition(TOPIC, partition, offset)], check_crcs=True))
+        next(messages(cluster.bootstrap, [TopicPartition(TOPIC, partition, offset)], check_crcs=True, log_level=4))
         try:
             return not path.read_bytes().startswith(stored[: BATCH_PREFIX.size + length])
         except FileNotFoundError:

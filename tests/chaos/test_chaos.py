@@ -13,20 +13,22 @@ from clients.reading import Entry
 from clients.tools import require_tool
 
 DEADLINE_S = 900
+ALL_FEATURES = ("--features=all", "--faults=kill,cut-from-peers,wiped-disk,power-cut-of-all")
 
 
 @pytest.mark.alone
 @pytest.mark.root
 @pytest.mark.kafka_tools
 @pytest.mark.chronik_only
-def test_the_short_profile_loses_nothing(tmp_path: Path, record_property):
+@pytest.mark.parametrize("options", [(), ALL_FEATURES], ids=["plain", "all-features"])
+def test_the_short_profile_loses_nothing(tmp_path: Path, record_property, options: tuple[str, ...]):
     for tool in ("java", "ip", "strace"):
         require_tool(tool)
     make_disk(tmp_path, 16 << 20).remove()
     probe = "ip link add name one type veth peer name two && ip rule add from 10.77.1.2 blackhole"
     if subprocess.run(["unshare", "--net", "--mount", "sh", "-c", probe]).returncode:
         pytest.skip("NOT TESTED: chaos needs network namespaces with veth and routing rules")
-    command = [sys.executable, Path(__file__).parent, "short"]
+    command = [sys.executable, Path(__file__).parent, "short", *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, preexec_fn=die_with_parent)
     assert done.returncode == 0, done.stdout + done.stderr
     record_property("short chaos", done.stdout.splitlines()[-1])
