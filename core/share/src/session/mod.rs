@@ -2,6 +2,9 @@
 //!
 //! A session ends when its member closes it, or with the connection that opened it. The caller then releases what the member
 //! holds. A session that is opened again releases nothing, and belongs to the new connection.
+//!
+//! As in Kafka, a session also keeps partitions that do not exist: the node may hear of them later, and the member does not name
+//! them again. So the partitions of all sessions have a limit together.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,6 +13,10 @@ use chronik_model::{ErrorCode, TopicPartition};
 
 /// Partitions of one session.
 pub const MAX_PARTITIONS: usize = 10_000;
+/// Partitions of all sessions, at 20 bytes each. Beyond it, no session grows above [`FEW_PARTITIONS`].
+const MAX_NODE_PARTITIONS: usize = 500_000;
+/// Partitions that a session may have whatever the others hold.
+const FEW_PARTITIONS: usize = 100;
 
 /// The sessions of one node. `K` names a member, and `C` a connection.
 #[derive(Debug)]
@@ -17,6 +24,8 @@ pub struct Sessions<K, C> {
     open: BTreeMap<K, Session<C>>,
     /// The sessions that each connection has opened.
     owned: BTreeMap<C, BTreeSet<K>>,
+    /// The partitions of all sessions.
+    partitions: usize,
 }
 
 /// What one request does to its session.
@@ -66,6 +75,7 @@ impl<K, C> Default for Sessions<K, C> {
         Self {
             open: BTreeMap::new(),
             owned: BTreeMap::new(),
+            partitions: 0,
         }
     }
 }
@@ -74,8 +84,9 @@ impl<K: Ord + Clone, C: Ord + Copy> Sessions<K, C> {
     /// Takes a request that came on `connection`. The node keeps at most `limit` sessions.
     ///
     /// # Errors
-    /// SHARE_SESSION_NOT_FOUND, INVALID_SHARE_SESSION_EPOCH and SHARE_SESSION_LIMIT_REACHED change nothing. INVALID_REQUEST
-    /// for more than [`MAX_PARTITIONS`] uses up the epoch, as clients expect.
+    /// SHARE_SESSION_NOT_FOUND and INVALID_SHARE_SESSION_EPOCH change nothing. INVALID_REQUEST for more than [`MAX_PARTITIONS`]
+    /// only uses up the epoch, as clients expect. So does SHARE_SESSION_LIMIT_REACHED, if the node has no room for the session
+    /// or its partitions.
     pub fn step(
         &mut self,
         key: &K,
@@ -92,10 +103,14 @@ impl<K: Ord + Clone, C: Ord + Copy> Sessions<K, C> {
                 named,
                 forgotten,
             } => {
+                let total = self.partitions;
                 let session = self.next_epoch(key, epoch)?;
-                let added = session.change(named, forgotten)?;
+                let held = session.partitions.len();
+                let added = session.change(named, forgotten, room(total, held))?;
                 (session.fetcher, session.turn) = (connection, session.turn.wrapping_add(1));
-                Ok(session.stepped(added))
+                let stepped = session.stepped(added);
+                self.partitions = total - held + stepped.partitions.len();
+                Ok(stepped)
             }
             Step::Close => {
                 let session = self.remove(key).ok_or(ErrorCode::ShareSessionNotFound)?;
@@ -115,6 +130,7 @@ impl<K: Ord + Clone, C: Ord + Copy> Sessions<K, C> {
         let keys = self.owned.remove(&connection).unwrap_or_default();
         let ended = keys.into_iter().map(|key| {
             let session = self.open.remove(&key).expect("an owned session is open");
+            self.partitions -= session.partitions.len();
             (key, session.fetcher)
         });
         ended.collect()
@@ -139,9 +155,11 @@ impl<K: Ord + Clone, C: Ord + Copy> Sessions<K, C> {
             owner,
             fetcher: owner,
         };
-        let added = session.change(partitions, Vec::new())?;
+        let held = self.open.get(key).map_or(0, |it| it.partitions.len());
+        let added = session.change(partitions, Vec::new(), room(self.partitions, held))?;
         let stepped = session.stepped(added);
         self.remove(key);
+        self.partitions += session.partitions.len();
         self.open.insert(key.clone(), session);
         self.owned.entry(owner).or_default().insert(key.clone());
         Ok(stepped)
@@ -159,6 +177,7 @@ impl<K: Ord + Clone, C: Ord + Copy> Sessions<K, C> {
 
     fn remove(&mut self, key: &K) -> Option<Session<C>> {
         let session = self.open.remove(key)?;
+        self.partitions -= session.partitions.len();
         let keys = self.owned.get_mut(&session.owner);
         let keys = keys.expect("an open session is owned");
         keys.remove(key);
@@ -169,12 +188,18 @@ impl<K: Ord + Clone, C: Ord + Copy> Sessions<K, C> {
     }
 }
 
+/// How many partitions a session may have that holds `held` of the node's `total`.
+fn room(total: usize, held: usize) -> usize {
+    (held + MAX_NODE_PARTITIONS.saturating_sub(total)).max(FEW_PARTITIONS)
+}
+
 impl<C> Session<C> {
-    /// Returns the partitions that are new.
+    /// Returns the partitions that are new. The session may have `room` partitions afterwards.
     fn change(
         &mut self,
         mut named: Vec<TopicPartition>,
         mut forgotten: Vec<TopicPartition>,
+        room: usize,
     ) -> Result<Vec<TopicPartition>, ErrorCode> {
         forgotten.sort_unstable();
         let stays = |it: &TopicPartition| forgotten.binary_search(it).is_err();
@@ -188,6 +213,9 @@ impl<C> Session<C> {
         let mut partitions: Vec<_> = kept.chain(named.iter().copied()).collect();
         if partitions.len() > MAX_PARTITIONS {
             return Err(ErrorCode::InvalidRequest);
+        }
+        if partitions.len() > room {
+            return Err(ErrorCode::ShareSessionLimitReached);
         }
         partitions.sort_unstable();
         self.partitions = partitions.into();

@@ -95,6 +95,44 @@ fn a_session_has_a_limit_of_partitions() {
 }
 
 #[test]
+fn the_sessions_of_a_node_have_a_limit_of_partitions_together() {
+    let mut sessions = Sessions::default();
+    let all = partitions(0..10_000);
+    let most = |count: usize| all[..count].to_vec();
+    let take = |sessions: &mut Sessions<u8, u8>, member, step| {
+        sessions.step(&member, member, step, 2_000).map(drop)
+    };
+    let grow = |epoch, count| Step::Fetch {
+        epoch,
+        named: most(count),
+        forgotten: Vec::new(),
+    };
+    for member in 0..50 {
+        assert_eq!(
+            take(&mut sessions, member, Step::Open(most(10_000))),
+            Ok(())
+        );
+    }
+    let full = Err(ShareSessionLimitReached);
+    let rows = [
+        (50, Step::Open(most(101)), full),
+        // A small session has room, and so has one that does not grow.
+        (50, Step::Open(most(100)), Ok(())),
+        (50, grow(1, 101), full),
+        (0, Step::Open(most(10_000)), Ok(())),
+        (0, fetch(1, &[-1], &[0, 1]), Ok(())),
+        (0, Step::Close, Ok(())),
+        (50, grow(2, 10_000), Ok(())),
+        (51, Step::Open(most(101)), full),
+    ];
+    for (number, (member, step, expected)) in rows.into_iter().enumerate() {
+        assert_eq!(take(&mut sessions, member, step), expected, "{number}");
+    }
+    sessions.hang_up(1);
+    assert_eq!(take(&mut sessions, 51, Step::Open(most(10_000))), Ok(()));
+}
+
+#[test]
 fn the_epoch_wraps_to_one() {
     let mut sessions = check(&[('a', 1, open(&[0]), Ok(&[0]))]);
     sessions.open.get_mut(&'a').unwrap().epoch = i32::MAX;
