@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use chronik_controller::Cause;
 use chronik_messages::{Asker, PartitionAnswer, PartitionOp};
 use chronik_model::config::ShareOffsetReset;
 use chronik_model::{
@@ -16,6 +17,7 @@ use chronik_model::{
 };
 use chronik_share::partition::SharePartition;
 use chronik_share::state::{ShareKey, StateEpoch, StateOp, StateResponse, StoredState};
+use chronik_storage::LogSlot;
 
 use super::line::Line;
 use super::questions::REST_MS;
@@ -139,16 +141,19 @@ impl Shard {
         let mut machine = SharePartition::load(config, start, &stored.ranges);
         let slot = self.replicas.led_slot(key.partition);
         let slot = slot.expect("a share-partition goes with its leader");
-        let (replica, log) = (
-            &self.replicas.led(slot).replica,
-            self.replicas.held_log(slot),
-        );
+        let replica = &self.replicas.led(slot).replica;
         // The state is about the log as it was in the epoch of the last write. The high watermark may be stale.
         if stored.written_epoch.0 >= 0 && !self.replicas.is_attached(key.partition) {
             if mutant!(ShareCutAtHighWatermark) {
                 machine.cut(replica.high_watermark());
             } else if !mutant!(ShareStateNotCut) {
-                machine.cut(epoch_end(log, stored.written_epoch).1);
+                self.cut_share(
+                    now.mono,
+                    key,
+                    (slot, stored.written_epoch),
+                    &mut machine,
+                    out,
+                );
             }
         }
         // A back-off that began at this leader ends when the state is dropped. Else members that stay briefly got nothing.
@@ -156,6 +161,33 @@ impl Shard {
             machine.back_off(now.mono);
         }
         self.enter(key, loaded(now.mono, machine, state_epoch, 0));
+    }
+
+    /// Forgets the offsets whose records the log has given up since leader epoch `written`.
+    fn cut_share(
+        &self,
+        now: Mono,
+        key: &ShareKey,
+        (slot, written): (LogSlot, LeaderEpoch),
+        machine: &mut SharePartition,
+        out: &mut ShardOutputs,
+    ) {
+        let (image, log) = (&self.replicas.view().image, self.replicas.held_log(slot));
+        let (found, end) = epoch_end(log, written);
+        // Batches from a mirror's source or a bucket bring their own epochs. Only the controller's order shows such a cut.
+        let topic = image.topic(key.partition.topic_id);
+        let ordered = topic.and_then(|it| it.cut_after(key.partition.partition, written));
+        machine.cut(ordered.map_or(end, |it| it.end.min(end)));
+        // A batch of that epoch proves that the writer had this log. Without one, the logs may part earlier than `end`.
+        let cause = image.partition(key.partition).map(|it| it.cause);
+        let has_followers = self.replicas.led(slot).replica.has_followers();
+        if found < written && cause == Some(Cause::Unclean) && has_followers {
+            let (group, name, end) = (&key.group, &log.directory, machine.view(now).end.0);
+            out.warnings.push(format!(
+                "{name}: share group {group:?} may skip records below offset {end}, if the unclean election has brought back \
+                 records that were lost before. To deliver them, reset the group's offsets"
+            ));
+        }
     }
 
     /// Looks for the first start offset. A search by time needs the end of the log from before it, in case it finds nothing.

@@ -3,6 +3,7 @@
 mod bench;
 mod dead_letters;
 mod reading;
+mod replaced;
 
 use chronik_controller::{BrokerWish, Cause};
 use chronik_messages::{Acquire, PartitionOp, ShareRequest};

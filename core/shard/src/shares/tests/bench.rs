@@ -37,6 +37,7 @@ pub(super) struct Bench {
     pub(super) is_journal_paused: bool,
     /// What the shard has for the controller.
     pub(super) reports: Vec<PartitionReport>,
+    pub(super) warnings: Vec<String>,
     state_partition: TopicPartition,
     disk: SimDisk,
     disk_requests: Vec<DiskRequest>,
@@ -58,7 +59,11 @@ impl Bench {
 
     pub(super) fn without_state(replicas: &[i32]) -> Self {
         let mut cluster = Cluster::with_failover();
-        let topic_id = cluster.create_on("t", &[replicas; 2], &[("min.insync.replicas", "1")]);
+        let configs = [
+            ("min.insync.replicas", "1"),
+            ("unclean.leader.election.enable", "true"),
+        ];
+        let topic_id = cluster.create_on("t", &[replicas; 2], &configs);
         let state_partition = first_partition(cluster.create(SHARE_STATE_TOPIC, &[1], &[]));
         let mut bench = Self {
             cluster,
@@ -68,6 +73,7 @@ impl Bench {
             is_disk_paused: false,
             is_journal_paused: false,
             reports: Vec::new(),
+            warnings: Vec::new(),
             state_partition,
             disk: SimDisk::default(),
             disk_requests: Vec::new(),
@@ -108,6 +114,7 @@ impl Bench {
         let mut out = ShardOutputs::default();
         self.shard.step(self.now, input, &mut out);
         self.replies.extend(out.replies);
+        self.warnings.extend(out.warnings);
         self.disk_requests.extend(out.disk);
         for message in out.messages {
             if let Message::Quorum(QuorumInput::Reports(reports)) = message {
