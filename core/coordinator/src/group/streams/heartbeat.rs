@@ -58,8 +58,8 @@ impl Groups {
 impl StreamsGroup {
     /// A member has left, or was not heard of.
     pub(super) fn remove_member(&mut self, step: &mut Step<'_>, member_id: &Arc<str>) {
-        self.emit(step, StreamsChange::removal(member_id));
         self.refresh_epoch(step, true);
+        self.emit(step, StreamsChange::removal(member_id));
         self.end_shutdown();
     }
 
@@ -75,8 +75,11 @@ impl StreamsGroup {
             let delay_ms = step.config.streams(&self.id).initial_rebalance_delay_ms;
             self.gathers_until = Some(step.now.mono.plus_ms(delay_ms.into()));
         }
-        let needs_assignment = self.update_member(step, admission);
+        let topology = admission.topology.take();
+        self.emit(step, topology.map(|it| StreamsChange::Topology(Some(it))));
+        let (changes, needs_assignment) = self.member_changes(step, admission);
         self.refresh_epoch(step, needs_assignment);
+        self.emit(step, changes);
         self.note_offsets(&member_id, said);
         let delay = self.maybe_assign(step);
         let has_changed = self.reconcile(step, &member_id, reported.as_ref());
@@ -103,21 +106,14 @@ impl StreamsGroup {
         StreamsResponse::Heartbeat(Box::new(reply), self.layout.missing.clone())
     }
 
-    /// Writes the topology and the member where they have changed. Returns whether that asks for a new assignment.
-    fn update_member(&mut self, step: &mut Step<'_>, admission: Admission) -> bool {
+    /// The records of a member that has changed, and whether they ask for a new assignment.
+    fn member_changes(&self, step: &Step<'_>, admission: Admission) -> (Vec<StreamsChange>, bool) {
         let id = || Arc::clone(&admission.member_id);
-        self.emit(
-            step,
-            admission
-                .topology
-                .map(|it| StreamsChange::Topology(Some(it))),
-        );
         let Some(metadata) = admission.metadata else {
-            return false;
+            return (Vec::new(), false);
         };
         let Some(former) = admission.replaces else {
-            self.emit(step, [StreamsChange::Member(id(), Some(metadata))]);
-            return true;
+            return (vec![StreamsChange::Member(id(), Some(metadata))], true);
         };
         let (before, target) = (
             &self.members[&former],
@@ -132,14 +128,15 @@ impl StreamsGroup {
         // Its new process may have one of these tasks already.
         (current.assigned)
             .retain(|task, (role, _)| self.is_free((&former, &metadata.process_id), task, *role));
-        self.emit(step, StreamsChange::removal(&former));
-        let changes = [
+        let mut changes = Vec::from(StreamsChange::removal(&former));
+        changes.extend([
             StreamsChange::Member(id(), Some(metadata)),
             StreamsChange::Target(id(), Some(target.unwrap_or_default())),
             StreamsChange::Current(id(), Some(current)),
-        ];
-        self.emit(step, changes);
-        has_moved
+        ]);
+        // A crash between two batches could lose the target.
+        let records: Vec<_> = changes.iter().map(|it| it.encode(&self.id)).collect();
+        (changes, has_moved || !step.has_room_for(&records))
     }
 
     /// Keeps the offsets of the tasks that there are.

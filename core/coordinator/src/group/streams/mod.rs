@@ -5,6 +5,9 @@
 //! goes one step towards it (`assignment`). The crate `chronik_streams` has the arithmetic.
 //!
 //! **Invariant**: no two members are told to have a task active at a time, and no two members of a process to have it at all.
+//!
+//! **Invariant**: the group epoch is written before the members that ask for it, and the epoch of a target after its parts. A
+//! crash can cut a step of several batches, and the group then computes the target again.
 
 mod assignment;
 mod describe;

@@ -146,9 +146,8 @@ impl StreamsGroup {
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }
         match self.holder_of_instance(said) {
-            Some((holder, member)) if member.current.epoch == STATIC_LEAVE_EPOCH => {
-                Ok(Some(Arc::clone(holder)))
-            }
+            // It is away, or a crash has cut its removal short.
+            Some((holder, member)) if member.current.epoch < 0 => Ok(Some(Arc::clone(holder))),
             Some(_) | None if known.is_some() => Ok(None),
             Some((holder, _)) => {
                 let text = format!("Member {holder} has the instance id, and has not left.");

@@ -356,6 +356,8 @@ fn records_are_those_of_kafka_and_a_cut_one_is_an_error() {
         .iter()
         .flat_map(|it| [hex(&it.key), hex(it.value.as_ref().unwrap())]);
     let mut written: Vec<String> = written.collect();
+    // Kafka writes the member before the group epoch.
+    written[2..6].rotate_left(2);
     written[5].replace_range(12..28, &"1".repeat(16));
     assert_eq!(written, OF_KAFKA.split_whitespace().collect::<Vec<_>>());
     for Record { key, value } in world.log.clone() {

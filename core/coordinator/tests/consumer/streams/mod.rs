@@ -1,5 +1,6 @@
 //! Streams groups, as the threads of an application see them.
 
+mod cuts;
 mod lives;
 mod random;
 mod tasks;
