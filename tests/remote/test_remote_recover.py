@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,7 @@ from registries import Registry
 from remotes import TIERED, attempt, configure, refusal, remote, wait_trouble, wait_uploaded, watch, with_bucket
 
 from clients.deadline import wait_until
-from clients.harness import Broker
+from clients.harness import Broker, server_binary
 from clients.reading import admin, create_topic, delete_topic
 
 pytestmark = pytest.mark.chronik_only
@@ -244,6 +245,23 @@ def test_a_deleted_group_does_not_come_back_from_an_old_object(started, tmp_path
     new = started(tmp_path)
     assert remote("recover", tmp_path, brokers=new.bootstrap)["groups"] == 1
     assert committed(new.bootstrap, "obsolete") == {}
+
+
+def test_a_name_that_a_share_group_has_taken_is_left_out(started, tmp_path):
+    old = started(tmp_path)
+    create_topic(old.bootstrap, "orders", 1, TIERED)
+    upload(old.bootstrap, 0)
+    for group in ("billing", "shipping"):
+        commit(old.bootstrap, group, [TopicPartition("orders", 0, 7)])
+        wait_until("the group", PATIENCE_S, lambda group=group: groups_with(tmp_path, group))
+    old.kill9()
+    new = started(tmp_path)
+    create_topic(new.bootstrap, "jobs")
+    reset = ["group", "reset-offsets", "billing", "--share", "--topic", "jobs", "--to-earliest", "--execute"]
+    subprocess.run([server_binary(), "--brokers", new.bootstrap, *reset], check=True, timeout=PATIENCE_S)
+    report = remote("recover", tmp_path, brokers=new.bootstrap)
+    assert "group billing is a share group now, so its offsets were not restored" in report["notes"]
+    assert report["groups"] == 1 and committed(new.bootstrap, "shipping")
 
 
 @pytest.mark.parametrize("is_tiered", [False, True])

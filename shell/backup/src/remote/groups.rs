@@ -53,15 +53,15 @@ impl Stored {
     }
 
     /// Commits the offsets that the cluster's groups lack, or that they have in `replaced` logs, cut to `ends`. Returns how many
-    /// groups got some, and the groups that were left alone for their members.
+    /// groups got some, and a note for each group that was left alone.
     pub(super) fn restore(
         &self,
         cluster: &mut Cluster,
         ends: &ByPartition<i64>,
         replaced: &BTreeSet<(String, i32)>,
     ) -> Result<(usize, Vec<String>), BackupError> {
-        let (mut restored, mut busy) = (0, Vec::new());
-        let present = cluster.groups()?;
+        let (mut restored, mut notes) = (0, Vec::new());
+        let present = cluster.all_groups()?;
         for (group, offsets) in &self.groups {
             let mut wanted = cut(offsets, ends);
             if present.contains_key(group) {
@@ -73,14 +73,20 @@ impl Stored {
             if wanted.is_empty() {
                 continue;
             }
-            if present.get(group) == Some(&true) {
-                busy.push(group.clone());
+            let obstacle = present.get(group).and_then(|it| match it.is_share {
+                true => Some("is a share group now"),
+                false => it.has_members.then_some("has members"),
+            });
+            if let Some(obstacle) = obstacle {
+                notes.push(format!(
+                    "group {group} {obstacle}, so its offsets were not restored"
+                ));
             } else {
                 cluster.commit(group, &wanted.into_values().collect::<Vec<_>>())?;
                 restored += 1;
             }
         }
-        Ok((restored, busy))
+        Ok((restored, notes))
     }
 }
 

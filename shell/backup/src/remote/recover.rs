@@ -83,13 +83,12 @@ pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> Result<(), Backup
         cluster.recover(last_step(&catalog, &damaged), "end the recovery")?;
         Ok::<_, BackupError>(restored)
     };
-    let (groups, busy) = finish().map_err(|error| {
+    let (groups, left_alone) = finish().map_err(|error| {
         Failed(format!(
             "{error}. Uploads stay stopped: run the command again to continue"
         ))
     })?;
-    let left = |group| format!("group {group} has members, so its offsets were not restored");
-    notes.extend(busy.iter().map(left));
+    notes.extend(left_alone);
     let mut report = describe(&catalog, &plan, notes, false);
     report.summary += &format!(", and the offsets of {}", count(groups, "group"));
     report.figures["groups"] = json!(groups);
