@@ -236,3 +236,23 @@ def test_redrive_reads_no_topic_but_those_of_the_group(one_node: Cluster, topic:
     (row,) = ask(queue, "group", "redrive", queue.group, "--from", letters, "--to", topic, "--execute")
     assert (row["originals"], row["copies"]) == (0, 1)
     assert [(it["value"], it["headers"]) for it in consume(queue, 1)] == [("made up", [])]
+
+
+def test_redrive_refuses_a_mistyped_group_and_takes_a_deleted_one(one_node: Cluster, topic: str):
+    queue, letters = Queue(one_node.bootstrap, topic), f"dlq.{topic}"
+    named = {"topic": topic, "partition": 0, "offset": 0, "group": f"{queue.group}-deleted"}
+    run(queue, "produce", letters, *(f"--header=__dlq.errors.{key}={it}" for key, it in named.items()), "copy")
+    words = lambda group: ("group", "redrive", group, "--from", letters, "--to", topic, "--execute")
+    assert "No share group has this name" in run(queue, *words(f"{queue.group}-typo"), status=1).stderr
+    assert f"{queue.group}-typo.redrive" not in run(queue, "group", "list").stdout
+    assert [it["copies"] for it in ask(queue, *words(named["group"]))] == [1]
+    assert ask(queue, *words(named["group"])) == []
+
+
+def test_a_dry_run_with_share_refuses_a_consumer_group(one_node: Cluster, topic: str):
+    queue = Queue(one_node.bootstrap, topic)
+    reset = ("group", "reset-offsets", queue.group, "--topic", topic, "--to-earliest")
+    run(queue, *reset, "--share")
+    run(queue, *reset, "--execute")
+    for more in ([], ["--execute"]):
+        assert "is a classic group" in run(queue, *reset, "--share", *more, status=2).stderr

@@ -110,7 +110,7 @@ fn count<S: serde::Serializer>(partitions: &[(String, i32)], to: S) -> Result<S:
 
 /// Asks in the classic way first, which every broker knows; groups of the other types
 /// are not there for it.
-fn ask(client: &mut Client, name: &str) -> ClientResult<Group> {
+pub(super) fn ask(client: &mut Client, name: &str) -> ClientResult<Group> {
     let mut request = DescribeGroupsRequest::default();
     request.groups = vec![wire_group(name)];
     let answer = call_coordinator(client, name, &request, |answer| {

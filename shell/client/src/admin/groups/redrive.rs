@@ -28,7 +28,7 @@ const HEADER_PREFIX: &[u8] = b"__dlq.errors.";
 const PENDING_BYTES: usize = 1 << 20;
 
 /// What is copied where.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Redrive {
     /// The share group.
     pub group: String,
@@ -80,7 +80,8 @@ impl Redrive {
     /// Takes the dead letters that are there at the start.
     ///
     /// # Errors
-    /// Those of [`Client::call`] and [`Writer::send_next`]; [`ClientError::Usage`] without a topic of dead letters.
+    /// Those of [`Client::call`] and [`Writer::send_next`]; [`ClientError::Usage`] without a topic of dead letters;
+    /// [`ClientError::Refused`] if neither a share group nor a dead letter has the name of the group.
     pub fn run(&self, client: &mut Client) -> ClientResult<Vec<Redriven>> {
         let from = self
             .from
@@ -92,18 +93,34 @@ impl Redrive {
             )));
         }
         client.topic(&self.to, IfMissing::Fail)?;
+        // Dead letters outlive their group.
+        let survey = Self {
+            from_beginning: true,
+            execute: false,
+            ..self.clone()
+        };
+        if shared::ask(client, &self.group)?.is_none() && survey.take(client, &from)?.is_empty() {
+            let what = format!("redrive group {}", self.group);
+            let why = format!("No share group has this name, and no dead letter in {from}");
+            let code = ErrorCode::GroupIdNotFound.code();
+            return Err(ClientError::refused(what, code, Some(&why)));
+        }
+        self.take(client, &from)
+    }
+
+    fn take(&self, client: &mut Client, from: &TopicName) -> ClientResult<Vec<Redriven>> {
         let done = match self.from_beginning {
             true => Vec::new(),
             false => committed(client, &self.progress_group())?,
         };
         let mut parts = Vec::new();
-        for partition in client.topic(&from, IfMissing::Fail)?.partitions {
+        for partition in client.topic(from, IfMissing::Fail)?.partitions {
             let index = partition.index;
-            let start = list_offset(client, &from, index, EARLIEST)?;
-            let end = list_offset(client, &from, index, LATEST)?;
+            let start = list_offset(client, from, index, EARLIEST)?;
+            let end = list_offset(client, from, index, LATEST)?;
             let done = done
                 .iter()
-                .find(|it| it.topic == from && it.partition == index.0);
+                .find(|it| it.topic == *from && it.partition == index.0);
             // A place beyond the end is one in an earlier topic of this name.
             let done = done.filter(|it| it.offset <= end.0);
             parts.push((
@@ -123,7 +140,7 @@ impl Redrive {
             counts: BTreeMap::new(),
         };
         for (index, start, end) in parts {
-            run.take_partition((&from, index), start, end)?;
+            run.take_partition((from, index), start, end)?;
         }
         Ok(run.counts.into_values().collect())
     }

@@ -9,7 +9,7 @@ use chronik_protocol::messages::offset_commit_request::{
 use chronik_protocol::messages::{self, OffsetCommitRequest};
 use serde::Serialize;
 
-use super::{Committed, committed, shared};
+use super::{Committed, Group, committed, describe, shared};
 use crate::admin::text;
 use crate::args::{parse_partition, parse_topic};
 use crate::client::{Client, IfMissing, no_such_partition};
@@ -101,7 +101,7 @@ pub fn reset(
 /// The same for a share group. One that is not there is created.
 ///
 /// # Errors
-/// As [`reset`].
+/// As [`reset`]; [`ClientError::Usage`] for a group of another type.
 pub fn reset_shared(
     client: &mut Client,
     group: &str,
@@ -109,6 +109,15 @@ pub fn reset_shared(
     to: ResetTo,
     execute: bool,
 ) -> ClientResult<Vec<Move>> {
+    match describe::ask(client, group).map(|it| it.r#type) {
+        Ok(Group::SHARE) => {}
+        Ok(kind) => {
+            let why = format!("--share is for share groups, and {group} is a {kind} group");
+            return Err(ClientError::Usage(why));
+        }
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
+        Err(error) => return Err(error),
+    }
     let starts = shared::starts(client, group)?.into_iter();
     let offsets: Vec<_> = starts.map(|(start, _lag)| start).collect();
     let moves = plan(client, &offsets, topics, to, execute)?;
