@@ -204,5 +204,7 @@ def test_a_subscription_needs_level_1_and_has_a_history(new_broker):
     server.restart()
     (change,) = json.loads(config(server, "history").stdout)
     assert (change["resource"], change["key"], change["new"]) == ("subscription all", "metrics", "*")
+    (entry,) = json.loads(config(server, "get", "--client-metrics", "all", "--changed").stdout)
+    assert (entry["key"], entry["source"]) == ("metrics", "subscription")
     assert config(server, "revert", str(change["change"])).returncode == 0
     assert {it["source"] for it in json.loads(config(server, "get", "--client-metrics", "all").stdout)} == {"default"}

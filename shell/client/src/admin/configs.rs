@@ -287,6 +287,7 @@ const fn source_name(source: i8) -> &'static str {
         SOURCE_BROKER_DEFAULT => "all brokers",
         SOURCE_FILE => "server file",
         SOURCE_DEFAULT => "default",
+        SOURCE_SUBSCRIPTION => "subscription",
         SOURCE_GROUP => "group",
         _ => "other",
     }
@@ -298,6 +299,7 @@ const SOURCE_BROKER: i8 = 2;
 const SOURCE_BROKER_DEFAULT: i8 = 3;
 const SOURCE_FILE: i8 = 4;
 const SOURCE_DEFAULT: i8 = 5;
+const SOURCE_SUBSCRIPTION: i8 = 7;
 const SOURCE_GROUP: i8 = 8;
 /// In IncrementalAlterConfigs: a key gets a value.
 pub const OPERATION_SET: i8 = 0;
