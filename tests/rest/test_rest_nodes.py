@@ -9,6 +9,7 @@ from itertools import count
 
 import pytest
 from clusters import Cluster, partitions_of
+from confluent_kafka.admin import NewTopic
 from nodes import PATIENCE_S, Node
 from proxies import SMALL, Instance, Proxy, values
 
@@ -136,3 +137,17 @@ def test_a_group_goes_on_at_another_node_when_that_of_an_instance_dies(cluster: 
     cluster.wait_in_sync("__consumer_offsets")
     cluster.node(1).kill9()
     assert sorted(values(proxies[2].consumer("g", "orders").take(9))) == list(range(9, 18))
+
+
+def test_a_read_of_a_partition_without_a_leader_is_told_to_ask_again(cluster: Cluster, proxies: dict[int, Proxy]):
+    cluster.create(NewTopic("lone", 1, replica_assignment=[[3]]))
+    proxies[1].produce("lone", [{"value": 7}])
+    assert proxies[1].read("lone", query="offset=1&timeout=0") == []
+    cluster.node(3).kill9()
+    line = "GET /topics/lone/partitions/0/records?offset=0&timeout=200"
+    assert proxies[1].error(line) == 50003
+    wait_until("no leader", PATIENCE_S, lambda: partitions_of(cluster.node(1), "lone")[0].leader == -1)
+    assert proxies[1].error(line, says="lone") == 50003
+    cluster.node(3).start()
+    wait_until("the leader", PATIENCE_S, lambda: proxies[1].send(line)[0] == 200)
+    assert values(proxies[1].read("lone")) == [7]

@@ -71,6 +71,8 @@ pub(crate) struct Page {
     pub(crate) next: Vec<(Place, Option<Offset>)>,
     /// The partition of the last record.
     pub(crate) last: Option<Place>,
+    /// The error code of a partition that can not be read for the moment.
+    failure: Option<i16>,
     schemas: Schemas,
 }
 
@@ -110,7 +112,12 @@ pub(crate) fn without_state(
         // The caller could not get past markers and aborted records by itself: an empty answer names no offset.
         let skips = !page.next.is_empty() && Instant::now() < latest;
         if page.last.is_some() || (reading.is_over(call) && !skips) {
-            return Ok(page.response(reading.format));
+            // An empty answer would say that the partition ends here.
+            let Some(code) = page.failure else {
+                return Ok(page.response(reading.format));
+            };
+            let refusal = Refusal::of_code(format!("read {name} [{}]", index.0), code, None);
+            return Err(Refusal::new(RETRIABLE, refusal.message));
         }
     }
 }
@@ -178,6 +185,7 @@ impl Reading {
                     ) || is_transient(code) =>
                 {
                     has_failed = true;
+                    page.failure = page.failure.or((code != 0).then_some(code));
                     continue;
                 }
                 _ => Err(Refusal::of_code(format!("read {}", place.0), code, None)),
