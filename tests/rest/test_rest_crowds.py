@@ -6,12 +6,14 @@ import socket
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from proxies import PATIENCE_S, Proxy, media, stored, write
+from proxies import PATIENCE_S, SMALL, Proxy, media, open_port, stored, write
 from quotas import limited
 
+from clients import raw, wire
 from clients.deadline import wait_until
 from clients.reading import create_topic, delete_topic
 from differential.exchange import Peer
@@ -89,3 +91,29 @@ def test_a_topic_that_is_replaced_during_a_slow_write_loses_no_later_record(site
             writing.result(PATIENCE_S)
     told = proxy.produce(topic, [{"value": 2, "partition": 1}])["offsets"][0]
     assert (told["offset"], b"2") in [(it.offset(), it.value()) for it in stored(bootstrap, topic, 2)]
+
+
+def test_consumers_take_no_more_open_files_than_connections_may(new_broker, topic: str):
+    """The files beside those are for segments, and for the callers of the port."""
+    broker = new_broker(properties=dict(SMALL))
+    proxy, unlimited = open_port(broker), broker.command
+    broker.command = lambda: ["prlimit", "--nofile=900:900", *unlimited()]
+    broker.start()
+    create_topic(broker.bootstrap, topic)
+    files = lambda: len(list(Path(f"/proc/{broker.process.pid}/fd").iterdir()))
+
+    def files_when_full() -> int:
+        with ExitStack() as stack:
+            while True:
+                try:
+                    client = stack.enter_context(wire.Connection(broker.port, PATIENCE_S))
+                    client.sock.sendall(raw.fetch_request(topic, 0, 0, 1))
+                    client.receive()
+                except ConnectionError:
+                    return files()
+
+    idle, full = files(), files_when_full()
+    wait_until("the clients to go", PATIENCE_S, lambda: files() <= idle + 10)
+    instances = [proxy.consumer(f"group-{it}", topic) for it in range(40)]
+    wait_until("their partitions", PATIENCE_S, lambda: all(it.partitions() for it in instances))
+    assert files_when_full() <= full + 10

@@ -20,6 +20,8 @@ pub(crate) struct OpenConnections {
 struct Counts {
     /// Of clients.
     all: usize,
+    /// The open files that those take.
+    files: usize,
     brokers: usize,
     by_host: HashMap<Box<str>, usize>,
 }
@@ -38,6 +40,7 @@ pub(crate) struct Pass {
     open: Arc<OpenConnections>,
     /// `None` for another broker.
     host: Option<Box<str>>,
+    files: usize,
 }
 
 impl OpenConnections {
@@ -46,21 +49,22 @@ impl OpenConnections {
         Arc::clone(&self.quotas)
     }
 
-    /// Lets one more in from `host`, of which files allow `most` in all.
+    /// Lets one more in from `host`. It takes so many `files` of the `most` that all may have.
     ///
     /// # Errors
     /// Which limit is reached.
     pub(crate) fn enter(
         self: &Arc<Self>,
         host: &str,
+        files: usize,
         most: usize,
         limits: &NetworkSettings,
     ) -> Result<Pass, String> {
         let mut counts = lock(&self.counts);
-        let most = most.min(limits.max_connections);
-        if counts.all >= most {
+        if counts.all >= limits.max_connections || counts.files + files > most {
             return Err(format!(
-                "there are {most} already, which max.connections or the limit of open files (ulimit -n) allows"
+                "there are {} already, which max.connections or the limit of open files (ulimit -n) allows",
+                counts.all
             ));
         }
         let most = limits.max_connections_per_ip;
@@ -71,10 +75,12 @@ impl OpenConnections {
             ));
         }
         counts.all += 1;
+        counts.files += files;
         counts.by_host.insert(host.into(), of_host + 1);
         Ok(Pass {
             open: Arc::clone(self),
             host: Some(host.into()),
+            files,
         })
     }
 
@@ -84,15 +90,18 @@ impl OpenConnections {
     /// There are the `most` connections that files allow.
     pub(crate) fn enter_tunnel(self: &Arc<Self>, most: usize) -> Result<Pass, String> {
         let mut counts = lock(&self.counts);
-        if counts.all >= most {
+        if counts.files >= most {
             return Err(format!(
-                "there are {most} connections already: raise the limit of open files (ulimit -n)"
+                "there are {} connections already: raise the limit of open files (ulimit -n)",
+                counts.all
             ));
         }
         counts.all += 1;
+        counts.files += 1;
         Ok(Pass {
             open: Arc::clone(self),
             host: Some(Box::default()),
+            files: 1,
         })
     }
 
@@ -111,6 +120,7 @@ impl OpenConnections {
         Ok(Pass {
             open: Arc::clone(self),
             host: None,
+            files: 1,
         })
     }
 }
@@ -123,6 +133,7 @@ impl Drop for Pass {
             return;
         };
         counts.all -= 1;
+        counts.files -= self.files;
         if let Some(of_host) = counts.by_host.get_mut(host) {
             *of_host -= 1;
             if *of_host == 0 {
@@ -147,7 +158,7 @@ mod tests {
         let settings = BTreeMap::from(settings);
         let limits = BrokerConfig::resolve(&Layers::of_static(&settings)).network;
         let open = Arc::new(OpenConnections::default());
-        let enter = |host: &str, most| open.enter(host, most, &limits);
+        let enter = |host: &str, most| open.enter(host, 1, most, &limits);
         let first = enter("a", 10).unwrap();
         let _second = enter("a", 10).unwrap();
         assert!(

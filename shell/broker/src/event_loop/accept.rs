@@ -46,7 +46,7 @@ impl EventLoop {
             let entered = if Some(client.listener) == self.config.broker_listener {
                 self.hub.connections.enter_broker(most)
             } else {
-                (self.hub.connections).enter(&client.host, most, &view.broker.network)
+                (self.hub.connections).enter(&client.host, 1, most, &view.broker.network)
             };
             let pass = match entered {
                 Ok(pass) => pass,
@@ -88,7 +88,8 @@ impl EventLoop {
     pub(super) fn adopt_inside(&mut self, now: Now, stream: TcpStream, client: Client) {
         let Some(view) = self.hub.view() else { return };
         let most = self.config.max_connections;
-        match (self.hub.connections).enter(&client.host, most, &view.broker.network) {
+        // Both of its ends are files of this process.
+        match (self.hub.connections).enter(&client.host, 2, most, &view.broker.network) {
             Ok(pass) => {
                 _ = self.serve(
                     now,

@@ -62,13 +62,14 @@ pub(super) fn seat(
     ports
 }
 
-/// Open files beyond the usual reserve: those of the journal, the callers of the registry and of REST, and their ways into the node.
+/// Open files beyond the usual reserve: those of the journal, and the callers of the registry and of REST.
+/// Their ways into the node count as connections. The 64 are for the ends of those that the node has closed.
 pub(super) fn own_files(config: &ServerConfig, meta: &MetaProperties) -> usize {
     let of_registry = config
         .registry
         .as_ref()
         .map(|_| Port::REGISTRY_CONNECTIONS + 64);
-    let of_rest = config.rest.as_ref().map(|_| 2 * Port::REST_CONNECTIONS);
+    let of_rest = config.rest.as_ref().map(|_| Port::REST_CONNECTIONS + 64);
     meta.journal_files + of_registry.unwrap_or(0) + of_rest.unwrap_or(0)
 }
 
