@@ -1,0 +1,85 @@
+//! What is used of the disk, the journal and the memory.
+
+use crate::family::{Family, gauge, gauges, partitions};
+
+pub(super) const SPACE: &[Family] = &[
+    gauge(
+        "chronik_disk_free_bytes",
+        "Free bytes on the disk of the data directory",
+        |s| s.store.disk_free_bytes,
+    ),
+    gauge(
+        "chronik_disk_size_bytes",
+        "Size of the disk of the data directory",
+        |s| s.store.disk_size_bytes,
+    ),
+    partitions("chronik_partition_size_bytes", "Bytes on disk", |one| {
+        i64::try_from(one.bytes).unwrap_or(i64::MAX)
+    })
+    .also(&["kafka_log_log_size"]),
+    partitions("kafka_log_log_numlogsegments", "Segments on disk", |one| {
+        i64::try_from(one.segments).unwrap_or(i64::MAX)
+    }),
+    partitions(
+        "chronik_partition_high_watermark",
+        "High watermark",
+        |one| one.high_watermark.0,
+    ),
+    gauges(
+        "kafka_topic_partition_current_offset",
+        "High watermark, reported by the leader",
+        &["topic", "partition"],
+        |s, out| s.put_led(out, |one| one.high_watermark.0),
+    ),
+    partitions(
+        "chronik_partition_log_end_offset",
+        "Log end offset",
+        |one| one.log_end.0,
+    )
+    .also(&["kafka_log_log_logendoffset"]),
+    partitions(
+        "chronik_partition_log_start_offset",
+        "Log start offset",
+        |one| one.log_start.0,
+    )
+    .also(&["kafka_log_log_logstartoffset"]),
+    gauges(
+        "kafka_topic_partition_oldest_offset",
+        "Log start offset, reported by the leader",
+        &["topic", "partition"],
+        |s, out| s.put_led(out, |one| one.log_start.0),
+    ),
+    gauge("chronik_memory_used_bytes", "Memory budget in use", |s| {
+        s.store.memory_used_bytes
+    }),
+    gauge("chronik_memory_limit_bytes", "Memory budget", |s| {
+        s.store.memory_limit_bytes
+    }),
+    gauges(
+        "chronik_memory_held_bytes",
+        "Memory by what it is held for; batches can be in the tail and in replies at once",
+        &["kind"],
+        |s, out| {
+            let kinds = s.store.memory_by_kind.iter();
+            kinds.for_each(|(kind, bytes)| out.put(&[(*kind).into()], *bytes));
+        },
+    ),
+    gauge(
+        "chronik_search_index_bytes",
+        "Files of the search index",
+        |s| s.store.search.file_bytes,
+    ),
+    gauge(
+        "chronik_search_unindexed_bytes",
+        "Committed bytes of indexed topics that a search still has to scan",
+        |s| s.store.search.unindexed_bytes,
+    ),
+    gauge(
+        "chronik_journal_used_bytes",
+        "Bytes of the journal in use",
+        |s| s.store.journal_used_bytes,
+    ),
+    gauge("chronik_journal_limit_bytes", "Size of the journal", |s| {
+        s.store.journal_limit_bytes
+    }),
+];
