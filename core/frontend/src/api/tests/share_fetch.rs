@@ -254,6 +254,17 @@ fn each_shard_is_asked_for_what_is_left_and_another_comes_first_each_time() {
 }
 
 #[test]
+fn a_fetch_for_no_bytes_acknowledges_and_acquires_nothing() {
+    let mut bench = Bench::new(&[]).holding();
+    let mut request = bench.request(1, &[], &[0]);
+    request.max_bytes = 0;
+    bench.send(&request);
+    assert_eq!(bench.asked, ["acknowledge"]);
+    bench.confirm();
+    assert_eq!(bench.rows(), [(0, NONE, NONE, 0)]);
+}
+
+#[test]
 fn a_fetch_waits_for_the_shard_that_has_records() {
     let mut bench = Bench::new(&[]);
     bench.fetch(0, &[0, 1], &[]);
@@ -416,11 +427,11 @@ fn a_forwarding_listener_divides_the_limit_and_passes_on_all_that_is_lent() {
         ("inter.broker.listener.name", "INTERNAL"),
     ]);
     let mut request = bench.request(0, &[0, 2], &[]);
-    request.max_records = 3;
+    (request.max_records, request.max_bytes) = (3, 1);
     bench.send(&request);
     let asks = std::mem::take(&mut bench.tunnels);
-    let limits: Vec<i32> = asks.iter().map(|it| it.1.max_records).collect();
-    assert_eq!(limits, [2, 1]);
+    let limits = asks.iter().map(|it| (it.1.max_records, it.1.max_bytes));
+    assert_eq!(limits.collect::<Vec<_>>(), [(2, 1), (1, 1)]);
     for (tunnel, asked) in asks {
         assert!(asked.tags.contains_key(&FORWARDED_TAG));
         let partitions = vec![FetchedPartition {

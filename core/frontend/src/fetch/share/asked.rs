@@ -98,6 +98,12 @@ pub(super) fn read(
     };
     answer.lock_ms = context.view.share_config(&who.group).lock_duration_ms;
     let is_last = body.share_session_epoch == CLOSING_EPOCH;
+    // As in Kafka, a fetch for no bytes gets no records. Any other limit lets one batch pass.
+    let max_records = if body.max_bytes > 0 {
+        body.max_records
+    } else {
+        0
+    };
     let asked = Asked {
         who,
         is_forwarded: body.tags.contains_key(&FORWARDED_TAG),
@@ -106,7 +112,7 @@ pub(super) fn read(
         fetches: is_fetch && !is_last && !body.is_renew_ack,
         wants: Wants {
             max_wait_ms: body.max_wait_ms.max(0).into(),
-            max_records: u32::try_from(body.max_records).unwrap_or(0),
+            max_records: u32::try_from(max_records).unwrap_or(0),
             max_bytes: usize::try_from(body.max_bytes).unwrap_or(0),
             is_record_limit: body.share_acquire_mode == RECORD_LIMIT,
         },

@@ -105,7 +105,8 @@ fn divide(parts: &mut BTreeMap<NodeId, Part>, wants: &mut Wants, turn: usize) {
     if parts.len() < count {
         wants.max_wait_ms = wants.max_wait_ms.min(PARTIAL_WAIT_MS);
     }
-    wants.max_bytes /= parts.len().max(1);
+    // A leader that is asked for no bytes lends nothing.
+    wants.max_bytes = (wants.max_bytes / parts.len().max(1)).max(1);
 }
 
 fn plan(pending: Pending, parts: BTreeMap<NodeId, Part>) -> Result<Plan, HandlerError> {
