@@ -98,7 +98,13 @@ impl Turn<'_> {
                 return Ok(true);
             }
             writes.fall_below(MAX_WRITES).await;
-            let Some((batches, survey)) = writes.beside(self.read_local(from, &head)).await? else {
+            let read = writes.beside(self.read_local(from, &head)).await;
+            if from < head.all.end && matches!(read, Err(Failure::Host(_))) {
+                // The small object's batches may have left the disk since the round began. It then stays.
+                from = head.all.end;
+                continue;
+            }
+            let Some((batches, survey)) = read? else {
                 break;
             };
             if writes.done().any(|it| it.entry.is_err()) {

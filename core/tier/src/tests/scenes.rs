@@ -118,6 +118,23 @@ fn a_slow_partition_replaces_its_small_last_object() {
 }
 
 #[test]
+fn a_small_last_object_stays_if_its_batches_are_evicted_during_the_round() {
+    let mut world = filled(0);
+    world.settings.limits.object_bytes = 100_000;
+    world.settings.limits.block_bytes = 50_000;
+    add(&mut world, 20);
+    world.work(0, 3);
+    add(&mut world, 1);
+    world.refresh(0, 0);
+    world.begin_round(0, 0);
+    world.evict(0, 0);
+    assert!(world.leader_log(0).local_start > Offset::ZERO);
+    world.pass(Duration::from_millis(500));
+    assert_eq!(world.reports.last().unwrap().failure, None);
+    assert_eq!(world.heads().committed.end(), world.leader_log(0).end);
+}
+
+#[test]
 fn records_that_fill_no_object_wait_for_their_time() {
     let mut world = filled(10);
     let end = world.heads().committed.end();
