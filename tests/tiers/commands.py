@@ -3,12 +3,12 @@
 import os
 import shlex
 import shutil
-import signal
 import subprocess
 import sys
+import tempfile
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -84,19 +84,27 @@ def timed(name: str, work: Callable[[Shell], None], shell: Shell) -> Timed:
 
 
 @contextmanager
-def head_start(*words: Word) -> Iterator[None]:
-    """Lets a command use the cores that the block leaves idle, and ends it with the block. Its output is dropped."""
-    command = ["nice", "-n", "19", *map(str, words)]
-    quiet = subprocess.DEVNULL
+def on_idle_cores(*commands: Sequence[Word]) -> Iterator[None]:
+    """Runs commands on the cores that the block leaves idle. After the block it waits for each, and prints its output.
+
+    Raises `Failed` if one has failed. A block that fails ends them.
+    """
     with ExitStack() as stack:
-        process = stack.enter_context(subprocess.Popen(command, stdout=quiet, stderr=quiet, process_group=0))
-        stack.callback(_end_group, process.pid)
+        started = []
+        for words in commands:
+            command, output = [str(word) for word in words], stack.enter_context(tempfile.TemporaryFile("w+"))
+            process = subprocess.Popen(["nice", "-n", "19", *command], stdout=output, stderr=output)
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            started.append((shlex.join(command), process, output))
         yield
-
-
-def _end_group(leader: int) -> None:
-    with suppress(ProcessLookupError):
-        os.killpg(leader, signal.SIGKILL)
+        for line, process, output in started:
+            print(f"$ {line}", flush=True)
+            status = process.wait()
+            output.seek(0)
+            print(output.read(), end="", flush=True)
+            if status != 0:
+                raise Failed(f"status {status} of: {line}")
 
 
 def _cpu_of_children_s() -> float:

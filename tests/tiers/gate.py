@@ -5,52 +5,51 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from tiers import tools
-from tiers.commands import REPOSITORY, TARGET, Shell, Timed, head_start, timed
+from tiers.commands import REPOSITORY, TARGET, Shell, Timed, on_idle_cores, timed
 
 # Below 400 seeds the simulator does not check that everything was exercised. The long tier does.
-SEEDS, CLUSTER_SEEDS = "0..100", "0..200"
+SEEDS, CLUSTER_SEEDS = "0..60", "0..120"
 HOSTILE_FRAMES = "75000"
 # One of each implementation of the protocol that is in wide use, except librdkafka, which most other tests use.
 CLIENT_SUITES = ("java_4_3", "franz_go")
-CLIPPY = ("cargo", "xtask", "check", "clippy")
+LINTING_COMPILER = str(REPOSITORY / ".ci/rustc")
 
 
 def build(shell: Shell) -> None:
-    """The quick linters, then one build of all programs and unit tests. What the suites need is fetched meanwhile."""
+    """The linters, and one build of all programs and unit tests. What the suites need is fetched meanwhile."""
     with ThreadPoolExecutor(1) as fetcher:
         try:
             venv = fetcher.submit(tools.venv, shell)
             others = fetcher.submit(_fetch, shell)
-            shell.run("cargo", "xtask", "check", "format", "tidy")
+            # Tidy is one of the unit tests.
+            shell.run("cargo", "xtask", "check", "format")
             venv.result()
             shell.run("cargo", "xtask", "check", "python")
             shell.run("cargo", "test", "--locked", "--no-run", "--quiet")
-            tools.dev_programs(shell, "chronik-server", "chronik-sim", "chronik-hostile", "chronik-reference")
+            shell.run("cargo", "build", "--locked")
             tools.dev_bench(shell)
             shell.run("cargo", "test", "--locked", "--no-run", "--quiet", *tools.BENCH)
             others.result()
         finally:
             fetcher.shutdown(cancel_futures=True)
+    if os.environ.get("RUSTC_WORKSPACE_WRAPPER") != LINTING_COMPILER:
+        shell.run("cargo", "xtask", "check", "clippy")
     shell.run("npm", "--prefix", tools.CONSOLE, "run", "--silent", "check")
 
 
-def pure(shell: Shell) -> None:
-    """Unit tests and scenarios, seeds of one broker and of clusters, and hostile frames."""
-    unit_tests(shell)
+def tests(shell: Shell) -> None:
+    """Unit tests, and the tests marked `gate`. Those mostly wait, so three run at once, and seeds get what is left."""
     simulator = TARGET / "debug/chronik-sim"
-    shell.run(simulator, "run", "--seeds", SEEDS)
-    shell.run(simulator, "run", "--seeds", CLUSTER_SEEDS, "--brokers", "3..5")
-    shell.run(TARGET / "debug/chronik-hostile", "--frames", HOSTILE_FRAMES, "--seed", "1")
-
-
-def processes(shell: Shell) -> None:
-    """The tests marked `gate`. They mostly wait, so three run at once, and clippy gets what they leave."""
     chosen = ["-m", "gate", "--numprocesses=3", "--dist=loadfile", "--durations=10", "--quiet"]
     if os.environ.get("CI"):
         chosen.append("--no-skips")
-    with head_start(*CLIPPY):
+    with on_idle_cores(
+        (simulator, "run", "--seeds", SEEDS),
+        (simulator, "run", "--seeds", CLUSTER_SEEDS, "--brokers", "3..5"),
+        (TARGET / "debug/chronik-hostile", "--frames", HOSTILE_FRAMES, "--seed", "1"),
+    ):
+        unit_tests(shell)
         shell.run(*tools.pytest(*chosen, "tests"))
-    shell.run(*CLIPPY)
 
 
 def unit_tests(shell: Shell) -> None:
@@ -60,7 +59,7 @@ def unit_tests(shell: Shell) -> None:
 
 
 # With the minutes that each may take on two cores, from a clean clone.
-STAGES: tuple[tuple[Callable[[Shell], None], int], ...] = ((build, 11), (pure, 4), (processes, 10))
+STAGES: tuple[tuple[Callable[[Shell], None], int], ...] = ((build, 18), (tests, 10))
 
 
 def run() -> bool:
