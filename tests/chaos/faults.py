@@ -194,7 +194,14 @@ def corrupt_segment(strike: Strike) -> None:
 
     def is_replaced() -> bool:
         cluster.wait_healed(TOPIC)
-        next(messages(cluster.bootstrap, [TopicPartition(TOPIC, partition, offset)], check_crcs=True, log_level=4))
+        next(
+            messages(
+                cluster.bootstrap,
+                [TopicPartition(TOPIC, partition, offset)],
+                check_crcs=True,
+                enable_metrics_push=False,
+            )
+        )
         try:
             return not path.read_bytes().startswith(stored[: BATCH_PREFIX.size + length])
         except FileNotFoundError:

@@ -146,7 +146,9 @@ def read_at(bootstrap: str, topic: str, partitions: int, least: int) -> list[lis
     """The committed records. It reads again while they are fewer than `least`: a new leader's end lags a moment."""
 
     def read(index: int) -> list[Entry]:
-        found = messages(bootstrap, [TopicPartition(topic, index, OFFSET_BEGINNING)], fetch_wait_max_ms=50, log_level=4)
+        found = messages(
+            bootstrap, [TopicPartition(topic, index, OFFSET_BEGINNING)], fetch_wait_max_ms=50, enable_metrics_push=False
+        )
         return [Entry(one.offset(), one.key(), one.value()) for one in found]
 
     deadline = Deadline(PATIENCE_S)
