@@ -25,6 +25,8 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
  * process id of a leader that is killed at the end or 0, and a file that gets one line for each figure.
  */
 public class QueueMembers {
+    /** What Kafka does for a fetch from a backlog grows with fetch.max.bytes, so one group lowers it. */
+    static final int DEFAULT_FETCH_BYTES = 50 << 20, SMALL_FETCH_BYTES = 128 << 10;
     static String bootstrap, topic;
     static final List<String> FIGURES = new ArrayList<>();
 
@@ -36,7 +38,7 @@ public class QueueMembers {
         topic = args[1];
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", bootstrap))) {
             var earliest = new ConfigEntry("share.auto.offset.reset", "earliest");
-            for (String group : List.of("bulk", "single")) {
+            for (String group : List.of("bulk", "small", "single")) {
                 admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, group),
                         List.of(new AlterConfigOp(earliest, AlterConfigOp.OpType.SET)))).all().get();
             }
@@ -44,7 +46,9 @@ public class QueueMembers {
         // Kafka confirms a setting before its brokers have it.
         Thread.sleep(500);
         bulk(Long.parseLong(args[3]));
-        Group group = single(Long.parseLong(args[4]), Long.parseLong(args[5]));
+        long warmUpMs = Long.parseLong(args[4]), lengthMs = Long.parseLong(args[5]);
+        single("small", SMALL_FETCH_BYTES, warmUpMs, lengthMs).stop();
+        Group group = single("single", DEFAULT_FETCH_BYTES, warmUpMs, lengthMs);
         if (!args[6].equals("0")) {
             kill(group, Integer.parseInt(args[2]), Long.parseLong(args[6]));
         }
@@ -54,7 +58,7 @@ public class QueueMembers {
 
     /** The first third of the topic is the warm-up. In the last tenth some partitions have run dry. */
     static void bulk(long records) throws InterruptedException {
-        Group group = new Group("bulk", 4, 500, "batch_optimized");
+        Group group = new Group("bulk", 4, 500, "batch_optimized", DEFAULT_FETCH_BYTES);
         await(() -> group.records.get() >= records / 3);
         long from = System.nanoTime();
         await(() -> group.records.get() >= records * 9 / 10);
@@ -63,18 +67,18 @@ public class QueueMembers {
     }
 
     /** The classes of the client are loaded by now, so the first record waits only for the servers. */
-    static Group single(long warmUpMs, long lengthMs) throws InterruptedException {
-        Group group = new Group("single", 8, 1, "record_limit");
+    static Group single(String name, int fetchBytes, long warmUpMs, long lengthMs) throws InterruptedException {
+        Group group = new Group(name, 8, 1, "record_limit", fetchBytes);
         group.joined.await();
-        FIGURES.add("first " + (group.firstRecord.get() - group.subscribed) / 1e6);
+        FIGURES.add(name + "-first " + (group.firstRecord.get() - group.subscribed) / 1e6);
         Thread.sleep(warmUpMs);
         long from = System.nanoTime();
         Thread.sleep(lengthMs);
         long to = System.nanoTime();
         List<Confirmed> measured = group.between(from, to);
         long[] latencies = measured.stream().mapToLong(it -> it.answered - it.sent).sorted().toArray();
-        FIGURES.add("single " + rate(measured, to - from));
-        FIGURES.add("p99 " + latencies[latencies.length * 99 / 100] / 1e6);
+        FIGURES.add(name + "-rate " + rate(measured, to - from));
+        FIGURES.add(name + "-p99 " + latencies[latencies.length * 99 / 100] / 1e6);
         return group;
     }
 
@@ -117,10 +121,10 @@ public class QueueMembers {
         final long subscribed;
         volatile boolean isOver;
 
-        Group(String name, int members, int pollRecords, String mode) {
+        Group(String name, int members, int pollRecords, String mode, int fetchBytes) {
             joined = new CountDownLatch(members);
             Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "group.id", name,
-                    "max.poll.records", pollRecords, "share.acquire.mode", mode);
+                    "max.poll.records", pollRecords, "share.acquire.mode", mode, "fetch.max.bytes", fetchBytes);
             for (int member = 0; member < members; member++) {
                 var consumer = new KafkaShareConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer());
                 threads.add(new Thread(() -> work(consumer, pollRecords == 1)));

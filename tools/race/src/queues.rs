@@ -45,15 +45,25 @@ const BULK_RATE: Figure = Figure(
     Goal::Ratio(AtLeast, 1.5),
 );
 /// By the word with which QueueMembers.java reports it.
-const OF_JAVA: [(&str, &str, Goal); 6] = [
+const OF_JAVA: [(&str, &str, Goal); 8] = [
     (
-        "single",
+        "single-rate",
         "Java, 8 members, one record at a time: acknowledgements/s",
         Goal::Ratio(AtLeast, 2.0),
     ),
     (
-        "p99",
+        "single-p99",
         "The same: p99 of `commitSync`, ms",
+        Goal::Ratio(AtMost, 0.5),
+    ),
+    (
+        "small-rate",
+        "The same with a `fetch.max.bytes` of 128 KiB: acknowledgements/s",
+        Goal::Ratio(AtLeast, 2.0),
+    ),
+    (
+        "small-p99",
+        "With that limit: p99 of `commitSync`, ms",
         Goal::Ratio(AtMost, 0.5),
     ),
     (
@@ -62,7 +72,7 @@ const OF_JAVA: [(&str, &str, Goal); 6] = [
         Goal::Ratio(AtLeast, 1.5),
     ),
     (
-        "first",
+        "single-first",
         "Java, from `subscribe` to the first record of a new group, ms",
         Goal::Ratio(AtMost, 0.2),
     ),
