@@ -280,6 +280,13 @@ MEANT: tuple[Difference, ...] = (
             Row(
                 Subject.STREAMS,
                 "StreamsGroupHeartbeat",
+                "A member that reports its tasks gets its assignment again if they differ from it, or if its epoch "
+                "has grown. Kafka sends an assignment once.",
+                "After a lost response, a member neither misses a task nor begins one that another member has.",
+            ),
+            Row(
+                Subject.STREAMS,
+                "StreamsGroupHeartbeat",
                 "Static members, task offsets, and a new topology for an empty group are "
                 "[accepted](../use/streams.md). Kafka 4.3 refuses them.",
             ),
@@ -293,6 +300,7 @@ MEANT: tuple[Difference, ...] = (
         (
             r"StreamsGroupHeartbeat v0, a group that is not there: errorCode$",
             r"StreamsGroupHeartbeat .*: heartbeatIntervalMs$",
+            r"StreamsGroupHeartbeat v0, has given it up: (active|standby|warmup)Tasks$",
             r"^streams groups: more than Kafka: StreamsGroupHeartbeat |ListGroups .*groups\[streams-groups-more-than-",
             r"^topics: describe: Metadata .*, made by asking: topics.*errorCode",
             r"ConsumerGroupHeartbeat v\d+, (a group that is not there|a stranger of the other protocol): errorCode$",

@@ -90,10 +90,12 @@ impl StreamsGroup {
         }
         let (endpoint_epoch, endpoints) = self.endpoints(step.topics, said.endpoint_epoch);
         let current = &self.members[&member_id].current;
-        // A member that has missed a reply reports what it runs, and so gets the assignment again.
+        // A member that has missed a reply reports what it runs, and so gets the assignment again. So does one that runs
+        // just that, but has an older epoch: it may be about to begin a task that it has lost.
+        let is_behind = said.member_epoch != current.epoch;
         let tells = said.member_epoch == 0
             || has_changed
-            || reported.is_some_and(|it| it != current.tasks());
+            || reported.is_some_and(|it| is_behind || it != current.tasks());
         let reply = HeartbeatReply {
             member_id: said.member_id.clone(),
             member_epoch: current.epoch,

@@ -231,3 +231,19 @@ fn endpoints_are_told_by_process_whenever_they_differ_from_what_the_member_knows
     let endpoints = ok(world, knowing(&a)).endpoints.unwrap();
     assert_eq!(endpoints[1].standby, [("in".to_owned(), vec![0, 1])]);
 }
+
+#[test]
+fn a_member_hears_that_it_has_lost_a_task_that_it_had_not_begun() {
+    let world = &mut world(2, 0);
+    let mut a = Thread::joined(world, "a", "p");
+    assert_eq!(a.runs().0, [0, 1]);
+    let mut b = Thread::joined(world, "b", "q");
+    // It runs only the first of its tasks so far. The reply that takes the second away is lost.
+    a.tasks.active[0].1 = vec![0];
+    let lost = ok(world, a.says());
+    assert_eq!(lost.tasks.as_ref(), Some(&a.tasks));
+    b.beat(world);
+    assert_eq!(b.runs().0, [1]);
+    assert_eq!(a.beat(world).tasks, lost.tasks);
+    assert_eq!(a.beat(world).tasks, None);
+}
