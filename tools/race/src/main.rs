@@ -9,6 +9,7 @@
 )]
 
 mod bench;
+mod chart;
 mod cluster;
 mod figures;
 mod filler;
@@ -25,6 +26,7 @@ mod plan;
 mod process;
 mod programs;
 mod queues;
+mod readme;
 mod report;
 mod requests;
 mod stats;
@@ -47,6 +49,8 @@ use report::Report;
 
 const PAGE: &str = "docs/reference/benchmarks.md";
 const FIGURES: &str = "docs/reference/benchmarks.json";
+const CHART: &str = "docs/reference/benchmarks.svg";
+const README: &str = "README.md";
 
 fn main() -> ExitCode {
     let Err(message) = run(&Options::parse()) else {
@@ -91,7 +95,7 @@ fn run(options: &Options) -> Result<(), String> {
     Err(format!("not measured:\n{}", problems.join("\n")))
 }
 
-/// Writes a table of the page, and the file beside it. A part of a race replaces only its own workloads there.
+/// Writes a table of the page, the file beside it, and the README's figures. A part of a race replaces only its own workloads.
 fn publish(report: Report, is_from_file: bool) -> Result<(), String> {
     let (page, file) = (root().join(PAGE), root().join(FIGURES));
     let mut all = report::read_all(&file)?;
@@ -107,7 +111,8 @@ fn publish(report: Report, is_from_file: bool) -> Result<(), String> {
     }
     known.samples.clear();
     write(&page, &page::put_in(&read(&page)?, known)?)?;
-    report::write_all(&file, &all)
+    report::write_all(&file, &all)?;
+    readme::publish(&all)
 }
 
 /// The root of the checkout.

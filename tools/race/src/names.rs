@@ -140,6 +140,14 @@ impl Subject {
 }
 
 impl Metric {
+    /// Whether it is a rate. All other metrics are times and costs.
+    pub(crate) const fn is_more_better(self) -> bool {
+        matches!(
+            self,
+            Self::RecordsPerS | Self::ColdMbPerS | Self::MbPerSPerCore
+        )
+    }
+
     /// Whether a value of 0 or less is a measurement. Of other metrics it shows that something was not counted.
     pub(crate) const fn may_be_zero(self) -> bool {
         matches!(

@@ -17,6 +17,11 @@ pub(crate) fn short(value: f64) -> String {
     format!("{}{rest}", grouped(whole))
 }
 
+/// As [`short`], and large numbers end in zeros: `1,230,000`.
+pub(crate) fn rough(value: f64) -> String {
+    short(format!("{value:.2e}").parse().unwrap_or(value))
+}
+
 /// `2.5 (2.1-3.0)`; a single value stands alone, none is a blank.
 pub(crate) fn spread(spread: Option<Spread>) -> String {
     let Some(spread) = spread else {

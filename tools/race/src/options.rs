@@ -66,7 +66,7 @@ pub(crate) struct Options {
     /// Show what such a file has, or docs/reference/benchmarks.json, and run nothing.
     #[arg(long, value_name = "FILE")]
     pub(crate) from: Option<PathBuf>,
-    /// Put the results into docs/reference/benchmarks.md and its JSON file; with --only, just those rows.
+    /// Put the results into docs/reference/benchmarks.md, its JSON file, its chart and README.md; with --only, just those rows.
     #[arg(long)]
     pub(crate) write: bool,
 }

@@ -19,11 +19,18 @@ pub(crate) fn put_in(page: &str, report: &Report) -> Result<String, String> {
     } else {
         "race-of-three"
     };
+    replace(page, name, &render(report, &Plan::of(report.nodes).page))
+}
+
+/// The page with this section between the markers of this name.
+///
+/// # Errors
+/// The page lacks a marker.
+pub(crate) fn replace(page: &str, name: &str, section: &str) -> Result<String, String> {
     let [begin, end] = ["begin", "end"].map(|side| format!("<!-- {name}:{side} -->"));
     let missing = || format!("the page has no {begin} ... {end}");
     let (before, rest) = page.split_once(&begin).ok_or_else(missing)?;
     let (_, after) = rest.split_once(&end).ok_or_else(missing)?;
-    let section = render(report, &Plan::of(report.nodes).page);
     Ok(format!("{before}{begin}\n\n{section}\n{end}{after}"))
 }
 

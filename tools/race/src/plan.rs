@@ -17,6 +17,19 @@ pub(crate) struct Plan {
     /// Names of workloads or groups with `, ` between them, a metric, and its bounds.
     pub(crate) goals: Vec<(String, Metric, Bound, BTreeMap<Subject, f64>)>,
     pub(crate) page: Vec<PageRow>,
+    /// The figures of the page that README.md repeats, each by the id of its workload.
+    pub(crate) readme: Vec<(String, Metric, Shown)>,
+    /// What README.md calls a workload, by its id, where the words of the page need the id or another row.
+    pub(crate) readme_words: BTreeMap<String, String>,
+}
+
+/// Where README.md shows a figure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Shown {
+    Table,
+    /// In the table too.
+    Chart,
 }
 
 /// The id of a workload, what the page calls it, and the figures that the page shows.

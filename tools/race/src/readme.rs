@@ -1,0 +1,238 @@
+//! The figures of README.md: a table, its chart, and the rows of the page in which Kafka's default is ahead.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use crate::names::{Metric, Subject};
+use crate::plan::{Plan, Shown};
+use crate::programs::KAFKA_VERSION;
+use crate::report::Report;
+use crate::{CHART, README, chart, numbers, page, read, root, write};
+
+/// One figure of one workload.
+pub(crate) struct Row<'a> {
+    report: &'a Report,
+    id: &'a str,
+    pub(crate) metric: Metric,
+}
+
+impl Row<'_> {
+    /// The medians of Chronik, of Kafka syncing and of Kafka's default, where they were measured.
+    pub(crate) fn medians(&self) -> [Option<f64>; 3] {
+        [Subject::Chronik, Subject::KafkaSync, Subject::Kafka]
+            .map(|of| Some(self.report.figures.find(self.id, of, self.metric)?.median))
+    }
+
+    /// The workload in Markdown, in words that need no other row.
+    pub(crate) fn words(&self) -> String {
+        let plan = Plan::of(self.report.nodes);
+        let on_page = plan.page.iter().find(|it| it.0 == self.id).map(|it| &it.1);
+        let words = plan.readme_words.get(self.id).or(on_page);
+        let words = words.map_or(self.id, String::as_str);
+        match self.report.nodes {
+            1 => format!("One node, {words}"),
+            _ => format!("Three nodes, {words}"),
+        }
+    }
+
+    /// `None` unless both were measured.
+    fn is_kafka_ahead(&self) -> Option<bool> {
+        let [ours, _, theirs] = self.medians();
+        Some(if self.metric.is_more_better() {
+            theirs? > ours?
+        } else {
+            theirs? < ours?
+        })
+    }
+}
+
+/// Writes the README's figures and the chart.
+///
+/// # Errors
+/// A file can not be read or written, or the README lacks a marker.
+pub(crate) fn publish(reports: &[Report]) -> Result<(), String> {
+    let path = root().join(README);
+    write(&path, &put_in(&read(&path)?, reports)?)?;
+    write(&root().join(CHART), &chart_of(reports))
+}
+
+fn put_in(readme: &str, reports: &[Report]) -> Result<String, String> {
+    let (mut all, ahead) = (headlines(reports, Shown::Table), kafka_ahead(reports));
+    let mut out = format!(
+        "![Bar chart of Chronik beside Kafka, syncing and with its defaults. \
+         The table below has the same figures.]({CHART})\n\n{}\n",
+        table(&all)
+    );
+    let compared = on_page(reports).filter_map(|it| it.is_kafka_ahead());
+    let _infallible = writeln!(
+        out,
+        "Kafka's default is ahead in {} of the {} figures that the benchmarks page compares with it \
+         for one node and for three.\n",
+        ahead.len(),
+        compared.count()
+    );
+    if !ahead.is_empty() {
+        out += &(table(&ahead) + "\n");
+    }
+    all.extend(ahead);
+    page::replace(readme, "race", &(out + &origin(&all)))
+}
+
+fn chart_of(reports: &[Report]) -> String {
+    chart::render(&headlines(reports, Shown::Chart))
+}
+
+/// The figures that the plan chooses. The table has those of the chart too.
+fn headlines(reports: &[Report], place: Shown) -> Vec<Row<'_>> {
+    let chosen = reports.iter().flat_map(|report| {
+        let chosen = Plan::of(report.nodes).readme.iter();
+        let chosen = chosen.filter(move |it| place == Shown::Table || it.2 == place);
+        chosen.map(move |&(ref id, metric, _)| Row { report, id, metric })
+    });
+    chosen.collect()
+}
+
+fn on_page(reports: &[Report]) -> impl Iterator<Item = Row<'_>> {
+    reports.iter().flat_map(|report| {
+        let rows = Plan::of(report.nodes).page.iter();
+        rows.flat_map(move |(id, _, all)| all.iter().map(move |&metric| Row { report, id, metric }))
+    })
+}
+
+fn kafka_ahead(reports: &[Report]) -> Vec<Row<'_>> {
+    let is_ahead = |it: &Row<'_>| it.is_kafka_ahead() == Some(true);
+    on_page(reports).filter(is_ahead).collect()
+}
+
+fn table(rows: &[Row<'_>]) -> String {
+    let mut out = "| Workload | Figure | Chronik, syncing | Kafka, syncing | Kafka's default, not syncing |\n\
+                   |---|---|---:|---:|---:|\n"
+        .to_owned();
+    for row in rows {
+        let cells = row
+            .medians()
+            .map(|it| it.map(numbers::rough).unwrap_or_default());
+        let (words, figure, cells) = (row.words(), row.metric.title(), cells.join(" | "));
+        let _infallible = writeln!(out, "| {words} | {figure} | {cells} |");
+    }
+    out
+}
+
+/// The commits that these rows were measured on, and whether those of one node are older.
+fn origin(rows: &[Row<'_>]) -> String {
+    let [one, three] = [1, 3].map(|nodes| {
+        let rows = rows.iter().filter(|it| it.report.nodes == nodes);
+        rows.map(|it| it.report.run_of(it.id))
+            .collect::<BTreeSet<_>>()
+    });
+    let is_earlier = |[date, commit, _]: &&[String; 3]| {
+        three
+            .iter()
+            .all(|[later, other, _]| date < later && commit != other)
+    };
+    let age = match one.iter().filter(is_earlier).count() {
+        0 => "",
+        count if count == one.len() => {
+            " The figures of one node are from an earlier commit than those of three."
+        }
+        _ => " Some figures of one node are from an earlier commit than those of three.",
+    };
+    let rounds: BTreeSet<_> = one
+        .union(&three)
+        .map(|[.., rounds]| rounds.as_str())
+        .collect();
+    let rounds = Vec::from_iter(rounds).join(" or ");
+    let [one, three] = [&one, &three].map(|runs| {
+        let runs = runs
+            .iter()
+            .map(|[date, commit, _]| format!("{commit} on {date}"));
+        runs.collect::<Vec<_>>().join(", ")
+    });
+    format!(
+        "Figures are medians of {rounds}, beside Kafka {KAFKA_VERSION}.{age}\n\
+         One node was measured at commit {one}; three nodes at {three}.\n"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{Metric, Report, Shown, chart_of, headlines, kafka_ahead, on_page, origin};
+    use super::{Plan, publish, put_in};
+    use crate::figures::{Figures, Sample, tests::sample};
+    use crate::names::System;
+    use crate::report::{self, tests::report};
+    use crate::{CHART, FIGURES, README, read, root};
+
+    #[test]
+    fn the_readme_and_the_chart_show_the_figures_of_their_file() {
+        let reports = report::read_all(&root().join(FIGURES)).unwrap();
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            publish(&reports).unwrap();
+        }
+        let [readme, chart] = [README, CHART].map(|it| read(&root().join(it)).unwrap());
+        let is_fresh = put_in(&readme, &reports).unwrap() == readme && chart_of(&reports) == chart;
+        assert!(is_fresh, "run: cargo xtask race --from {FIGURES} --write");
+        for row in headlines(&reports, Shown::Table) {
+            let (nodes, id, metric) = (row.report.nodes, row.id, row.metric);
+            let mut page = on_page(&reports).map(|it| (it.report.nodes, it.id, it.metric));
+            assert!(page.any(|it| it == (nodes, id, metric)), "{id}");
+        }
+        for plan in [1, 3].map(Plan::of) {
+            let is_on_page = |id: &String| plan.page.iter().any(|it| it.0 == *id);
+            assert!(plan.readme_words.keys().all(is_on_page));
+        }
+    }
+
+    #[test]
+    fn kafka_is_ahead_with_a_higher_rate_or_a_lower_cost() {
+        let check = |metric, ours, theirs: (System, f64), expected: usize| {
+            let samples = [(System::Chronik, ours), theirs].map(|(system, value)| Sample {
+                workload: "P1 c=128".to_owned(),
+                ..sample(system, metric, 0, value)
+            });
+            let figures = Figures::of(&samples);
+            let reports = [Report {
+                figures,
+                ..report()
+            }];
+            assert_eq!(kafka_ahead(&reports).len(), expected, "{samples:?}");
+        };
+        check(Metric::RecordsPerS, 2.0, (System::Kafka, 3.0), 1);
+        check(Metric::RecordsPerS, 2.0, (System::Kafka, 2.0), 0);
+        check(Metric::RecordsPerS, 2.0, (System::Kafka, 1.0), 0);
+        check(Metric::P99Ms, 2.0, (System::Kafka, 3.0), 0);
+        check(Metric::P99Ms, 2.0, (System::Kafka, 1.0), 1);
+        check(Metric::P99Ms, 2.0, (System::KafkaSync, 1.0), 0);
+    }
+
+    #[test]
+    fn figures_of_an_earlier_commit_are_called_so() {
+        let said = |date: &str, commit: &str, renewed: &[&str]| {
+            let one = Report {
+                machine: json!({ "date": date, "commit": commit }),
+                renewed: renewed.iter().map(|it| (*it).to_owned()).collect(),
+                ..report()
+            };
+            let three = Report {
+                nodes: 3,
+                machine: json!({ "date": "2026-02-02", "commit": "new" }),
+                ..report()
+            };
+            origin(&headlines(&[one, three], Shown::Table))
+        };
+        assert!(
+            said("2026-02-01", "old", &[]).contains("The figures of one node are from an earlier")
+        );
+        assert!(!said("2026-02-01", "new", &[]).contains("earlier"));
+        assert!(!said("2026-02-03", "newer", &[]).contains("earlier"));
+        let mixed = said(
+            "2026-02-01",
+            "old",
+            &["P1 c=1: 2026-02-02, commit new, 5 rounds"],
+        );
+        assert!(mixed.contains("Some figures of one node are from an earlier"));
+        assert!(mixed.contains("commit old on 2026-02-01, new on 2026-02-02; three"));
+    }
+}
