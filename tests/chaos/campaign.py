@@ -65,7 +65,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("profile", choices=LASTS_S, help="short: each of a few faults once; long: all, again and again")
     parser.add_argument("--minutes", type=float, default=120, help="of the long profile")
     parser.add_argument("--seed", type=int, default=1, help="chooses the order of faults, their victims and lengths")
-    parser.add_argument("--rate", type=int, default=100, help="records a second of each of the two producers")
+    parser.add_argument("--rate", type=int, help="records a second of each of the two producers: 100, 20 with features")
     parser.add_argument("--faults", type=lambda names: names.split(","), help=f"some of {','.join(FAULTS)}")
     parser.add_argument(
         "--features", type=lambda names: names.split(","), default=[], help=f"all, or some of {','.join(FEATURES)}"
@@ -74,6 +74,7 @@ def parse() -> argparse.Namespace:
     options.features = list(FEATURES) if options.features == ["all"] else options.features
     if unknown := set(options.features) - set(FEATURES):
         parser.error(f"no feature {', '.join(unknown)}; there are: {', '.join(FEATURES)}")
+    options.rate = options.rate or (20 if options.features else 100)
     options.faults = options.faults or (SHORT if options.profile == "short" else list(FAULTS))
     if unknown := set(options.faults) - set(FAULTS):
         parser.error(f"no fault {', '.join(unknown)}; there are: {', '.join(FAULTS)}")

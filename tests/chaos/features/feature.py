@@ -11,7 +11,7 @@ from clients.producing import DURABLE
 from clients.reading import Entry
 
 # Between two turns of a client. It keeps the clients cheap.
-PAUSE_S = 0.3
+PAUSE_S = 0.5
 
 
 class Verdict(NamedTuple):
