@@ -14,6 +14,7 @@ use super::logins::Gate;
 use super::quotas::Meter;
 use super::refusals::Refusals;
 use super::slots::Slot;
+use super::strays::Strays;
 use super::telemetry::Reporter;
 
 /// A connection of which so much is answered, and can not be told yet, hands in no more requests.
@@ -50,6 +51,8 @@ pub(crate) struct Connection {
     pub(super) departed: Option<Arc<Departed>>,
     /// Set once a Produce or a Fetch has failed for a partition with followers that this node leads.
     pub(super) refusals: Option<Box<Refusals>>,
+    /// Set once a Produce has failed for a partition that another node leads.
+    pub(super) strays: Option<Box<Strays>>,
     /// Set once a follower has opened a fetch session here.
     pub(super) follower: Option<Box<FollowerSession>>,
     /// A shard that has read from the bucket for it. It tells the remote machine when the connection ends.
@@ -87,6 +90,7 @@ impl Connection {
             produce_timer: None,
             departed: None,
             refusals: None,
+            strays: None,
             follower: None,
             bucket_shard: None,
             lent: None,

@@ -23,6 +23,7 @@ mod producer_ids;
 mod quotas;
 mod refusals;
 mod slots;
+mod strays;
 mod suspects;
 mod telemetry;
 mod timers;

@@ -316,6 +316,7 @@ impl Frontend {
             identity: &self.config.identity,
             listener: connection.client.listener,
         };
+        let claimed = connection.strays.as_ref().map(|it| it.due(now));
         let responses = &mut self.produce_responses;
         let Some(Slot::Produce(slot)) = connection.slot(ticket.request) else {
             panic!("{ticket:?} is no Produce request in flight");
@@ -324,7 +325,7 @@ impl Frontend {
             return;
         }
         let (observed, refused) = (slot.observation(now), slot.refused());
-        let untold = match responses.add(slot, addresses) {
+        let untold = match responses.add(slot, addresses, claimed.as_deref().unwrap_or_default()) {
             Ok(_) if connection.pass(ticket.request) => None,
             // Others of its connection come before it.
             Ok(start) => Some(Ok(Pieces::One(responses.take_newest(start)))),
@@ -333,6 +334,7 @@ impl Frontend {
         self.observe(observed);
         if !refused.is_empty() {
             self.note_refusals(now, ticket.connection, &refused);
+            self.note_strays(now, ticket.connection, &refused);
         }
         self.count_refused(refused, out);
         if let Some(reply) = untold {

@@ -126,6 +126,22 @@ impl<'a> Addresses<'a> {
         })
     }
 
+    /// Names this node in place of the leader of `hint` (rule L6).
+    pub(crate) fn own_hint(
+        self,
+        hint: CurrentLeader,
+        endpoints: &mut Vec<NodeEndpoint<'a>>,
+    ) -> Option<CurrentLeader> {
+        let own = self.endpoint(self.identity.node_id)?;
+        if !endpoints.contains(&own) {
+            endpoints.push(own);
+        }
+        Some(CurrentLeader {
+            leader_id: own.node_id,
+            ..hint
+        })
+    }
+
     /// The controller that clients are told of: this broker, which passes their requests on. One that stops names another.
     pub(crate) fn controller(self) -> NodeId {
         let (own, image) = (self.identity.node_id, &self.view.image);

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use chronik_messages::{Produced, error_code};
 use chronik_model::batch::BatchError;
-use chronik_model::{ErrorCode, PartitionIndex, TopicId};
+use chronik_model::{ErrorCode, PartitionIndex, TopicId, TopicPartition};
 use chronik_protocol::produce::{
     ProducePartitionResponse, ProduceResponseFrame, ProduceResponseWriter, RecordError,
 };
@@ -42,11 +42,13 @@ struct Written {
 }
 
 impl Responses {
-    /// Writes the response of a request behind the others, and says where it begins.
+    /// Writes the response of a request behind the others, and says where it begins. A refusal of a `claimed` partition names
+    /// this node as its leader.
     pub(super) fn add(
         &mut self,
         slot: &ProduceSlot,
         addresses: Addresses<'_>,
+        claimed: &[TopicPartition],
     ) -> Result<usize, HandlerError> {
         let start = self.bytes.len();
         let alone = slot.parts.alone();
@@ -65,7 +67,7 @@ impl Responses {
                 let base_offset = produced.base_offset;
                 (newest.frame).again(&mut self.bytes, slot.correlation_id, base_offset)
             }
-            None => encode(slot, addresses, &mut self.bytes)
+            None => encode(slot, addresses, claimed, &mut self.bytes)
                 .inspect_err(|_| self.bytes.truncate(start))?,
         };
         self.newest = alone.map(|(topic, index, produced)| Written {
@@ -95,6 +97,7 @@ impl Responses {
 fn encode(
     slot: &ProduceSlot,
     addresses: Addresses<'_>,
+    claimed: &[TopicPartition],
     buffer: &mut BytesMut,
 ) -> Result<ProduceResponseFrame, HandlerError> {
     let parts = slot.parts.as_slice();
@@ -107,7 +110,14 @@ fn encode(
         let first = group.first().expect("a chunk is not empty");
         writer.topic(reference(&first.topic, slot.version), group.len());
         for part in group {
-            let hint = |error| addresses.leader_hint(part.partition()?, error, &mut endpoints);
+            let hint = |error| {
+                let partition = part.partition()?;
+                let hint = addresses.leader_hint(partition, error, &mut endpoints)?;
+                match claimed.contains(&partition) {
+                    true => addresses.own_hint(hint, &mut endpoints),
+                    false => Some(hint),
+                }
+            };
             write_part(&mut writer, (part, version), hint);
         }
     }

@@ -11,7 +11,7 @@ use chronik_protocol::messages::{
     MetadataResponse,
 };
 
-use super::replicated::{CONNECTION, frame, produce, step};
+use super::replicated::{CONNECTION, frame, produce, response, step};
 use super::*;
 use crate::{CloseReason, Frontend, FrontendConfig, FrontendOutput};
 
@@ -41,10 +41,8 @@ fn leaders(frontend: &mut Frontend, at_ms: i64) -> Vec<i32> {
     partitions.map(|it| it.leader_id.0).collect()
 }
 
-/// A frontend whose one client has this software, and was refused for partition 1 at time 0.
-fn refused(software: &'static str) -> Frontend {
-    let mut cluster = Cluster::new(&[]);
-    resigned(&mut cluster, "t");
+/// A frontend whose one client has this software.
+fn connected(cluster: &Cluster, software: &'static str) -> Frontend {
     let config = FrontendConfig {
         id: FrontendId(0),
         shard_count: 1,
@@ -61,6 +59,15 @@ fn refused(software: &'static str) -> Frontend {
         .with_client_software_name(StrBytes::from_static_str(software))
         .with_client_software_version(StrBytes::from_static_str("1"));
     step(frontend, 0, frame(ApiKey::ApiVersions, 3, &greeting));
+    made
+}
+
+/// A frontend whose one client has this software, and was refused for partition 1 at time 0.
+fn refused(software: &'static str) -> Frontend {
+    let mut cluster = Cluster::new(&[]);
+    resigned(&mut cluster, "t");
+    let mut made = connected(&cluster, software);
+    let frontend = &mut made;
     assert_eq!(leaders(frontend, 0), [1, 1]);
     let out = step(frontend, 0, produce("t", &[1], 1));
     let [FrontendOutput::Shard(_, ShardRequest::Produce(part))] = &out[..] else {
@@ -109,6 +116,25 @@ chronik_model::killed_by!(
     JavaClientKept,
     a_java_client_that_knows_the_heir_and_asks_again_loses_its_connection
 );
+
+#[test]
+fn a_producer_that_stays_at_a_follower_hears_once_that_it_leads() {
+    let check = |software, times_ms: [i64; 5], expected: [i32; 5]| {
+        let mut cluster = Cluster::new(&[]);
+        cluster.create_on("t", &[&[2, 1]], &[]);
+        let frontend = &mut connected(&cluster, software);
+        let named = times_ms.map(|at_ms| {
+            let response = response(step(frontend, at_ms, produce("t", &[0], 1)));
+            let partition = &response.responses[0].partition_responses[0];
+            partition.current_leader.leader_id.0
+        });
+        assert_eq!(named, expected);
+    };
+    let steady = [0, 1_500, 2_999, 3_000, 3_001];
+    check("librdkafka", steady, [2, 2, 2, 1, 2]);
+    check("apache-kafka-java", steady, [2; 5]);
+    check("librdkafka", [0, 1_000, 3_000, 4_000, 5_000], [2; 5]);
+}
 
 #[test]
 fn every_client_is_told_the_heir_of_a_coordinator() {
