@@ -316,6 +316,7 @@ impl Frontend {
             identity: &self.config.identity,
             listener: connection.client.listener,
         };
+        connection.strays.take_if(|it| it.have_ended(now));
         let claimed = connection.strays.as_ref().map(|it| it.due(now));
         let responses = &mut self.produce_responses;
         let Some(Slot::Produce(slot)) = connection.slot(ticket.request) else {

@@ -16,7 +16,12 @@ const PAUSE_MS: i64 = 2_000;
 
 /// The partitions of other leaders that one connection sends to.
 #[derive(Debug, Default)]
-pub(super) struct Strays(Vec<Stray>);
+pub(super) struct Strays {
+    /// Sorted by partition.
+    rows: Vec<Stray>,
+    /// When the newest refusal was.
+    last: Mono,
+}
 
 /// A row of refusals.
 #[derive(Debug)]
@@ -33,10 +38,15 @@ impl Stray {
 }
 
 impl Strays {
-    /// The partitions for which a refusal names this node.
+    /// Whether all rows have ended. The connection drops them then, so that its requests do not look through them.
+    pub(super) fn have_ended(&self, now: Now) -> bool {
+        self.last.plus_ms(PAUSE_MS) <= now.mono
+    }
+
+    /// The partitions for which a refusal names this node, sorted.
     #[cold]
     pub(super) fn due(&self, now: Now) -> Vec<TopicPartition> {
-        let due = self.0.iter().filter(|it| it.is_due(now));
+        let due = self.rows.iter().filter(|it| it.is_due(now));
         due.map(|it| it.partition).collect()
     }
 }
@@ -54,7 +64,9 @@ impl Frontend {
         let Some(connection) = connection.filter(|it| !it.is_java && !failed.is_empty()) else {
             return;
         };
-        let strays = &mut connection.strays.get_or_insert_default().0;
+        let strays = connection.strays.get_or_insert_default();
+        strays.last = now.mono;
+        let strays = &mut strays.rows;
         strays.retain(|it| now.mono < it.last.plus_ms(PAUSE_MS));
         for partition in failed {
             let (first, last) = (now.mono, now.mono);

@@ -43,7 +43,7 @@ struct Written {
 
 impl Responses {
     /// Writes the response of a request behind the others, and says where it begins. A refusal of a `claimed` partition names
-    /// this node as its leader.
+    /// this node as its leader. Those are sorted.
     pub(super) fn add(
         &mut self,
         slot: &ProduceSlot,
@@ -113,7 +113,7 @@ fn encode(
             let hint = |error| {
                 let partition = part.partition()?;
                 let hint = addresses.leader_hint(partition, error, &mut endpoints)?;
-                match claimed.contains(&partition) {
+                match claimed.binary_search(&partition).is_ok() {
                     true => addresses.own_hint(hint, &mut endpoints),
                     false => Some(hint),
                 }

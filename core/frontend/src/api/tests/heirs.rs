@@ -137,6 +137,19 @@ fn a_producer_that_stays_at_a_follower_hears_once_that_it_leads() {
 }
 
 #[test]
+fn a_connection_forgets_its_refusals_at_a_follower_after_a_pause() {
+    let mut cluster = Cluster::new(&[]);
+    cluster.create_on("t", &[&[2, 1]], &[]);
+    let frontend = &mut connected(&cluster, "librdkafka");
+    // Partition 7 does not exist, so it begins no row.
+    let remembers = [(0, 0), (1_999, 7), (2_000, 7)].map(|(at_ms, index)| {
+        step(frontend, at_ms, produce("t", &[index], 1));
+        frontend.connection(CONNECTION).unwrap().strays.is_some()
+    });
+    assert_eq!(remembers, [true, true, false]);
+}
+
+#[test]
 fn every_client_is_told_the_heir_of_a_coordinator() {
     let mut cluster = Cluster::new(&[]);
     resigned(&mut cluster, OFFSETS_TOPIC);
