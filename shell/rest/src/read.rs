@@ -185,7 +185,9 @@ impl Reading {
                     ) || is_transient(code) =>
                 {
                     has_failed = true;
-                    page.failure = page.failure.or((code != 0).then_some(code));
+                    if code != 0 {
+                        page.failure = Some(code);
+                    }
                     continue;
                 }
                 _ => Err(Refusal::of_code(format!("read {}", place.0), code, None)),
