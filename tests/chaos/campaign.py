@@ -175,8 +175,8 @@ def wait_for_features(stage: Stage, features: dict[str, Feature]) -> float:
     def standing() -> dict[str, dict[str, int]]:
         for name, before in waiting.items():
             now = features[name].progress() if before else {}
-            # A counter falls if a new leader has evicted less.
-            waiting[name] = {what: now[what] for what, count in before.items() if now[what] <= count}
+            # A counter falls if a new leader has evicted less. A missing figure is 0, so growth from 0 is none.
+            waiting[name] = {what: now[what] or count for what, count in before.items() if not 0 < count < now[what]}
         return {name: counters for name, counters in waiting.items() if counters}
 
     stage.wait("progress", standing)

@@ -2,11 +2,13 @@
 
 from collections import Counter
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from acls import TOPIC_REFUSED
 from logins import FAILED
 
+from chaos.campaign import wait_for_features
 from chaos.features.mirror import Logs, judge_copy
 from chaos.features.queues import ACCEPT, REJECT, RELEASE, UNDER_WAY_S, Deliveries, Delivery
 from chaos.features.security import Visits
@@ -132,3 +134,15 @@ def test_the_judge_of_queues(made: list[Delivery], letters: list[int], objection
 def test_the_judge_of_validation(changes: dict, stored: list[bytes], objections: set[str]):
     notes = Notes(good={b"good"}, bad={b"bad"}, acknowledged={b"good"})
     assert replace(notes, **changes).judge(stored).objections() == objections
+
+
+@pytest.mark.parametrize(
+    ("figures", "has_grown"),
+    [([7, 8], True), ([7, 7], False), ([7, 3, 4], True), ([7, 0, 7], False), ([0, 7, 7], False), ([0, 7, 8], True)],
+)
+def test_a_figure_that_a_status_has_lacked_is_no_progress(figures: list[int], has_grown: bool):
+    looks, left = iter(figures), []
+    feature = SimpleNamespace(healed=lambda: None, progress=lambda: {"copies": next(looks)})
+    stage = SimpleNamespace(wait=lambda _what, missing: left.extend(missing() for _ in figures[1:]))
+    wait_for_features(stage, {"mirror": feature})
+    assert (not left[-1]) == has_grown
