@@ -20,8 +20,8 @@ SOURCE, TARGET, NAME = "orders", "invoices", "copier"
 ABORTED_EVERY, ABANDONED_EVERY = 3, 20
 # No fault lasts as long, so a timeout never hides a transaction that hangs.
 TRANSACTIONAL = {"transactional.id": NAME, "transaction.timeout.ms": DURABLE["message.timeout.ms"]}
-# librdkafka can wait without end for a group's coordinator that Metadata has left out for a moment. It looks for the
-# coordinator again only when one of its connections changes, and an idle one then does.
+# With every node down, librdkafka drops its brokers, but keeps one of them as the group's coordinator and waits for it.
+# It looks for the coordinator again only when one of its connections changes, and an idle one then does.
 TRANSACTIONAL |= {"connections.max.idle.ms": 10_000}
 READING = {"enable.auto.commit": False, "isolation.level": "read_committed", "auto.offset.reset": "error"}
 ANSWER_S = 5.0
