@@ -51,10 +51,9 @@ impl PartitionLog {
 
     /// End of the records that neither a crash nor a cleanly elected leader takes back.
     pub(crate) fn final_end(&self) -> Offset {
-        let durable = self.durable_end();
-        // A batch in bulk is synced before it is committed. Until then the only replica shows no high watermark behind it.
-        let shown = self.high_watermark.unwrap_or_else(|| self.stable_end());
-        shown.min(durable)
+        // A batch may be synced in its segment before it is committed. Until then no replica shows a high watermark behind it.
+        let own = self.stable_end().min(self.durable_end());
+        self.high_watermark.map_or(own, |known| known.min(own))
     }
 
     /// Keeps the high watermark at or below `end`.

@@ -20,23 +20,28 @@ fn markers(world: &mut World) -> Vec<i64> {
 
 #[test]
 fn a_marker_that_is_synced_in_bulk_ends_its_transaction_only_with_its_commit() {
-    let mut world = World::new(1, false, 1);
-    let first = world.write(1, "a");
-    world.shell.drain().unwrap();
-    world.put(None, &["large"], 4 << 10);
-    let marker = world.end(1, Commit, 2);
-    for _ in 0..20 {
-        world.shell.work(1).unwrap();
-        if world.log().synced_end().0 > marker {
-            break;
-        }
+    // A follower may hear of a high watermark behind the marker before its own commit.
+    for is_follower in [false, true] {
+        let mut world = World::new(1, false, 1);
+        let first = world.write(1, "a");
+        world.shell.drain().unwrap();
+        world.put(None, &["large"], 4 << 10);
+        let marker = world.end(1, Commit, 2);
+        world.shell.store.end_turn();
+        world.shell.store.flush_all();
         world.shell.commit().unwrap();
+        world.shell.work(20).unwrap();
+        assert!(world.log().synced_end().0 > marker);
+        if is_follower {
+            let store = &mut world.shell.store;
+            store.set_high_watermark(world.slot, Offset(marker + 1));
+        }
+        // The next transactional batch makes the log forget what has ended for good.
+        world.write(2, "b");
+        let (log, end) = (world.log(), world.log().stable_end());
+        assert!((first + 1..=marker).contains(&end.0));
+        assert_eq!(log.last_stable_offset(end), Offset(first));
     }
-    // The next transactional batch makes the log forget what has ended for good.
-    world.write(2, "b");
-    let (log, end) = (world.log(), world.log().stable_end());
-    assert!((first + 1..=marker).contains(&end.0));
-    assert_eq!(log.last_stable_offset(end), Offset(first));
 }
 
 #[test]
