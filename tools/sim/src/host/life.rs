@@ -271,6 +271,10 @@ impl Host {
         let dark = power || was_dark;
         self.state = if dark { State::Dark } else { State::Idle };
         self.serves = false;
+        if self.paused_until > stage.now {
+            // The pause ends with the process.
+            stage.watch.out_of_touch(stage.now, id, stage.now);
+        }
         self.paused_until = Mono(0);
         self.stalled_until = Mono(0);
         self.hangs_until = Mono(0);
