@@ -26,7 +26,6 @@ def rate_of(report: str) -> float:
     return float(re.search(r"^throughput +([\d,]+) records/s", report, re.MULTILINE)[1].replace(",", ""))
 
 
-@pytest.mark.gate
 def test_one_node(broker: Broker):
     command = f"-b localhost:{broker.port} -c 2 -s 256 -d 5s --acks 1 --topic single-node-test --create-topic"
     run = bench(*command.split()).expect(OK)

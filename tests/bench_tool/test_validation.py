@@ -33,7 +33,6 @@ def test_a_good_run_is_good(broker: Broker, topic: str, shape: list):
 
 
 @pytest.mark.parametrize("driver", DRIVERS)
-@pytest.mark.gate
 def test_a_record_that_was_deleted_is_missed(broker: Broker, topic: str, tmp_path, driver: str):
     create_topic(broker.bootstrap, topic, 1)
     seconds = tmp_path / "seconds.csv"
@@ -51,7 +50,6 @@ def test_a_record_that_was_deleted_is_missed(broker: Broker, topic: str, tmp_pat
 
 
 @pytest.mark.chronik_only
-@pytest.mark.gate
 def test_nothing_is_lost_over_a_kill(new_broker, topic: str, tmp_path):
     broker: Broker = new_broker()
     broker.start()

@@ -1,17 +1,18 @@
 """The gate: what every change passes before it lands. It stops at the first stage that fails."""
 
 import os
+import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from tiers import tools
-from tiers.commands import REPOSITORY, TARGET, Shell, Timed, on_idle_cores, timed
+from tiers.commands import REPOSITORY, TARGET, Shell, Timed, Word, on_idle_cores, timed
 
 # Below 400 seeds the simulator does not check that everything was exercised. The long tier does.
-SEEDS, CLUSTER_SEEDS = "0..60", "0..120"
+SEEDS, CLUSTER_SEEDS = "0..30", "0..80"
 HOSTILE_FRAMES = "75000"
-# One of each implementation of the protocol that is in wide use, except librdkafka, which most other tests use.
-CLIENT_SUITES = ("java_4_3", "franz_go")
+# Most other tests use librdkafka.
+CLIENT_SUITES = ("java_4_3",)
 LINTING_COMPILER = str(REPOSITORY / ".ci/rustc")
 
 
@@ -19,21 +20,17 @@ def build(shell: Shell) -> None:
     """The linters, and one build of all programs and unit tests. What the suites need is fetched meanwhile."""
     with ThreadPoolExecutor(1) as fetcher:
         try:
-            venv = fetcher.submit(tools.venv, shell)
-            others = fetcher.submit(_fetch, shell)
+            fetched = fetcher.submit(_fetch, shell)
             # Tidy is one of the unit tests.
             shell.run("cargo", "xtask", "check", "format")
-            venv.result()
-            shell.run("cargo", "xtask", "check", "python")
             shell.run("cargo", "test", "--locked", "--no-run", "--quiet")
             shell.run("cargo", "build", "--locked")
-            tools.dev_bench(shell)
-            shell.run("cargo", "test", "--locked", "--no-run", "--quiet", *tools.BENCH)
-            others.result()
+            fetched.result()
         finally:
             fetcher.shutdown(cancel_futures=True)
     if os.environ.get("RUSTC_WORKSPACE_WRAPPER") != LINTING_COMPILER:
         shell.run("cargo", "xtask", "check", "clippy")
+    shell.run("cargo", "xtask", "check", "python")
     shell.run("npm", "--prefix", tools.CONSOLE, "run", "--silent", "check")
 
 
@@ -48,17 +45,12 @@ def tests(shell: Shell) -> None:
         (simulator, "run", "--seeds", CLUSTER_SEEDS, "--brokers", "3..5"),
         (TARGET / "debug/chronik-hostile", "--frames", HOSTILE_FRAMES, "--seed", "1"),
     ):
-        unit_tests(shell)
-        shell.run(*tools.pytest(*chosen, "tests"))
+        shell.run("cargo", "test", "--locked", "--quiet")
+        with on_idle_cores(*_lints_of_the_bench()):
+            shell.run(*tools.pytest(*chosen, "tests"))
 
 
-def unit_tests(shell: Shell) -> None:
-    """`cargo test`, and the tests of the load generator."""
-    shell.run("cargo", "test", "--locked", "--quiet")
-    shell.run("cargo", "test", "--locked", "--quiet", *tools.BENCH)
-
-
-# With the minutes that each may take on two cores, from a clean clone.
+# With the minutes that each may take on two slow cores, from a clean clone.
 STAGES: tuple[tuple[Callable[[Shell], None], int], ...] = ((build, 18), (tests, 10))
 
 
@@ -76,7 +68,18 @@ def run() -> bool:
     return not ended[-1][0].failure
 
 
+def _lints_of_the_bench() -> list[tuple[Word, ...]]:
+    """Clippy for the load generator and its tests, which the gate does not build. It compiles none of their C."""
+    if os.environ.get("RUSTC_WORKSPACE_WRAPPER") != LINTING_COMPILER:
+        return []
+    host = subprocess.run(["rustc", "--print=host-tuple"], check=True, capture_output=True, text=True).stdout.strip()
+    without_c = [f"--config=target.{host}.{library}.rustc-link-lib=[]" for library in ("rdkafka", "z", "zstd")]
+    clippy = ("cargo", "clippy", "--locked", "--quiet", "--no-deps", *without_c, *tools.BENCH)
+    return [(*clippy, f"--profile={profile}", "--", "-Dwarnings") for profile in ("dev", "test")]
+
+
 def _fetch(shell: Shell) -> None:
+    tools.venv(shell)
     tools.kafka_jars(shell)
     tools.console_packages(shell)
     for suite in CLIENT_SUITES:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from functools import partial
 
-from tiers import gate, tools
+from tiers import tools
 from tiers.commands import REPOSITORY, TARGET, Failed, Shell, Timed, Word, timed
 
 FOLDER = TARGET / "long"
@@ -57,6 +57,12 @@ def lints(shell: Shell) -> None:
     shell.run(deny, "--log-level=error", "check", "licenses", "bans", "sources")
 
 
+def unit(shell: Shell) -> None:
+    """`cargo test` with more crashes of the storage, and the tests of the load generator."""
+    shell.run("env", "CHRONIK_TRACES=3", "cargo", "test", "--locked", "--quiet")
+    shell.run("cargo", "test", "--locked", "--quiet", *tools.BENCH)
+
+
 def seeds(shell: Shell) -> None:
     """Seeds and hostile frames that never ran before. The commands that are printed repeat them."""
     simulator = _simulator(shell)
@@ -86,7 +92,7 @@ def mutants(shell: Shell) -> None:
 
 OF_RUST: dict[str, Callable[[Shell], None]] = {
     "lints": lints,
-    "unit": gate.unit_tests,
+    "unit": unit,
     "seeds": seeds,
     "month": month,
     "mutants": mutants,

@@ -230,7 +230,9 @@ fn every_operation_torn_in_every_way_loses_nothing_acknowledged() {
         rng: Rng::new(1),
         counts: Counts::default(),
     };
-    for seed in seeds(3) {
+    // The long tier sets it at compile time.
+    let traces = option_env!("CHRONIK_TRACES").map_or(1, |it| it.parse().unwrap());
+    for seed in seeds(traces) {
         run.enumerate(Trace { seed, steps: 110 });
     }
     println!("{:#?}", run.counts.0);
