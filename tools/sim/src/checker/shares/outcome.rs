@@ -195,9 +195,10 @@ impl Audit<'_> {
         }
         let deliveries = record.into_iter().flat_map(|it| &it.deliveries);
         let own = deliveries.filter(|it| it.at >= self.era && it.lent.value == Some(value));
-        let seen = own.map(|it| it.lent.count).max().unwrap_or(0);
+        let last = own.map(|it| (it.lent.count, it.at)).max();
+        let (seen, seen_at) = last.unwrap_or((0, Mono(0)));
         let left = usize::try_from(group.delivery_limit - seen).unwrap_or(0);
-        let unseen = self.unseen_attempts(offset);
+        let unseen = self.unseen_attempts(offset, seen_at);
         if left == 0 || (self.scene.excuses).grant(Excuse::UnseenAttempts, left <= unseen) {
             return Ok(());
         }
@@ -205,11 +206,12 @@ impl Audit<'_> {
         Err((Rule::Unfinished, what))
     }
 
-    /// The fetches without an answer that may have acquired this offset.
-    fn unseen_attempts(&self, offset: i64) -> usize {
+    /// The fetches without an answer that may have acquired this offset. A start offset from before its delivery at `seen_at`
+    /// has passed another record, which a power cut took.
+    fn unseen_attempts(&self, offset: i64, seen_at: Mono) -> usize {
         let from = self.scene.sight.committed(offset).unwrap_or(Mono::MAX);
         let last_change = self.scene.changes.iter().map(|it| it.ended).max();
-        let mut described = self.queue.described.iter();
+        let mut described = self.queue.described.iter().filter(|it| it.2 >= seen_at);
         let passed = described.find(|it| it.0 > offset && Some(it.1) > last_change);
         let until = passed.map_or(Mono::MAX, |it| it.2);
         let lost = self.queue.lost.iter();
