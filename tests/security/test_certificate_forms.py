@@ -1,4 +1,4 @@
-"""Certificates that `openssl` does not write. The last release accepts the rare ones too: name it in CHRONIK_SERVER."""
+"""Certificates that `openssl` does not write. Commit 920597c accepts the rare ones too: name it in CHRONIK_SERVER."""
 
 import json
 import ssl

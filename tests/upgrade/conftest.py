@@ -1,4 +1,4 @@
-"""Three nodes, as the tests of the cluster have them, and the server of the last release."""
+"""Three nodes, as the tests of the cluster have them, and the server of the old release."""
 
 import filecmp
 from pathlib import Path
@@ -14,7 +14,7 @@ __all__ = ["add_node", "cluster"]
 
 @pytest.fixture
 def old() -> Path:
-    """The server of the last release."""
+    """The server of the old release, which knows only level 0."""
     path = released_server_path()
     if not path.is_file():
         pytest.skip(f"NOT TESTED: {path} is missing; tests/run --long upgrade builds it")

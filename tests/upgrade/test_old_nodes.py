@@ -1,4 +1,4 @@
-"""What becomes of the last release beside a raised level, and of what it has stored."""
+"""What becomes of the old release beside a raised level, and of what it has stored."""
 
 import signal
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The schema registry beside nodes of the last release."""
+"""The schema registry beside nodes of the old release."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Three nodes of the last release go to this version, back, and to this version again. Then the level is raised."""
+"""Three nodes of the old release go to this version, back, and to this version again. Then the level is raised."""
 
 import statistics
 from contextlib import ExitStack, closing

@@ -1,4 +1,4 @@
-"""`cluster wait-turn` and `deploy/rolling-restart` with the last release, which has no turns."""
+"""`cluster wait-turn` and `deploy/rolling-restart` with the old release, which has no turns."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Tiered storage waits for level 1, so the last release never meets a log that the bucket has a part of."""
+"""Tiered storage waits for level 1, so the old release never meets a log that the bucket has a part of."""
 
 import json
 from pathlib import Path
