@@ -56,6 +56,21 @@ def test_a_page_does_what_it_shows(terminal: Terminal, page: str) -> None:
     terminal.follow(DOCS / page)
 
 
+def test_a_first_mistake_is_told_what_to_do(terminal: Terminal) -> None:
+    def says(command: str, advice: str) -> None:
+        outcome = terminal.run(command)
+        assert outcome.status != 0 and advice in outcome.printed, outcome.printed
+
+    # The wheel has no program of the name chronik-server.
+    says("chronik topic list", "Start a single server with: chronik standalone")
+    says("chronik", "echo hi | chronik produce hello")
+    start_broker(terminal)
+    says("chronik produce jobs -K = a=1 b c=3", "'b' has no key separator '='; only earlier records were written")
+    terminal.check(Step("the earlier records", "chronik consume jobs -b -e -f value", shown="1"))
+    terminal.check(Step("a share group", "chronik consume jobs --group workers --share -b -n 1"))
+    says("chronik consume jobs --group workers -n 1", "add --share")
+
+
 def test_the_searches_find_what_the_page_shows(terminal: Terminal) -> None:
     start_broker(terminal, "--search-port 6080")
     terminal.follow(DOCS / "use/search.md")
@@ -64,6 +79,7 @@ def test_the_searches_find_what_the_page_shows(terminal: Terminal) -> None:
 def test_the_registry_answers_what_the_page_shows(terminal: Terminal) -> None:
     start_broker(terminal, "--registry-port 8081")
     terminal.follow(DOCS / "use/schemas.md")
+    terminal.follow(DOCS / "use/schema-formats.md")
 
 
 def test_the_rest_port_answers_what_the_page_shows(terminal: Terminal) -> None:

@@ -108,7 +108,7 @@ impl RecordSource {
             match encoder {
             Some(encoder) => encoder.encode(&text).map_err(|why| {
                 let place = place();
-                ClientError::Usage(format!("{part}{place} does not fit the schema: {why}; what stands before it was written"))
+                ClientError::Usage(format!("{part}{place} does not fit the schema: {why}; only earlier records were written"))
             }),
             None => Ok(text),
         }
@@ -133,7 +133,7 @@ impl RecordSource {
         let Some(at) = found else {
             let (place, separator) = (place(), String::from_utf8_lossy(separator));
             return Err(ClientError::Usage(format!(
-                "{place} has no key separator '{separator}'; what stands before it was written"
+                "{place} has no key separator '{separator}'; only earlier records were written"
             )));
         };
         let key = Some(line.slice(..at));

@@ -284,7 +284,7 @@ fn advice(code: ErrorCode) -> &'static str {
 }
 
 const NOBODY: &str = "Is the server running? A node of a cluster refuses clients until it has found the others, \
-    and its log names them. Start a single server with: chronik-server standalone";
+    and its log names them. Start a single server with: chronik standalone";
 
 const TRANSIENT: &[ErrorCode] = &[
     ErrorCode::UnknownTopicOrPartition,
@@ -346,6 +346,10 @@ const ADVICE: &[(ErrorCode, &str)] = &[
     (
         ErrorCode::GroupIdNotFound,
         ". See the groups that are there with: group list",
+    ),
+    (
+        ErrorCode::InconsistentGroupProtocol,
+        ". See its type with: group list. To read as a share group, add --share",
     ),
     (
         ErrorCode::NonEmptyGroup,

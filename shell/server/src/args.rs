@@ -223,12 +223,12 @@ pub(crate) const VERSION_LINE: &str = concat!(
 
 const EXAMPLES: &str = "\
 Examples:
-  chronik-server standalone
-  chronik-server --kafka-port 9192 --data-dir /var/lib/chronik standalone
-  chronik-server start --config server.properties
-  chronik-server dev --nodes 3
-  echo hi | chronik-server produce hello
-  chronik-server consume hello --from-beginning";
+  chronik standalone
+  chronik --kafka-port 9192 --data-dir /var/lib/chronik standalone
+  chronik start --config server.properties
+  chronik dev --nodes 3
+  echo hi | chronik produce hello
+  chronik consume hello --from-beginning";
 
 #[cfg(test)]
 mod tests {
