@@ -1,10 +1,15 @@
 //! `cluster recover`: a stopped survivor becomes the only voter of its cluster.
 
-use std::io::Write;
+use std::fs::Metadata;
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::process::ExitCode;
 
 use chronik_node::Losses;
 use chronik_settings::{ServerConfig, ServerFlags};
+use chronik_storage::meta_properties::META_PROPERTIES_PATH;
+use rustix::process::geteuid;
 
 use super::Failure;
 use super::directory::DataDirectory;
@@ -31,15 +36,7 @@ fn recover(mut config: ServerConfig, is_accepted: bool) -> Result<(), Failure> {
             format!("{path} can not be recovered: {reason}"),
         )
     };
-    if !config
-        .data_dir
-        .join(chronik_storage::meta_properties::META_PROPERTIES_PATH)
-        .is_file()
-    {
-        return Err(refused(
-            "it is no data directory. Name the survivor's with --config or --data-dir",
-        ));
-    }
+    check_directory(&config.data_dir).map_err(|reason| refused(&reason))?;
     let mut directory = DataDirectory::open(&mut config)?;
     let node_id = directory.meta.node_id;
     say(&format!(
@@ -91,6 +88,29 @@ fn recover(mut config: ServerConfig, is_accepted: bool) -> Result<(), Failure> {
     say(&format!(
         "Generation {generation} has begun. Start node {node_id} as before. Then start the others with empty data directories and node {node_id} on their lists, or remove them: chronik-server cluster remove {nodes} --accept-fewer-replicas"
     ));
+    Ok(())
+}
+
+/// It must have data, and its server must be able to open the files that this process writes.
+fn check_directory(path: &Path) -> Result<(), String> {
+    let meta = path.join(META_PROPERTIES_PATH).metadata();
+    if let Some(error) = meta
+        .as_ref()
+        .err()
+        .filter(|it| it.kind() == ErrorKind::PermissionDenied)
+    {
+        return Err(format!("{error}. Run the command as the server's user"));
+    }
+    let owner = meta
+        .ok()
+        .filter(Metadata::is_file)
+        .ok_or("it is no data directory. Name the survivor's with --config or --data-dir")?
+        .uid();
+    if geteuid().is_root() && owner != 0 {
+        return Err(format!(
+            "it belongs to user {owner}, who could not open the files that root writes. Run the command as that user: sudo -u '#{owner}' ..."
+        ));
+    }
     Ok(())
 }
 
