@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import subprocess
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -35,7 +36,7 @@ from searching import search
 from statuses import command
 from validating import INVALID_RECORD, NOTE, VALUES, note, verdict
 
-from clients.harness import Broker, ChronikBroker, free_port
+from clients.harness import Broker, ChronikBroker, free_port, server_binary
 from clients.metrics import scrape
 from clients.reading import create_topic, delete_topic
 
@@ -218,6 +219,30 @@ def test_a_mirror_copies_a_tiered_source_and_finds_it_equal(started, new_broker,
     assert_equal(logs_of([target], "orders"), logs)
     checked = command(target.bootstrap, "mirror", "check", "--from", source.bootstrap).stdout
     assert "lack what the source has in a bucket" in checked, checked
+
+
+def test_the_way_back_to_a_tiered_source_says_what_to_do_and_where(started, new_broker, tmp_path):
+    source, target = started(tmp_path), new_broker(properties={"chronik.journal.bytes": str(32 << 20)})
+    target.start()
+    create_topic(source.bootstrap, "orders", 1, TIERED)
+    produce(source.bootstrap, "orders", orders(0, 100))
+    run(target, "mirror", "create", "old", "--from", source.bootstrap)
+    run(target, "mirror", "status", "old", "--wait", "1m")
+    run(target, "mirror", "promote", "old", "--all")
+
+    def is_refused(status: str) -> bool:
+        return "is tiered" in status
+
+    line = [server_binary(), "mirror", "reverse", "old", "--brokers", target.bootstrap]
+    with subprocess.Popen(line, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as reverse:
+        try:
+            said = watch("the refusal", lambda: command(target.bootstrap, "mirror", "status").stdout, is_refused)
+            assert "in the cluster that is to follow: run `remote return orders` there" in said
+            remote("return", "orders", brokers=source.bootstrap)
+            assert reverse.wait(PATIENCE_S) == 0
+        finally:
+            reverse.kill()
+    assert told(source, "mirror", "verify", "old")["records"] == 100
 
 
 def test_a_tiered_topic_is_validated_and_its_old_records_are_decoded(new_broker, tmp_path):

@@ -290,12 +290,12 @@ impl Changes<'_> {
         }
         if self.context.image.is_tiered(topic) {
             return invalid(format!(
-                "topic {name} is tiered: delete it, and the mirror copies it anew"
+                "topic {name} is tiered in the cluster that is to follow: run `remote return {name}` there"
             ));
         }
         if self.draft.image().attachment(topic_id).is_some() {
             return invalid(format!(
-                "topic {name} is attached to a bucket: delete it, and the mirror copies it anew"
+                "topic {name} is attached to a bucket in the cluster that is to follow: delete it there, and the mirror copies it anew"
             ));
         }
         // Its logs pass over the transactions of restored epochs. Only a copy of this topic has none there.
@@ -303,7 +303,7 @@ impl Changes<'_> {
         let is_twin = source_id == topic_id || Some(source_id) == known;
         if topic.is_restoring() || (topic.restore.is_some() && !is_twin) {
             return invalid(format!(
-                "topic {name} comes from a backup: delete it, and the mirror copies it anew"
+                "topic {name} comes from a backup in the cluster that is to follow: delete it there, and the mirror copies it anew"
             ));
         }
         let partitions = topic.identities();
