@@ -305,6 +305,17 @@ def test_a_cluster_that_is_lost_during_a_switch_off_comes_back_tiered(cluster: C
     flow.check(given_up)
 
 
+def test_a_recovery_says_that_a_topic_which_has_just_returned_is_empty(started, tmp_path):
+    old = started(tmp_path)
+    filled(old, MB)
+    finish_return(old.bootstrap, tmp_path)
+    old.kill9()
+    # The first catalog after the return has emptied heads. Newer ones have lower names, and no heads.
+    for newer in sorted(it for it in tmp_path.glob("catalog/*") if KEY.encode() not in it.read_bytes())[:-1]:
+        newer.unlink()
+    assert remote("recover", tmp_path, brokers=started(tmp_path).bootstrap)["empty_topics"] == ["orders"]
+
+
 def test_switching_off_under_a_new_leader_keeps_what_the_others_have(cluster: Cluster, tmp_path):
     cluster.start(with_bucket(tmp_path))
     cluster.create(NewTopic("orders", 1, replica_assignment=[[1, 2]], config=TIERED))

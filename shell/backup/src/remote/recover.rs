@@ -202,7 +202,8 @@ fn await_fence(bucket: &Bucket, cluster: &mut Cluster, recovered: u64) -> Result
 fn describe(catalog: &Catalog, plan: &Plan, more: Vec<String>, is_dry_run: bool) -> Report {
     let bytes: u64 = tiered(plan).map(|it| it.head.all.bytes).sum();
     let new = plan.topics.iter().filter(|(_, exists)| !exists);
-    let empty = new.filter(|(topic, _)| Tiered::all_of(topic).next().is_none());
+    // A topic that has just returned still has its emptied heads.
+    let empty = new.filter(|(topic, _)| Tiered::all_of(topic).all(|it| it.head.all.bytes == 0));
     let empty: Vec<_> = empty.map(|(topic, _)| topic.name.as_str()).collect();
     let passed_over = plan.passed_over.iter().map(|it| (it.0.as_str(), it.1));
     let attached = plan.attached.iter().map(|it| it.0.name.as_str());
