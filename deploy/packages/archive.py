@@ -1,4 +1,4 @@
-"""The archive: one directory with the program, its completions and the licences."""
+"""The archive: one directory with the program, its completions, the files for operators and the licences."""
 
 import gzip
 import io
@@ -17,6 +17,8 @@ def write(program: Program, third_party: Path, out: Path) -> Path:
     texts = {file.name: file.read_bytes() for file in (REPOSITORY / "LICENSE", third_party)}
     for shell, name in COMPLETIONS.items():
         texts[f"completions/{name}"] = run(program.path, "completions", shell).encode()
+    for file in sorted((REPOSITORY / "deploy/monitoring").iterdir()):
+        texts[f"monitoring/{file.name}"] = file.read_bytes()
     path = out / f"{top}.tar.gz"
     with gzip.GzipFile(path, "wb", 6, mtime=program.time_s) as packed, tarfile.open(fileobj=packed, mode="w") as tar:
 
@@ -29,6 +31,7 @@ def write(program: Program, third_party: Path, out: Path) -> Path:
 
         add("chronik", 0o755, program.path.read_bytes())
         add("chronik-server", 0o777, link="chronik")
+        add("rolling-restart", 0o755, (REPOSITORY / "deploy/rolling-restart").read_bytes())
         for name, content in texts.items():
             add(name, 0o644, content)
     return path

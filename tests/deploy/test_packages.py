@@ -53,6 +53,12 @@ def test_names_come_from_hosts_and_dns_whatever_modules_the_machine_names(bare: 
 
 
 @pytest.mark.root
+def test_the_archive_has_what_the_production_checklist_needs(bare: Terminal):
+    do(bare, f"diff -r root/monitoring {REPOSITORY}/deploy/monitoring")
+    do(bare, "root/rolling-restart 2>&1 | grep -c ^Usage; true", shown="1")
+
+
+@pytest.mark.root
 def test_the_archive_has_completions_and_licences(bare: Terminal):
     do(bare, ". root/completions/chronik.bash; complete -p chronik")
     do(bare, "grep -c '^#compdef chronik$' root/completions/_chronik", shown="1")
