@@ -54,6 +54,7 @@ def test_records_and_settings_outlive_an_upgrade_and_records_a_purge(new_root, k
     assert "ca-certificates" in needs and ("libc6" in needs) != is_static
     install = "dpkg --force-unsafe-io --no-triggers --install /tmp/chronik_*.deb"
     assert "systemctl enable --now chronik" in root.run(install)
+    root.run("cd /usr/share/doc/chronik/operate && grep -qF '](../CHANGELOG.md' upgrade.md && test -s ../CHANGELOG.md")
     assert "chronik" not in root.run(f"systemd-analyze verify {UNIT} 2>&1")
     root.run("systemctl --root=/ enable chronik")
 

@@ -84,7 +84,7 @@ fn drop_replicas(
     let only = held().filter(|(_, state)| is_only(state));
     if let Some(names) = named(image, only.map(|(partition, _)| partition)) {
         return Err(refused(format!(
-            "node {id} has the only complete copy of {names}, whose records would be lost: run `chronik-server cluster remove {id}` while the node runs, or delete those topics"
+            "node {id} has the only complete copy of {names}, whose records would be lost: run `chronik cluster remove {id}` while the node runs, or delete those topics"
         )));
     }
     let kept = held().filter(|(_, state)| {
@@ -92,7 +92,7 @@ fn drop_replicas(
     });
     if let Some(names) = named(image, kept.map(|(partition, _)| partition)) {
         return Err(refused(format!(
-            "node {id} still has replicas of {names}: `chronik-server cluster remove {id}` moves them away first"
+            "node {id} still has replicas of {names}: `chronik cluster remove {id}` moves them away first"
         )));
     }
     let record = |(partition, state): (TopicPartition, &PartitionImage)| {

@@ -86,7 +86,7 @@ fn recover(mut config: ServerConfig, is_accepted: bool) -> Result<(), Failure> {
         .carry_out(&mut disk)
         .map_err(|error| super::obstacles::of_disk(&error))?;
     say(&format!(
-        "Generation {generation} has begun. Start node {node_id} as before. Then start the others with empty data directories and node {node_id} on their lists, or remove them: chronik-server cluster remove {nodes} --accept-fewer-replicas"
+        "Generation {generation} has begun. Start node {node_id} as before. Then start the others with empty data directories and node {node_id} on their lists, or remove them: chronik cluster remove {nodes} --accept-fewer-replicas"
     ));
     Ok(())
 }
