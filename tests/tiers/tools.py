@@ -135,13 +135,13 @@ def everything_to_install(shell: Shell) -> None:
 
 
 def released_server_path() -> Path:
-    """Where the server of the last release is kept, unless CHRONIK_OLD_SERVER names a built one."""
-    return Path(os.environ.get("CHRONIK_OLD_SERVER") or TARGET / "released" / _last_release() / "chronik-server")
+    """Where the server of the old release is kept, unless CHRONIK_OLD_SERVER names a built one."""
+    return Path(os.environ.get("CHRONIK_OLD_SERVER") or TARGET / "released" / _old_release() / "chronik-server")
 
 
 def released_server(shell: Shell) -> None:
-    """The server of the last release, built once from the history. Only the program is kept."""
-    path, commit = released_server_path(), _last_release()
+    """The server of the old release, built once from the history. Only the program is kept."""
+    path, commit = released_server_path(), _old_release()
     if path.is_file():
         return
     if os.environ.get("CHRONIK_OLD_SERVER"):
@@ -162,5 +162,7 @@ def released_server(shell: Shell) -> None:
         (source / "target/debug/chronik-server").rename(path)
 
 
-def _last_release() -> str:
-    return (REPOSITORY / "tests/released.txt").read_text().splitlines()[-1].split()[0]
+def _old_release() -> str:
+    """The last release of level 0, from which tests/upgrade raises the level."""
+    lines = (REPOSITORY / "tests/released.txt").read_text().splitlines()
+    return [line.split()[0] for line in lines if line.endswith(" 0")][-1]

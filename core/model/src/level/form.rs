@@ -155,6 +155,7 @@ mod tests {
         "journal",
         "snapshot",
     ];
+    const FIELDS: [&str; 2] = ["readings", "subscription"];
     const TOPICS: [&str; 3] = [
         "__consumer_offsets",
         "__share_group_state",
@@ -196,6 +197,7 @@ mod tests {
     /// Far more forms than there are, without keys.
     fn candidates() -> Vec<Form<'static>> {
         let mut forms = Vec::from(TOPICS.map(Form::InternalTopic));
+        forms.extend(FIELDS.map(Form::Field));
         for number in 0..=u8::MAX {
             let kinds = [
                 Form::Cause,
@@ -217,25 +219,37 @@ mod tests {
         forms
     }
 
-    #[test]
-    fn level_0_is_what_was_released() {
-        let is_released = |form: &Form<'_>| form.since() == Some(Level::ZERO);
+    /// The forms up to `level`, as the frozen files have them.
+    fn rows(level: Level, effect: fn(&ConfigKey) -> Effect) -> BTreeSet<String> {
+        let is_released = |form: &Form<'_>| form.since().is_some_and(|since| since <= level);
         let forms = candidates().into_iter().filter(is_released);
         let keys = broker_keys().chain(topic_keys()).chain(group_keys());
         let keys = keys.filter(|key| is_released(&Form::Key(key.name)));
-        let found: BTreeSet<String> = forms
+        forms
             .map(|form| format!("{form:?}"))
-            .chain(
-                keys.map(|key| format!("{:?} {:?}", Form::Key(key.name), effect_at_level_0(key))),
-            )
-            .collect();
-        let frozen = include_str!("../../testdata/level-0.txt").lines().skip(1);
-        let frozen: BTreeSet<String> = frozen.map(str::to_owned).collect();
+            .chain(keys.map(|key| format!("{:?} {:?}", Form::Key(key.name), effect(key))))
+            .collect()
+    }
+
+    fn assert_frozen(found: &BTreeSet<String>, file: &str) {
+        let frozen: BTreeSet<String> = file.lines().skip(1).map(str::to_owned).collect();
         let changed: Vec<_> = found.symmetric_difference(&frozen).collect();
         assert!(
             changed.is_empty(),
-            "these need a row of the newest level: {changed:?}"
+            "these need a row of a level that is not released: {changed:?}"
         );
+    }
+
+    #[test]
+    fn level_0_is_what_was_released() {
+        let found = rows(Level::ZERO, effect_at_level_0);
+        assert_frozen(&found, include_str!("../../testdata/level-0.txt"));
+    }
+
+    #[test]
+    fn level_1_is_what_was_released() {
+        let added = &rows(Level::ONE, |key| key.effect) - &rows(Level::ZERO, effect_at_level_0);
+        assert_frozen(&added, include_str!("../../testdata/level-1.txt"));
     }
 
     #[test]
