@@ -75,6 +75,9 @@ pub enum CloseReason {
     /// Its client shall ask another node who leads. Every earlier request is answered.
     #[error("this node has lost touch, and another one knows who leads")]
     Resigned,
+    /// Its client shall ask again who leads.
+    #[error("its member of a share group was sent to another node, and has not come back")]
+    MemberAway,
     /// Every request of the connection is answered.
     #[error("this node stops")]
     Stop,

@@ -6,10 +6,15 @@
 //! Java's client asks any of its connections for Metadata, by chance and up to a second apart. It would keep the guess of this
 //! node, in a leader epoch that the heir refuses. So it loses its connection here (rule L5). Other clients keep theirs: kcat ends
 //! when its last one closes.
+//!
+//! A share group's member with librdkafka can lose a partition between the two leaders that it hears of. It then fetches at one
+//! node, has the partition in its session at the other, and gets no error from either. A closed connection makes it ask for
+//! Metadata again. So a member that stays away from a refused partition loses its connection here (rule L7).
 
 use chronik_messages::ConnectionId;
 use chronik_model::{Mono, Now, TopicPartition, mutant};
 
+use super::connection::Connection;
 use super::{CloseReason, Frontend, FrontendOutput};
 
 /// How the body of ApiVersions begins that Java's client sends: the name of its software, as a compact string.
@@ -18,6 +23,8 @@ const JAVA_CLIENT: &[u8] = b"\x12apache-kafka-java";
 const TURNED_AWAY_MS: i64 = 200;
 /// How long a refusal counts. A client asks more than once before it is at the heir, and must not be called back.
 const REMEMBERED_MS: i64 = 5_000;
+/// The timer of rule L7 has this number of a request, which no connection reaches.
+pub(super) const MEMBER_TIMER: u64 = u64::MAX;
 
 /// What one connection was refused of late.
 #[derive(Debug, Default)]
@@ -28,6 +35,8 @@ pub(super) struct Refusals {
     at: Mono,
     /// Metadata has named the heirs to it.
     is_told: bool,
+    /// When the timer of rule L7 runs out.
+    timer: Option<Mono>,
 }
 
 impl Refusals {
@@ -87,12 +96,50 @@ impl Frontend {
         }
         let connection = self.connection(id).expect("a request has a connection");
         let may_close = connection.is_java && connection.is_idle();
+        let may_get_lost = !connection.is_java && connection.lent.is_some();
         let Some(refusals) = connection.refusals.as_mut().filter(|it| it.count(now)) else {
             return false;
         };
         let was_told = std::mem::replace(&mut refusals.is_told, true);
         let closes = may_close && was_told && refusals.at.plus_ms(TURNED_AWAY_MS) <= now.mono;
         out.extend(closes.then_some(FrontendOutput::Close(id, CloseReason::Resigned)));
+        if may_get_lost && refusals.timer.is_none() {
+            let at = *refusals.timer.insert(refusals.at.plus_ms(REMEMBERED_MS));
+            self.arm(at, self.ticket(id, MEMBER_TIMER));
+        }
         closes
+    }
+
+    /// A member fetches these partitions here. It has not lost those that this node serves again.
+    pub(super) fn note_member(&mut self, id: ConnectionId, fetched: &[TopicPartition]) {
+        let connection = Connection::find(&mut self.connections, id);
+        let refusals = connection.and_then(|it| it.refusals.as_mut());
+        if let Some(refusals) = refusals.filter(|it| it.timer.is_some()) {
+            let heirs = &self.view.heirs;
+            let is_served = |it: &_| !heirs.contains_key(it) && fetched.binary_search(it).is_ok();
+            refusals.partitions.retain(|it| !is_served(it));
+        }
+    }
+
+    /// A [`MEMBER_TIMER`] has run out. It may have outlived its connection, or the refusals that it was for.
+    pub(super) fn review_member(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let Some(refusals) = self.connection(id).and_then(|it| it.refusals.as_mut()) else {
+            return;
+        };
+        if refusals.timer.take_if(|at| *at <= now.mono).is_none() || refusals.partitions.is_empty()
+        {
+            return;
+        }
+        if refusals.count(now) {
+            let at = *refusals.timer.insert(refusals.at.plus_ms(REMEMBERED_MS));
+            self.arm(at, self.ticket(id, MEMBER_TIMER));
+        } else {
+            out.push(FrontendOutput::Close(id, CloseReason::MemberAway));
+        }
     }
 }

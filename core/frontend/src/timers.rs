@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use chronik_messages::{ConnectionId, Ticket};
 use chronik_model::{Mono, Now};
 
+use super::refusals::MEMBER_TIMER;
 use super::{Frontend, FrontendOutput, Slot};
 
 /// Deadlines in order. Those of requests that were answered are taken out: a client may ask for one weeks ahead.
@@ -42,7 +43,9 @@ impl Frontend {
         self.expire_logins(now, out);
         self.end_pauses(now, out);
         while let Some(ticket) = self.timers.pop_due(now.mono) {
-            if matches!(self.slot(ticket), Some(Slot::Fetch(_))) {
+            if ticket.request == MEMBER_TIMER {
+                self.review_member(now, ticket.connection, out);
+            } else if matches!(self.slot(ticket), Some(Slot::Fetch(_))) {
                 self.fetch_expired(now, ticket, out);
             } else if matches!(self.slot(ticket), Some(Slot::Share)) {
                 self.share_expired(now, ticket, out);

@@ -275,6 +275,7 @@ impl Frontend {
         if !pending.asked.fetches {
             return Vec::new();
         }
+        self.note_member(id, &session.partitions);
         let answer = &mut pending.answer;
         for added in session.added.iter().filter(|_| !pending.asked.is_forwarded) {
             answer.entry(*added);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronik_messages::{
     FrontendId, FrontendInput, OFFSETS_TOPIC, ProduceRun, ShardReply, ShardRequest,
 };
-use chronik_model::{PartitionIndex, TopicPartition};
+use chronik_model::{PartitionIndex, TopicId, TopicPartition};
 use chronik_protocol::messages::{
     ApiVersionsRequest, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest,
     MetadataResponse,
@@ -16,7 +16,7 @@ use super::*;
 use crate::{CloseReason, Frontend, FrontendConfig, FrontendOutput};
 
 /// This broker has resigned for both partitions of a new topic.
-fn resigned(cluster: &mut Cluster, topic: &str) {
+pub(super) fn resigned(cluster: &mut Cluster, topic: &str) -> TopicId {
     let topic_id = cluster.create_on(topic, &[&[1, 2], &[1, 2]], &[]);
     let heirs = (0..2).map(|index| {
         let partition = PartitionIndex(index);
@@ -27,6 +27,7 @@ fn resigned(cluster: &mut Cluster, topic: &str) {
         (partition, NodeId(2))
     });
     Arc::make_mut(&mut cluster.view).heirs = Arc::new(heirs.collect());
+    topic_id
 }
 
 fn leaders(frontend: &mut Frontend, at_ms: i64) -> Vec<i32> {

@@ -9,7 +9,7 @@ use chronik_messages::{
     ShardReply, ShardRequest, ShareMember, ShareReply, ShareRequest, Ticket, TunnelId,
 };
 use chronik_model::{ErrorCode, Offset, TopicId, TopicPartition};
-use chronik_protocol::messages::{decode_request, encode_response};
+use chronik_protocol::messages::{MetadataRequest, decode_request, encode_response};
 use chronik_protocol::share::acknowledge::{ACCEPT, RENEW};
 use chronik_protocol::share::{
     AcknowledgementBatch, AcquiredRecords, FORWARDED_TAG, FetchedPartition, FetchedTopic,
@@ -23,7 +23,7 @@ use chronik_share::session::Sessions;
 
 use super::replicated::{CONNECTION, frame, step};
 use super::{CLIENTS, CORRELATION_ID, Cluster, INVALID_REQUEST, NONE, UNKNOWN_TOPIC, read_reply};
-use crate::{Frontend, FrontendConfig, FrontendOutput, TunnelOrder};
+use crate::{CloseReason, Frontend, FrontendConfig, FrontendOutput, TunnelOrder};
 
 const RECORD_BYTES: usize = 100;
 
@@ -39,6 +39,7 @@ struct Bench {
     acknowledges: Vec<(Ticket, TopicPartition)>,
     tunnels: Vec<(TunnelId, ShareFetchRequest)>,
     replies: Vec<Bytes>,
+    closed: Option<CloseReason>,
 }
 
 impl Bench {
@@ -48,6 +49,10 @@ impl Bench {
 
     fn of(mut cluster: Cluster) -> Self {
         let topic_id = cluster.create("t", &[1, 1, 2], &[]);
+        Self::with(&cluster, topic_id)
+    }
+
+    fn with(cluster: &Cluster, topic_id: TopicId) -> Self {
         let config = FrontendConfig {
             id: FrontendId(0),
             shard_count: 2,
@@ -66,6 +71,7 @@ impl Bench {
             acknowledges: Vec::new(),
             tunnels: Vec::new(),
             replies: Vec::new(),
+            closed: None,
         };
         let client = Client::anonymous(CLIENTS, "127.0.0.1");
         bench.step(FrontendInput::Connected(CONNECTION, client));
@@ -127,6 +133,8 @@ impl Bench {
             } else if let FrontendOutput::Tunnel(id, TunnelOrder::Send(frame)) = output {
                 let (_, body) = RequestHeader::decode(&frame.slice(4..)).unwrap();
                 self.tunnels.push((id, decode_request(&body, 2).unwrap()));
+            } else if let FrontendOutput::Close(_, reason) = output {
+                self.closed = Some(reason);
             }
         }
     }
@@ -460,4 +468,33 @@ fn a_forwarding_listener_divides_the_limit_and_passes_on_all_that_is_lent() {
     let unknown = ErrorCode::RequestTimedOut.code();
     assert_eq!(bench.rows(), [(2, NONE, unknown, 0)]);
     assert!(bench.asked.is_empty());
+}
+
+#[test]
+fn a_member_that_was_told_an_heir_loses_its_connection_unless_it_comes_back() {
+    let check = |later: &[(i64, ErrorCode)], closes_at_ms: Option<i64>| {
+        let mut cluster = Cluster::new(&[]);
+        let topic_id = super::heirs::resigned(&mut cluster, "t");
+        let mut bench = Bench::with(&cluster, topic_id);
+        bench.fetch(0, &[0], &[]);
+        bench.lend(0, ErrorCode::NotLeaderOrFollower);
+        bench.step(frame(ApiKey::Metadata, 12, &MetadataRequest::default()));
+        for (epoch, (at_ms, error)) in (1..).zip(later) {
+            if error.is_none() {
+                Arc::make_mut(&mut bench.frontend.view).heirs = Arc::default();
+            }
+            bench.tick(*at_ms);
+            bench.fetch(epoch, &[], &[]);
+            bench.lend(error.is_none().into(), *error);
+        }
+        let mut times = (bench.now_ms..20_000).step_by(100);
+        let closed_at_ms = times.find(|at_ms| {
+            bench.tick(*at_ms);
+            bench.closed == Some(CloseReason::MemberAway)
+        });
+        assert_eq!(closed_at_ms, closes_at_ms);
+    };
+    check(&[], Some(5_000));
+    check(&[(4_000, ErrorCode::NotLeaderOrFollower)], Some(9_000));
+    check(&[(4_000, ErrorCode::None)], None);
 }
