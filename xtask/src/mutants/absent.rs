@@ -30,19 +30,17 @@ fn no_name_in(bytes: &[u8], names: &[&str], path: &Path) -> Result<&'static str,
     }
 }
 
-/// One pass, as programs are large and names are many.
+/// One pass, as programs are large and names are many. A name has at least two letters.
 fn name_in<'a>(bytes: &[u8], names: &[&'a str]) -> Option<&'a str> {
-    let mut begins = [false; 256];
-    for first in names.iter().filter_map(|name| name.as_bytes().first()) {
-        begins[usize::from(*first)] = true;
+    let pair = |it: &[u8]| usize::from(it[0]) * 256 + usize::from(it[1]);
+    let mut by_pair = vec![Vec::new(); 256 * 256];
+    for name in names {
+        by_pair[pair(name.as_bytes())].push(*name);
     }
-    (0..bytes.len()).find_map(|at| {
+    (0..bytes.len().saturating_sub(1)).find_map(|at| {
         let rest = &bytes[at..];
-        let may = begins[usize::from(rest[0])];
-        let mut found = names.iter().filter(|_| may);
-        found
-            .find(|name| rest.starts_with(name.as_bytes()))
-            .copied()
+        let mut alike = by_pair[pair(rest)].iter().copied();
+        alike.find(|name| rest.starts_with(name.as_bytes()))
     })
 }
 
