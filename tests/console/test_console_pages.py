@@ -248,7 +248,9 @@ def test_the_keyboard_is_enough(server: ChronikBroker, visit, topic: str):
     expect(focused).to_have_text("Create topic")
 
 
+@pytest.mark.alone
 def test_a_record_of_50_mb_shows_its_beginning(server: ChronikBroker, visit, topic: str):
+    """The older records are on the page only if the large one is read within its 3 s."""
     create_topic(server.bootstrap, topic, config={"max.message.bytes": "60000000"})
     records = [
         {"value": b"\xff\x00"},
