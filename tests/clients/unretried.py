@@ -52,6 +52,13 @@ UNRETRIED = (
         "An admin call fails if the node that the library has chosen from its last Metadata refuses the connection.",
     ),
     Unretried(
+        "kafka-go",
+        "kafka_go",
+        "group-of-two|group-resume-after-restart",
+        r"was consumed 2 times: .* again before its commit\]$",
+        "A reader joins anew after any failed heartbeat, and reads again what it has not committed.",
+    ),
+    Unretried(
         "Kafka's tools",
         "kafka_command_line",
         "tools-leader-election",

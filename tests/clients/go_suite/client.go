@@ -127,6 +127,8 @@ type Record struct {
 	Key       []byte
 	Value     []byte
 	Headers   []Header
+	// Its member has polled it before, and has had no commit confirmed since.
+	cameBeforeCommit bool
 }
 
 // Refused is an error that the broker answered. Code is Kafka's number, 0 when the client only gave up.

@@ -168,6 +168,9 @@ func once(t *T, records [][]Record, expected []string, what string) {
 	for member, part := range records {
 		for _, record := range part {
 			place := fmt.Sprintf("partition %d offset %d by member %d", record.Partition, record.Offset, member+1)
+			if record.cameBeforeCommit {
+				place += " again before its commit"
+			}
 			places[string(record.Value)] = append(places[string(record.Value)], place)
 		}
 	}

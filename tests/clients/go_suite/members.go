@@ -20,6 +20,8 @@ const (
 type running struct {
 	stop  context.CancelFunc
 	ended chan struct{}
+	// Partition and offset of what was polled since the last confirmed commit. Only the goroutine uses it.
+	uncommitted map[[2]int64]bool
 
 	lock     sync.Mutex
 	records  []Record
@@ -32,7 +34,7 @@ type running struct {
 // join starts a member, which ends with the check at the latest.
 func (t *T) join(options MemberOptions) *running {
 	ctx, cancel := context.WithCancel(t)
-	member := &running{stop: cancel, ended: make(chan struct{})}
+	member := &running{stop: cancel, ended: make(chan struct{}), uncommitted: map[[2]int64]bool{}}
 	go member.run(ctx, t.Client, options)
 	t.Cleanup(func() { _ = member.close() })
 	return member
@@ -61,6 +63,10 @@ func (member *running) step(ctx context.Context, library Member) error {
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
+	for at, record := range polled {
+		place := [2]int64{int64(record.Partition), record.Offset}
+		polled[at].cameBeforeCommit, member.uncommitted[place] = member.uncommitted[place], true
+	}
 	assigned, err := library.Assigned(ctx)
 	member.note(polled, assigned, err)
 	if len(polled) == 0 || ctx.Err() != nil {
@@ -69,6 +75,9 @@ func (member *running) step(ctx context.Context, library Member) error {
 	err = library.Commit(ctx)
 	if isRefused(err, fencedInstanceID) {
 		return err
+	}
+	if err == nil {
+		clear(member.uncommitted)
 	}
 	// In a rebalance a commit may be refused; who owns the partition then reads again.
 	member.note(nil, assigned, err)
