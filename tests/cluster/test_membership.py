@@ -209,14 +209,13 @@ def test_a_survivor_is_recovered_refuses_old_members_and_serves_alone(cluster: C
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
-def test_root_does_not_recover_the_directory_of_another_user(cluster: Cluster):
+def test_root_is_told_to_give_the_recovered_directory_back_to_its_user(cluster: Cluster):
     cluster.start()
     cluster.kill9()
     survivor = cluster.nodes[0]
     subprocess.run(["chown", "-R", "999", survivor.data_dir], check=True)
-    refused = recover(survivor, "--accept-data-loss")
-    assert refused.returncode == 1 and "sudo -u '#999'" in refused.stderr, refused
-    assert {it.stat().st_uid for it in survivor.data_dir.rglob("*")} == {999}
+    done = recover(survivor, "--accept-data-loss")
+    assert done.returncode == 0 and done.stdout.endswith(f"chown -R 999 {survivor.data_dir}\n"), done
 
 
 def test_emptied_nodes_copy_everything_from_a_recovered_survivor(cluster: Cluster):

@@ -1,6 +1,5 @@
 //! `cluster recover`: a stopped survivor becomes the only voter of its cluster.
 
-use std::fs::Metadata;
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -36,7 +35,7 @@ fn recover(mut config: ServerConfig, is_accepted: bool) -> Result<(), Failure> {
             format!("{path} can not be recovered: {reason}"),
         )
     };
-    check_directory(&config.data_dir).map_err(|reason| refused(&reason))?;
+    let owner = owner_of(&config.data_dir).map_err(refused)?;
     let mut directory = DataDirectory::open(&mut config)?;
     let node_id = directory.meta.node_id;
     say(&format!(
@@ -88,30 +87,25 @@ fn recover(mut config: ServerConfig, is_accepted: bool) -> Result<(), Failure> {
     say(&format!(
         "Generation {generation} has begun. Start node {node_id} as before. Then start the others with empty data directories and node {node_id} on their lists, or remove them: chronik cluster remove {nodes} --accept-fewer-replicas"
     ));
-    Ok(())
-}
-
-/// It must have data, and its server must be able to open the files that this process writes.
-fn check_directory(path: &Path) -> Result<(), String> {
-    let meta = path.join(META_PROPERTIES_PATH).metadata();
-    if let Some(error) = meta
-        .as_ref()
-        .err()
-        .filter(|it| it.kind() == ErrorKind::PermissionDenied)
-    {
-        return Err(format!("{error}. Run the command as the server's user"));
-    }
-    let owner = meta
-        .ok()
-        .filter(Metadata::is_file)
-        .ok_or("it is no data directory. Name the survivor's with --config or --data-dir")?
-        .uid();
-    if geteuid().is_root() && owner != 0 {
-        return Err(format!(
-            "it belongs to user {owner}, who could not open the files that root writes. Run the command as that user: sudo -u '#{owner}' ..."
+    if owner != 0 && geteuid().is_root() {
+        say(&format!(
+            "The new files belong to root. Unless the server runs as root, first run: chown -R {owner} {path}"
         ));
     }
     Ok(())
+}
+
+/// The id of the user whose data directory this is.
+fn owner_of(directory: &Path) -> Result<u32, &'static str> {
+    match directory.join(META_PROPERTIES_PATH).metadata() {
+        Ok(file) if file.is_file() => Ok(file.uid()),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            Err("you may not read it. Run the command as the server's user")
+        }
+        Ok(_) | Err(_) => {
+            Err("it is no data directory. Name the survivor's with --config or --data-dir")
+        }
+    }
 }
 
 /// Nobody may be reading; that changes nothing.
