@@ -96,7 +96,7 @@ impl Frontend {
         }
         let connection = self.connection(id).expect("a request has a connection");
         let may_close = connection.is_java && connection.is_idle();
-        let may_get_lost = !connection.is_java && connection.lent.is_some();
+        let may_get_lost = connection.lent.is_some() && !connection.is_java && !connection.forwards;
         let Some(refusals) = connection.refusals.as_mut().filter(|it| it.count(now)) else {
             return false;
         };

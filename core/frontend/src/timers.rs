@@ -1,4 +1,4 @@
-//! Deadlines of parked fetches, and the earliest one of the Produce requests of each connection.
+//! Deadlines of parked fetches, the earliest one of the Produce requests of each connection, and those of rule L7.
 
 use std::collections::BTreeSet;
 
