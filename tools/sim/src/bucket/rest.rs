@@ -10,6 +10,11 @@ use super::Bucket;
 use crate::history::Place;
 
 impl Bucket {
+    /// How many objects it has.
+    pub(crate) fn objects(&self) -> usize {
+        self.store.objects().len()
+    }
+
     /// What keeps the bucket from having each of these logs up to its end, and nothing else.
     pub(crate) fn lacks(&self, ends: &BTreeMap<Place, i64>) -> Option<String> {
         let view = self.checks.view.as_ref()?;

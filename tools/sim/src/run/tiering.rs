@@ -17,8 +17,10 @@ use crate::plan::{Fault, FaultKind, Odds, Plan};
 use crate::random::{Purpose, Seed};
 use crate::world::World;
 
-/// Without faults everything is uploaded, and all garbage is gone, within this time.
+/// Without faults everything is uploaded, and all garbage is gone, within this time and that of the sweeps.
 const SETTLE_NS: u64 = 60_000_000_000;
+/// A sweep takes one object at a time. What it finds above the floor goes with a second sweep.
+const SWEEPS_OF_OBJECT_NS: u64 = 50_000_000;
 const LOOK_EVERY_NS: u64 = 500_000_000;
 /// The clients of a single broker have at most this time for each operation, so that a run with few of them is dense.
 const OPERATION_NS: u64 = 25_000_000;
@@ -231,7 +233,8 @@ fn faults(rng: &mut Rng, calm: Faults) -> Faults {
 
 /// After the faults: waits until the bucket has every record and no orphan.
 pub(super) fn settle(world: &mut World) -> bool {
-    let end = Mono(world.now().0 + SETTLE_NS);
+    let sweeps_ns = world.bucket_objects() as u64 * SWEEPS_OF_OBJECT_NS;
+    let end = Mono(world.now().0 + SETTLE_NS + sweeps_ns);
     while let Some(lack) = world.bucket_lacks() {
         if world.now() >= end {
             world.accuse(Violation::new(Rule::Unsettled, world.now(), lack));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::World;
+use crate::bucket::Bucket;
 
 impl World {
     /// Something in the bucket may be due.
@@ -19,6 +20,11 @@ impl World {
             }
             verdict => stage.judge(verdict.map(drop)),
         }
+    }
+
+    /// How many objects the bucket has.
+    pub(crate) fn bucket_objects(&self) -> usize {
+        self.stage.bucket.as_ref().map_or(0, Bucket::objects)
     }
 
     /// What keeps the bucket from having all records and nothing else, in words.
