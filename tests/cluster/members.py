@@ -65,8 +65,8 @@ def wait_retired(node: Node) -> None:
     node.wait_stopped()
 
 
-def recover(node: Node, *flags: str) -> subprocess.CompletedProcess:
-    command = [server_binary(), "cluster", "recover", "--config", node.root / "node.toml", *flags]
+def recover(node: Node, *flags: str, through: tuple[str, ...] = ()) -> subprocess.CompletedProcess:
+    command = [*through, server_binary(), "cluster", "recover", "--config", node.root / "node.toml", *flags]
     return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
 
 

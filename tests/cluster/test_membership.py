@@ -218,6 +218,18 @@ def test_root_is_told_to_give_the_recovered_directory_back_to_its_user(cluster: 
     assert done.returncode == 0 and done.stdout.endswith(f"chown -R 999 {survivor.data_dir}\n"), done
 
 
+def test_recover_names_the_user_if_it_may_not_read_the_directory(cluster: Cluster):
+    cluster.start()
+    cluster.kill9()
+    survivor = cluster.nodes[0]
+    # Root reads everything as long as it has its capabilities.
+    unprivileged = ("setpriv", "--bounding-set=-all", "--inh-caps=-all") * (os.geteuid() == 0)
+    survivor.data_dir.chmod(0)
+    refused = recover(survivor, "--accept-data-loss", through=unprivileged)
+    survivor.data_dir.chmod(0o700)
+    assert refused.returncode == 1 and "Run the command as the server's user" in refused.stderr, refused
+
+
 def test_emptied_nodes_copy_everything_from_a_recovered_survivor(cluster: Cluster):
     cluster.start()
     cluster.create_topic("t")

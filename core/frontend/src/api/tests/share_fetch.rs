@@ -498,3 +498,20 @@ fn a_member_that_was_told_an_heir_loses_its_connection_unless_it_comes_back() {
     check(&[(4_000, ErrorCode::NotLeaderOrFollower)], Some(9_000));
     check(&[(4_000, ErrorCode::None)], None);
 }
+
+#[test]
+fn a_refused_member_keeps_its_connection_to_a_forwarding_listener() {
+    let mut cluster = Cluster::new(&[
+        ("chronik.forwarding.listeners", "clients"),
+        ("inter.broker.listener.name", "INTERNAL"),
+    ]);
+    let topic_id = super::heirs::resigned(&mut cluster, "t");
+    let mut bench = Bench::with(&cluster, topic_id);
+    let mut request = bench.request(0, &[0], &[]);
+    request.tags.insert(FORWARDED_TAG, Bytes::new());
+    bench.send(&request);
+    bench.lend(0, ErrorCode::NotLeaderOrFollower);
+    bench.step(frame(ApiKey::Metadata, 12, &MetadataRequest::default()));
+    bench.tick(20_000);
+    assert_eq!((bench.replies.len(), bench.closed), (2, None));
+}
