@@ -64,10 +64,10 @@ impl Host {
         }
         let sealed = sealed_segments(&self.disk);
         for rot in &self.rotten {
-            let content = self.disk.content(&rot.path).unwrap_or_default();
-            if content.starts_with(&rot.damaged) && sealed.iter().all(|it| it.0 != rot.path) {
-                let written = self.written(&self.disk, &rot.path);
-                let offsets = unreadable(&written, rot.damaged.len() - 1, i64::MAX);
+            let (written, turned) = undo(&self.rotten, &self.disk, &rot.path);
+            let position = rot.damaged.len() - 1;
+            if turned.contains(&position) && sealed.iter().all(|it| it.0 != rot.path) {
+                let offsets = unreadable(&written, position, i64::MAX);
                 stage.happened(Happening::Damaged(place_of(&rot.path), offsets));
             }
         }
@@ -75,14 +75,23 @@ impl Host {
 
     /// What was written to a file of `disk`: its content without the bits that have turned over.
     pub(super) fn written(&self, disk: &SimDisk, path: &str) -> Vec<u8> {
-        let mut content = disk.content(path).unwrap_or_default().to_vec();
-        for rot in self.rotten.iter().rev().filter(|rot| rot.path == path) {
-            if content.starts_with(&rot.damaged) {
-                content[rot.damaged.len() - 1] = rot.sound;
-            }
-        }
-        content
+        undo(&self.rotten, disk, path).0
     }
+}
+
+/// What was written to a file, and the positions at which it has other bytes now. A later rot may lie in front of an earlier
+/// one, and so is undone first.
+fn undo(rotten: &[Rot], disk: &SimDisk, path: &str) -> (Vec<u8>, Vec<usize>) {
+    let mut content = disk.content(path).unwrap_or_default().to_vec();
+    let mut turned = Vec::new();
+    for rot in rotten.iter().rev().filter(|rot| rot.path == path) {
+        if content.starts_with(&rot.damaged) {
+            let position = rot.damaged.len() - 1;
+            content[position] = rot.sound;
+            turned.push(position);
+        }
+    }
+    (content, turned)
 }
 
 /// The offsets that damage at `position` makes unreadable, in a segment that ends before the offset `end`. Only a batch's
