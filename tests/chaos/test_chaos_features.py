@@ -11,7 +11,7 @@ from logins import FAILED
 from chaos.campaign import wait_for_features
 from chaos.features.mirror import Logs, judge_copy
 from chaos.features.queues import ACCEPT, REJECT, RELEASE, UNDER_WAY_S, Deliveries, Delivery
-from chaos.features.security import Visits
+from chaos.features.security import FORBIDDEN, STRANGER, Caller, Visits
 from chaos.features.tiering import Tiers
 from chaos.features.transactions import Copies, Copy
 from chaos.features.validation import Notes
@@ -36,6 +36,16 @@ REFUSED = Counter([frozenset({0, TOPIC_REFUSED})])
 def test_the_judge_of_security(changes: dict, objections: set[str]):
     visits = Visits(REFUSED, right_logins=Counter([0]), wrong_logins=Counter([FAILED]))
     assert replace(visits, **changes).judge().objections() == objections
+
+
+def test_a_login_that_times_out_is_no_answer_to_the_stranger(monkeypatch: pytest.MonkeyPatch):
+    def time_out(*_: object) -> None:
+        raise TimeoutError
+
+    monkeypatch.setattr("clients.wire.api_versions", lambda *_: {})
+    caller = Caller(SimpleNamespace(connect=time_out), SimpleNamespace(port=0, host="", node_id=1), STRANGER, 1.0)
+    with pytest.raises(ConnectionError, match="has not answered Produce"):
+        caller.ask("Produce", **FORBIDDEN["Produce"])
 
 
 @pytest.mark.parametrize(

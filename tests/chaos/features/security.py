@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable
 from contextlib import closing
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 from acls import AUTHORIZER, EVERY_ACL, PREFIXED, REFUSALS, Acl, grant, password
 from certificates import Authority
@@ -140,6 +141,13 @@ class Caller(Session):
             raise LoginRefused(code)
         return connection
 
+    def ask(self, api: str, **body: Any) -> dict[str, Any]:
+        """Raises `ConnectionError` if no answer has come: the node has closed or was silent, also in the login."""
+        answer = super().ask(api, **body)
+        if not answer or "connection" in answer:
+            raise ConnectionError(f"node {self._node.node_id} has not answered {api}: {answer}")
+        return answer
+
     def count_acls(self, user: str) -> int:
         found = self.ask("DescribeAcls", **EVERY_ACL | {"principalFilter": f"User:{user}"})
         return sum(len(resource["acls"]) for resource in found["resources"])
@@ -190,8 +198,6 @@ class Security(Feature):
             return
 
     def _note(self, node: Node, api: str, answer: dict) -> None:
-        if "connection" in answer:
-            raise ConnectionError(answer["connection"])
         codes = frozenset(error_codes(answer))
         self._visits.answers[codes] += 1
         if not codes & REFUSALS:
