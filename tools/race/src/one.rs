@@ -17,6 +17,8 @@ const WARM_UP: [&str; 4] = [
     "-c 100000 --linger-ms 5 --batch-size 1000000",
     "--mode round-trip -c 128",
 ];
+/// Most passes of the warm-up.
+const WARM_UP_PASSES: usize = 6;
 /// How often Chronik and the reference are measured in a round. Each pair is a turn of its own; Kafka's is the first.
 const PAIRS: usize = 2;
 /// The workload whose latency is compared with a bare sync.
@@ -105,7 +107,7 @@ fn start<'a>(
     })
 }
 
-/// A JVM compiles for seconds; Chronik is warm when its files and connections are.
+/// A JVM compiles for a minute on slow cores; Chronik is warm when its files and connections are.
 fn warm_up(track: &Track<'_>, stage: &mut Stage<'_>, life: &Life) -> Result<(), String> {
     // Memory per connection is seen on a server that has done nothing.
     if life
@@ -117,9 +119,8 @@ fn warm_up(track: &Track<'_>, stage: &mut Stage<'_>, life: &Life) -> Result<(), 
     }
     let (product, topic) = (stage.cluster.product(), stage.cluster.plain_topic(1)?);
     let length = stage.lengths.warm_up / if product == Product::Kafka { 1 } else { 4 };
-    for load in WARM_UP {
-        stage.cluster.bench().run_for(&topic, load, length)?;
-    }
+    let loads = WARM_UP.map(|load| (load, length));
+    track.warm_up(&stage.cluster, &topic, &loads, WARM_UP_PASSES)?;
     if let Some(old) = &life.old {
         stage
             .cluster

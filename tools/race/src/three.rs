@@ -10,7 +10,7 @@ pub(crate) use network::{Network, enter_namespaces};
 pub(crate) use troubles::Victim;
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::cluster::{Cluster, Layout};
 use crate::figures::sum_up_gaps;
@@ -33,8 +33,6 @@ const WARM_UP: [(&str, f64); 4] = [
 ];
 /// Before the light loads of the other lives, once.
 const SHORT_WARM_UP: [(&str, f64); 2] = [("-c 128 --acks all", 3.0), ("-c 4 --acks all", 3.0)];
-/// The warm-up is repeated until the compilers of all nodes together take less than this.
-const QUIET_COMPILER_CORES: f64 = 0.15;
 /// Most passes of the warm-up.
 const WARM_UP_PASSES: usize = 3;
 /// The others compile nothing, and only prepare their journals.
@@ -142,27 +140,16 @@ fn warm_up(track: &Track<'_>, cluster: &mut Cluster<'_>, life: &Life) -> Result<
         NATIVE_WARM_UP_SHARE
     };
     // Every node leads a partition.
-    let (topic, pids) = (cluster.plain_topic(NODES.into())?, cluster.pids());
+    let topic = cluster.plain_topic(NODES.into())?;
     let (loads, passes): (&[_], _) = match life.name.as_str() {
-        ALL_LOADS if track.options.quick => (&WARM_UP, 1),
         ALL_LOADS => (&WARM_UP, WARM_UP_PASSES),
         _ => (&SHORT_WARM_UP, 1),
     };
-    for pass in 1..=passes {
-        let (before, began) = (Counters::of_compilers(&pids), Instant::now());
-        for (load, lengths) in loads {
-            let seconds = (track.options.seconds() * lengths * share).max(0.5);
-            cluster
-                .bench()
-                .run_for(&topic, load, Duration::from_secs_f64(seconds))?;
-        }
-        let seconds = began.elapsed().as_secs_f64();
-        let cores = Counters::of_compilers(&pids).since(&before).0 / seconds;
-        eprintln!("  warm-up {pass}: {seconds:.0} s, compilers took {cores:.2} cores");
-        if cores < QUIET_COMPILER_CORES {
-            break;
-        }
-    }
+    let loads = loads.iter().map(|(load, lengths)| {
+        let seconds = (track.options.seconds() * lengths * share).max(0.5);
+        (*load, Duration::from_secs_f64(seconds))
+    });
+    track.warm_up(cluster, &topic, &Vec::from_iter(loads), passes)?;
     track.warm_up_more(cluster, life)
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, Layout};
 use crate::figures::{Figures, Sample};
@@ -11,6 +11,7 @@ use crate::names::{Metric, Product, System};
 use crate::numbers::short;
 use crate::options::Options;
 use crate::plan::{Life, Plan};
+use crate::process::Counters;
 use crate::programs::{Programs, target_folder};
 use crate::report::{self, Report};
 use crate::three::{self, Network};
@@ -20,6 +21,8 @@ use crate::{machine, one, process};
 pub(crate) const FOLDER: &str = "chronik-race-data";
 /// A race of an hour may be ended early without losing its rounds.
 const SO_FAR: &str = "chronik-race.json";
+/// A warm-up ends when the compilers of a JVM take less than this.
+const QUIET_CORES_PER_NODE: f64 = 0.05;
 
 /// A race on its way.
 pub(crate) struct Track<'a> {
@@ -119,6 +122,30 @@ impl Track<'_> {
             &[(Metric::DeviceSyncUs, sync_us)],
         );
         Ok(sync_us)
+    }
+
+    /// Runs the loads, each for its time, and repeats them while a JVM compiles. A quick race has one pass.
+    pub(crate) fn warm_up(
+        &self,
+        cluster: &Cluster<'_>,
+        topic: &str,
+        loads: &[(&str, Duration)],
+        most_passes: usize,
+    ) -> Result<(), String> {
+        let pids = cluster.pids();
+        for pass in 1..=most_passes {
+            let (before, began) = (Counters::of_compilers(&pids), Instant::now());
+            for &(load, length) in loads {
+                cluster.bench().run_for(topic, load, length)?;
+            }
+            let seconds = began.elapsed().as_secs_f64();
+            let cores = Counters::of_compilers(&pids).since(&before).0 / seconds;
+            eprintln!("  warm-up {pass}: {seconds:.0} s, compilers took {cores:.2} cores");
+            if self.options.quick || cores < QUIET_CORES_PER_NODE * f64::from(self.options.nodes) {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Runs the loads that only this life needs as a warm-up. In a full race, Kafka gets a minute of each.
