@@ -9,7 +9,12 @@ use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Resource, getrlimit, setrlimit};
+use rustix::process::{
+    Pid, Resource, getpriority_process, getrlimit, setpriority_process, setrlimit,
+};
+
+/// Steps of `nice`: a thread then weighs as much as nine others.
+const PRIORITY_STEPS: i32 = 10;
 
 /// A child whose output goes to a file; dropped, it is killed.
 #[derive(Debug)]
@@ -185,6 +190,21 @@ impl Counters {
         Self {
             threads: threads.collect(),
         }
+    }
+
+    /// Runs `work` while these threads have priority over the others. Without root they get none.
+    pub(crate) fn with_priority<T>(&self, work: impl FnOnce() -> T) -> T {
+        let usual = getpriority_process(None).unwrap_or(0);
+        let set = |nice| {
+            let ids = self.threads.keys().flat_map(|it| it.to_str()?.parse().ok());
+            for id in ids.filter_map(Pid::from_raw) {
+                let _needs_root = setpriority_process(Some(id), nice);
+            }
+        };
+        set(usual - PRIORITY_STEPS);
+        let result = work();
+        set(usual);
+        result
     }
 
     /// CPU seconds and wake-ups since `before`, of the threads that are still there.

@@ -34,7 +34,7 @@ const WARM_UP: [(&str, f64); 4] = [
 /// Before the light loads of the other lives, once.
 const SHORT_WARM_UP: [(&str, f64); 2] = [("-c 128 --acks all", 3.0), ("-c 4 --acks all", 3.0)];
 /// Most passes of the warm-up.
-const WARM_UP_PASSES: usize = 3;
+const WARM_UP_PASSES: usize = 10;
 /// The others compile nothing, and only prepare their journals.
 const NATIVE_WARM_UP_SHARE: f64 = 0.15;
 /// A run at a fixed rate is so many measurements long.

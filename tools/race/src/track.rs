@@ -135,9 +135,9 @@ impl Track<'_> {
         let pids = cluster.pids();
         for pass in 1..=most_passes {
             let (before, began) = (Counters::of_compilers(&pids), Instant::now());
-            for &(load, length) in loads {
-                cluster.bench().run_for(topic, load, length)?;
-            }
+            let run = |&(load, length)| cluster.bench().run_for(topic, load, length).map(drop);
+            // The load leaves the compilers a third of two cores otherwise.
+            before.with_priority(|| loads.iter().try_for_each(run))?;
             let seconds = began.elapsed().as_secs_f64();
             let cores = Counters::of_compilers(&pids).since(&before).0 / seconds;
             eprintln!("  warm-up {pass}: {seconds:.0} s, compilers took {cores:.2} cores");
