@@ -22,14 +22,18 @@ UNHEARD = logging.Logger("librdkafka", logging.CRITICAL)
 
 
 class Writer(RecordingProducer):
-    """While entered, sends `rate` records a second over all partitions. Leaving waits for every acknowledgement."""
+    """While entered, sends `rate` records a second over all partitions. Leaving waits for every acknowledgement.
 
-    def __init__(self, cluster: Cluster, topic: str, rate: int = 1_000, **config: str | int):
+    It sends no more while `backlog` records wait for theirs.
+    """
+
+    def __init__(self, cluster: Cluster, topic: str, rate: int = 1_000, backlog: float = math.inf, **config: str | int):
         config = {"logger": UNHEARD, "queue_buffering_max_messages": 0} | config
         super().__init__(cluster.bootstrap, topic, Deadline(math.inf), **config)
         partitions = len(partitions_of(cluster.running()[0], topic))
         self._cluster = cluster
         self._rate = rate
+        self._backlog = backlog
         self._done = threading.Event()
         self._pool = ThreadPoolExecutor(1)
         # By partition: the newest acknowledged record, its time, and the longest time between two in seconds.
@@ -81,7 +85,8 @@ class Writer(RecordingProducer):
     def _send_until_done(self) -> None:
         began = time.monotonic()
         while not self._done.is_set():
-            for number in range(len(self.sent), int((time.monotonic() - began) * self._rate)):
+            due = min((time.monotonic() - began) * self._rate, self.acked_count + self._backlog)
+            for number in range(len(self.sent), int(due)):
                 self.send(b"%d" % (number % KEYS), (b"%d" % number).ljust(RECORD_BYTES))
             self.poll(PAUSE_S)
 
