@@ -192,21 +192,6 @@ impl Counters {
         }
     }
 
-    /// Runs `work` while these threads have priority over the others. Without root they get none.
-    pub(crate) fn with_priority<T>(&self, work: impl FnOnce() -> T) -> T {
-        let usual = getpriority_process(None).unwrap_or(0);
-        let set = |nice| {
-            let ids = self.threads.keys().flat_map(|it| it.to_str()?.parse().ok());
-            for id in ids.filter_map(Pid::from_raw) {
-                let _needs_root = setpriority_process(Some(id), nice);
-            }
-        };
-        set(usual - PRIORITY_STEPS);
-        let result = work();
-        set(usual);
-        result
-    }
-
     /// CPU seconds and wake-ups since `before`, of the threads that are still there.
     pub(crate) fn since(&self, before: &Self) -> (f64, f64) {
         let mut sums = (0.0, 0.0);
@@ -217,6 +202,22 @@ impl Counters {
         }
         sums
     }
+}
+
+/// Runs `work` while the compilers of these JVMs have priority over other threads. Without root they get none.
+pub(crate) fn with_compilers_first<T>(pids: &[u32], work: impl FnOnce() -> T) -> T {
+    let usual = getpriority_process(None).unwrap_or(0);
+    // A compiler that starts meanwhile inherits the priority, so they are looked up each time.
+    let set = |nice| {
+        let threads = Counters::of_compilers(pids).threads.into_keys();
+        for id in threads.filter_map(|it| Pid::from_raw(it.to_str()?.parse().ok()?)) {
+            let _needs_root = setpriority_process(Some(id), nice);
+        }
+    };
+    set(usual - PRIORITY_STEPS);
+    let result = work();
+    set(usual);
+    result
 }
 
 /// A sum in MB: `VmRSS` for the memory that is held now, `VmHWM` for the most since [`forget_peak`].

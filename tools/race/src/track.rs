@@ -21,7 +21,7 @@ use crate::{machine, one, process};
 pub(crate) const FOLDER: &str = "chronik-race-data";
 /// A race of an hour may be ended early without losing its rounds.
 const SO_FAR: &str = "chronik-race.json";
-/// A warm-up ends when the compilers of a JVM take less than this.
+/// A warm-up ends when the compilers of the JVMs take less than this, on average.
 const QUIET_CORES_PER_NODE: f64 = 0.05;
 
 /// A race on its way.
@@ -137,7 +137,7 @@ impl Track<'_> {
             let (before, began) = (Counters::of_compilers(&pids), Instant::now());
             let run = |&(load, length)| cluster.bench().run_for(topic, load, length).map(drop);
             // The load leaves the compilers a third of two cores otherwise.
-            before.with_priority(|| loads.iter().try_for_each(run))?;
+            process::with_compilers_first(&pids, || loads.iter().try_for_each(run))?;
             let seconds = began.elapsed().as_secs_f64();
             let cores = Counters::of_compilers(&pids).since(&before).0 / seconds;
             eprintln!("  warm-up {pass}: {seconds:.0} s, compilers took {cores:.2} cores");
