@@ -75,7 +75,7 @@ def test_a_batch_does_not_overtake_one_that_came_before_its_topic(cluster: Clust
 
 def test_librdkafka_keeps_its_epoch_while_the_leader_refuses_now_and_then(cluster: Cluster, set_min_isr):
     hasty = {"linger_ms": 0, "batch_num_messages": 2, "retry_backoff_ms": 1, "retry_backoff_max_ms": 1}
-    # A busy machine does not take 500 such batches a second. The backlog still fills every request in flight.
+    # A busy machine may not take 500 such batches a second. The backlog still fills every request in flight.
     with Writer(cluster, "t", backlog=100, **hasty) as writer:
         for _ in range(100):
             set_min_isr(3)

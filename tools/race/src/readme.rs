@@ -146,7 +146,7 @@ fn origin(rows: &[Row<'_>]) -> String {
         let runs = runs
             .iter()
             .map(|[date, commit, _]| format!("{commit} on {date}"));
-        runs.collect::<Vec<_>>().join(", ")
+        runs.collect::<Vec<_>>().join(" and ")
     });
     format!(
         "Figures are medians of {rounds}, beside Kafka {KAFKA_VERSION}.{age}\n\
@@ -233,6 +233,6 @@ mod tests {
             &["P1 c=1: 2026-02-02, commit new, 5 rounds"],
         );
         assert!(mixed.contains("Some figures of one node are from an earlier"));
-        assert!(mixed.contains("commit old on 2026-02-01, new on 2026-02-02; three"));
+        assert!(mixed.contains("commit old on 2026-02-01 and new on 2026-02-02; three"));
     }
 }
