@@ -134,10 +134,7 @@ impl Heartbeat {
                 _ => return Err(DecodeError::Invalid("wish")),
             },
             reports: reader.list(decode_report)?,
-            readings: match reader.is_empty() {
-                true => Readings::default(),
-                false => Readings::decode(&mut reader)?,
-            },
+            readings: decode_readings(&mut reader)?,
         };
         reader.finish()?;
         Ok(heartbeat)
@@ -190,6 +187,18 @@ fn decode_report(reader: &mut Reader<'_>) -> Result<PartitionReport, DecodeError
 
 fn decode_follower(reader: &mut Reader<'_>) -> Result<(NodeId, BrokerEpoch), DecodeError> {
     Ok((NodeId(reader.i32()?), BrokerEpoch(reader.i64()?)))
+}
+
+/// A heartbeat has one encoding, so empty readings that take bytes are damage.
+fn decode_readings(reader: &mut Reader<'_>) -> Result<Readings, DecodeError> {
+    if reader.is_empty() {
+        return Ok(Readings::default());
+    }
+    let readings = Readings::decode(reader)?;
+    if readings == Readings::default() {
+        return Err(DecodeError::Invalid("readings"));
+    }
+    Ok(readings)
 }
 
 const STAY: u8 = 0;
