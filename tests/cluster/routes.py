@@ -7,6 +7,7 @@ from nodes import HOST, PATIENCE_S, Node
 
 from clients.harness import free_port
 from differential.exchange import Peer, Request
+from differential.scenarios.writing import ask
 
 # For tests that send each request once: a busy machine must not move leaders.
 CALM = {"broker.session.timeout.ms": "60000"}
@@ -34,6 +35,13 @@ def call(node: Node, request: Request, version: int | None = None, port: int | N
         peer.port, peer.patience_s = port or node.port, PATIENCE_S
         peer.learn_versions()
         return peer.exchange(request, version or peer.served[request.api][-1])
+
+
+def move_lead(asked: Node, topic: str, replicas: list[int]) -> None:
+    """Puts the replicas of partition 0 into this order, and elects the preferred leaders."""
+    order = [{"name": topic, "partitions": [{"partitionIndex": 0, "replicas": replicas}]}]
+    call(asked, ask("AlterPartitionReassignments", "", timeoutMs=30_000, topics=order))
+    call(asked, ask("ElectLeaders", "", electionType=0, timeoutMs=30_000, topicPartitions=None))
 
 
 def partitions(answer: dict[str, Any]) -> list[dict[str, Any]]:

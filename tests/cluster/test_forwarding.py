@@ -10,7 +10,7 @@ from confluent_kafka.admin import NewTopic
 from disks import stand_still
 from kafka import KafkaConsumer
 from nodes import HOST, PATIENCE_S
-from routes import CALM, add_forwarding_listener, call, partitions
+from routes import CALM, add_forwarding_listener, call, move_lead, partitions
 from writer import Writer
 
 from clients import raw, wire
@@ -136,9 +136,7 @@ def test_librdkafka_keeps_its_epoch_while_the_lead_moves_on_and_on(cluster: Clus
 
     with Writer(cluster, "t", rate=5_000, linger_ms=0) as writer:
         for replicas in [[2, 3, 1], [3, 1, 2], [1, 2, 3]] * 50:
-            order = [{"name": "t", "partitions": [{"partitionIndex": 0, "replicas": replicas}]}]
-            call(door, ask("AlterPartitionReassignments", "", timeoutMs=30_000, topics=order))
-            call(door, ask("ElectLeaders", "", electionType=0, timeoutMs=30_000, topicPartitions=None))
+            move_lead(door, "t", replicas)
             cluster.wait_healed("t")
             writer.wait_for_progress()
 

@@ -1,18 +1,22 @@
-"""A leader refuses a batch for a reason that passes at once, and the batches behind it find a gap."""
+"""A node refuses a batch for a reason that passes, and the batches behind it find a gap."""
 
-from contextlib import ExitStack
+import os
+import signal
+from contextlib import ExitStack, closing
 
 import pytest
 from clusters import Cluster
-from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
+from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
+from held_producer import HeldProducer
 from nodes import PATIENCE_S
+from routes import CALM, move_lead
 from writer import Writer
 
 from clients import raw, wire
 from clients.deadline import wait_until
 from clients.reading import admin
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
+pytestmark = pytest.mark.chronik_only
 
 UNKNOWN_TOPIC_OR_PARTITION, NOT_ENOUGH_REPLICAS, OUT_OF_ORDER_SEQUENCE_NUMBER = 3, 19, 45
 # Where a batch has its producer's epoch.
@@ -42,6 +46,7 @@ def produce(connection: wire.Connection, producer: int, sequence: int) -> int:
     return raw.produce_error(connection.receive()[1])
 
 
+@pytest.mark.gate
 def test_a_gap_gets_the_error_that_caused_it_until_the_client_goes_back(cluster: Cluster, set_min_isr):
     known, new, forgotten, probe = 7, 8, 9, 10
     with wire.Connection(cluster.leader("t").port, PATIENCE_S) as connection:
@@ -62,6 +67,7 @@ def test_a_gap_gets_the_error_that_caused_it_until_the_client_goes_back(cluster:
         assert send(known, 1, 2, 3) + send(new, 0, 1, 2) + send(forgotten, 50, 51) == [0] * 8
 
 
+@pytest.mark.gate
 def test_a_batch_does_not_overtake_one_that_came_before_its_topic(cluster: Cluster):
     cluster.start()
     with ExitStack() as stack:
@@ -73,6 +79,7 @@ def test_a_batch_does_not_overtake_one_that_came_before_its_topic(cluster: Clust
         assert [produce(leader, 7, it) for it in (1, 0, 1)] == [UNKNOWN_TOPIC_OR_PARTITION, 0, 0]
 
 
+@pytest.mark.gate
 def test_librdkafka_keeps_its_epoch_while_the_leader_refuses_now_and_then(cluster: Cluster, set_min_isr):
     hasty = {"linger_ms": 0, "batch_num_messages": 2, "retry_backoff_ms": 1, "retry_backoff_max_ms": 1}
     # A busy machine may not take 500 such batches a second. The backlog still fills every request in flight.
@@ -81,6 +88,54 @@ def test_librdkafka_keeps_its_epoch_while_the_leader_refuses_now_and_then(cluste
             set_min_isr(3)
             set_min_isr(2)
     writer.assert_stored(cluster.read("t", len(writer.sent)))
+    leader = cluster.leader("t")
+    cluster.stop()
+    assert {batch[EPOCH] for batch in leader.stored_batches("t", 0)} == {bytes(2)}
+
+
+@pytest.mark.gate
+def test_a_new_leader_refuses_a_batch_behind_a_gap_once(cluster: Cluster):
+    known, gives_up, new, forgotten, probe = range(7, 12)
+    cluster.start()
+    cluster.create_topic("t", 1)
+    with wire.Connection(cluster.leader("t").port, PATIENCE_S) as connection:
+        wait_until("the leader to take batches", PATIENCE_S, lambda: produce(connection, known, 0) == 0)
+        assert produce(connection, gives_up, 0) == 0
+    cluster.leader("t").kill9()
+    with wire.Connection(cluster.leader("t").port, PATIENCE_S) as connection:
+        send = lambda producer, *sequences: [produce(connection, producer, it) for it in sequences]
+        wait_until("the next leader to take batches", PATIENCE_S, lambda: send(probe, 0) == [0])
+
+        again = NOT_ENOUGH_REPLICAS
+        assert send(known, 2, 3, 1, 2, 3) == send(new, 1, 2, 0, 1, 2) == [again, again, 0, 0, 0]
+        assert send(gives_up, 2, 2) == [again, OUT_OF_ORDER_SEQUENCE_NUMBER]
+        assert send(forgotten, 50, 51, 50, 51) == [again, again, 0, 0]
+
+
+@pytest.mark.kafka_tools
+@pytest.mark.parametrize("earlier", [[b"earlier"], []], ids=["known producer", "new producer"])
+def test_librdkafka_keeps_its_records_and_its_epoch_when_it_sends_ahead_to_a_new_leader(cluster: Cluster, earlier):
+    cluster.start(CALM | {"chronik.slow.node.detection.enable": "false"})
+    heir = cluster.controller()
+    former, third = cluster.others(heir)
+    cluster.create(NewTopic("t", 2, replica_assignment=[[it.node_id for it in (former, heir, third)]] * 2))
+    cluster.wait_healed("t")
+    with closing(HeldProducer(cluster.bootstrap, "t")) as producer:
+        producer.send(0 if earlier else 1, b"earlier")
+        producer.flush()
+        producer.hold_next_failure()
+        former.process.send_signal(signal.SIGSTOP)
+        os.waitpid(former.pid, os.WUNTRACED)
+        producer.send(0, b"overtaken")
+        producer.wait_for_line("t [0]: Produce MessageSet")
+        move_lead(heir, "t", [it.node_id for it in (heir, third, former)])
+        producer.wait_for_line("t [0]", "before producing to new leader")
+        former.process.send_signal(signal.SIGCONT)
+        assert producer.is_held.wait(PATIENCE_S)
+        producer.send(0, b"ahead")
+        assert producer.is_overtaken.wait(PATIENCE_S), "librdkafka no longer sends ahead"
+        producer.flush()
+    assert [it.value for it in cluster.read("t", 2)[0]] == [*earlier, b"overtaken", b"ahead"]
     leader = cluster.leader("t")
     cluster.stop()
     assert {batch[EPOCH] for batch in leader.stored_batches("t", 0)} == {bytes(2)}

@@ -199,6 +199,14 @@ OTHERS = (
     ),
     Row(
         Subject.RECORDS,
+        "Produce",
+        "For 10 minutes after a leader has changed, a batch behind a gap in sequences first gets NOT_ENOUGH_REPLICAS. "
+        "So does a batch of an unknown producer that does not begin at sequence 0. A client that repeats it and leaves "
+        "the gap gets Kafka's answer.",
+        "librdkafka can send a new leader a batch ahead of one that has failed at the former leader.",
+    ),
+    Row(
+        Subject.RECORDS,
         "Fetch",
         "A follower answers NOT_LEADER_OR_FOLLOWER to an offset outside its log or a diverging epoch, [with "
         "exceptions](../operate/routing.md#reading-from-followers). Kafka answers OFFSET_OUT_OF_RANGE, or with the "

@@ -1,4 +1,4 @@
-//! Gaps in sequences that this broker has caused itself.
+//! Gaps in sequences that the cluster has caused itself.
 //!
 //! A producer has several batches in flight. The broker may refuse one for a reason that passes before the next one arrives,
 //! which then has a gap before it. Kafka's two ways with that batch both do harm:
@@ -10,12 +10,16 @@
 //!
 //! Here the later batch gets the error of the earlier one, and the client repeats both as they are. Only the batch directly
 //! behind the last refused one is treated so. A client that has given the earlier batch up gets the true answer with its retry.
+//!
+//! A new leader does not know what other nodes have refused. librdkafka means to wait for their answers, but it counts a refused
+//! batch as answered before that is back in its queue. Its thread for the new leader can send the next batch in between. So a
+//! new leader *doubts* a batch behind a gap: it refuses it with a retriable error, which is a setback of its own.
 
 use std::hash::BuildHasher;
 
 use chronik_model::batch::BatchHeader;
 use chronik_model::{ErrorCode, Mono, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
-use rustc_hash::{FxBuildHasher, FxHashMap};
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
 /// A shard remembers at least so many of the latest refusals, and at most twice as many.
 pub const SETBACKS_REMEMBERED: usize = 4_096;
@@ -127,6 +131,8 @@ impl Setback {
 pub struct Setbacks {
     newer: FxHashMap<Stream, (i32, ErrorCode)>,
     older: FxHashMap<Stream, (i32, ErrorCode)>,
+    /// The batches that a new leader has refused once, by their first sequences.
+    doubted: FxHashSet<(Stream, i32)>,
     aged_at: Mono,
 }
 
@@ -169,10 +175,21 @@ impl Setbacks {
             })
     }
 
+    /// Whether a new leader refuses this batch, which may be behind a gap. Its retry is not doubted, until [`Self::age`]
+    /// forgets it.
+    ///
+    /// Nor is any batch while [`SETBACKS_REMEMBERED`] others are. To forget one of those could refuse its retries without end.
+    pub fn doubt(&mut self, stream: Stream, first_sequence: i32) -> bool {
+        first_sequence != 0
+            && self.doubted.len() < SETBACKS_REMEMBERED
+            && self.doubted.insert((stream, first_sequence))
+    }
+
     /// Forgets old setbacks, so that appends need not look for them any more.
     pub fn age(&mut self, now: Mono) {
         if now >= self.aged_at.plus_ms(KEPT_MS) {
             self.aged_at = now;
+            self.doubted = FxHashSet::default();
             self.older = std::mem::take(&mut self.newer);
         }
     }

@@ -82,7 +82,12 @@ impl Shard {
         );
         replica.advance(log.stable_end());
         self.begin_epoch(now, slot, &replica);
-        self.replicas.host(slot, Partition::new(partition, replica));
+        let had_other_replicas = replica.has_followers() || state.cause == Cause::Moved;
+        let mut led = Partition::new(partition, replica);
+        if had_other_replicas && state.cause != Cause::Created {
+            led.take_over(now.mono);
+        }
+        self.replicas.host(slot, led);
         self.coordinate(out).lead(slot);
     }
 

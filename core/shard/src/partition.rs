@@ -20,6 +20,8 @@ use super::{Shard, ShardOutputs, Traffic};
 
 /// How long a DeleteRecords waits for replicas outside the ISR, in ms. Nothing else ends the wait for one that is away.
 const ELR_WAIT_MS: i64 = 5_000;
+/// How long a leader counts as new, in ms. By default an idle client renews its metadata in half of that.
+const NEW_LEADER_MS: i64 = 600_000;
 
 /// A partition that this broker leads.
 #[derive(Debug)]
@@ -45,6 +47,8 @@ pub(super) struct Partition {
     pub(super) mirror: Option<Box<LedMirror>>,
     /// The lease is over, and another replica may lead by now (rule L2).
     pub(super) has_resigned: bool,
+    /// Until then producers may come from a node that has refused their batches.
+    new_until: Mono,
 }
 
 /// A lookup of the newest record, which may not be durable yet.
@@ -82,7 +86,19 @@ impl Partition {
             is_restoring: false,
             mirror: None,
             has_resigned: false,
+            new_until: Mono(0),
         }
+    }
+
+    /// Clients may have taken another node for the leader until now.
+    pub(super) fn take_over(&mut self, now: Mono) {
+        self.new_until = now.plus_ms(NEW_LEADER_MS);
+    }
+
+    /// Whether it has taken over so lately that it doubts gaps in sequences. [`chronik_messages::setbacks`] says why.
+    #[inline]
+    pub(super) fn is_new(&self, now: Mono) -> bool {
+        now < self.new_until
     }
 
     /// Whether producers and coordinators of transactions may append.

@@ -151,7 +151,10 @@ impl Shard {
             let had_resigned = std::mem::replace(&mut led.has_resigned, heir.is_some());
             match (had_resigned, heir.is_some()) {
                 (false, true) => self.stand_back(partition, slot, out),
-                (true, false) => self.coordinate(out).lead(slot),
+                (true, false) => {
+                    led.take_over(now.mono);
+                    self.coordinate(out).lead(slot);
+                }
                 (true, true) | (false, false) => {}
             }
         }

@@ -8,7 +8,7 @@ use chronik_messages::{
     Acks, ClusterView, ConnectionId, FetchPart, FetchParts, FrontendId, ProducePart, ShardId,
     ShardInput, ShardRequest, Ticket,
 };
-use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec};
+use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec, ProducerState};
 use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_storage::checkpoint::Vote;
 use chronik_storage::journal::SealedFrame;
@@ -72,7 +72,20 @@ pub(crate) const fn ticket(request: u64) -> Ticket {
 
 /// A batch of one record, without a producer id.
 pub(crate) fn produce(ticket: Ticket, partition: TopicPartition, acks: Acks) -> ShardInput {
-    let mut builder = BatchBuilder::new(BatchSpec::default());
+    produce_as(None, ticket, partition, acks)
+}
+
+/// A batch of one record.
+pub(crate) fn produce_as(
+    producer: Option<ProducerState>,
+    ticket: Ticket,
+    partition: TopicPartition,
+    acks: Acks,
+) -> ShardInput {
+    let mut builder = BatchBuilder::new(BatchSpec {
+        producer,
+        ..BatchSpec::default()
+    });
     builder.append(5, None, Some(b"value"), &[]).unwrap();
     let batch = Bytes::from(builder.finish().unwrap());
     ShardInput::Requests(vec![ShardRequest::Produce(ProducePart {

@@ -41,6 +41,7 @@ impl Replicas {
         let appended = match self.append(now, part) {
             Ok(_) if part.acks == Acks::None => return,
             Ok(appended) => appended,
+            Err(ErrorCode::OutOfOrderSequenceNumber) => return self.refuse_gap(now, part, out),
             Err(error) => return self.refuse_batch(part, error, out),
         };
         let run = run_of(part);
@@ -81,6 +82,14 @@ impl Replicas {
         (self.led_mut(appended.slot).parked).park(Parked::Answer(answer));
     }
 
+    /// Refuses a batch whose sequence does not follow.
+    #[cold]
+    pub(crate) fn refuse_gap(&mut self, now: Now, part: &ProducePart, out: &mut ShardOutputs) {
+        let cause = self.cause_of_gap(now, part);
+        let error = cause.unwrap_or(ErrorCode::OutOfOrderSequenceNumber);
+        self.refuse_batch(part, error, out);
+    }
+
     #[cold]
     pub(crate) fn refuse_batch(
         &mut self,
@@ -88,9 +97,6 @@ impl Replicas {
         error: ErrorCode,
         out: &mut ShardOutputs,
     ) {
-        let is_gap = error == ErrorCode::OutOfOrderSequenceNumber;
-        let cause = is_gap.then(|| self.setback_before(part)).flatten();
-        let error = cause.unwrap_or(error);
         let stream = stream_of(part, TopicKey::Id(part.partition.topic_id));
         if let Some(setback) = stream.and_then(|it| Setback::new(it, &part.header, error)) {
             self.setbacks.note(setback);
@@ -147,9 +153,9 @@ impl Replicas {
                 });
             }
             // A producer that the log does not know may begin with any sequence.
-            if !self.setbacks.is_empty()
+            if (!self.setbacks.is_empty() || led.is_new(now.mono))
                 && !log.producers.has_batches(sequenced.producer_id)
-                && let Some(error) = self.setback_before(part)
+                && let Some(error) = self.cause_of_gap(now, part)
             {
                 return Err(error);
             }
@@ -180,8 +186,25 @@ impl Replicas {
         })
     }
 
-    /// The error of the batch directly before this one, if this broker has refused that and the client will repeat it.
+    /// A retriable error, if the producer may be about to repeat the batch before this one.
     #[cold]
+    fn cause_of_gap(&mut self, now: Now, part: &ProducePart) -> Option<ErrorCode> {
+        self.setback_before(part).or_else(|| self.doubt(now, part))
+    }
+
+    /// An error, if another node may have refused the batch before this one. Unlike `NOT_LEADER_OR_FOLLOWER`, the code
+    /// promises that nothing was appended.
+    fn doubt(&mut self, now: Now, part: &ProducePart) -> Option<ErrorCode> {
+        let led = self.led(*self.slots.get(&part.partition)?);
+        let stream = stream_of(part, TopicKey::Id(part.partition.topic_id))?;
+        // Without an answer there is no retry.
+        let is_doubted = led.is_new(now.mono)
+            && part.acks != Acks::None
+            && self.setbacks.doubt(stream, part.header.base_sequence());
+        is_doubted.then_some(ErrorCode::NotEnoughReplicas)
+    }
+
+    /// The error of the batch directly before this one, if this broker has refused that and the client will repeat it.
     fn setback_before(&mut self, part: &ProducePart) -> Option<ErrorCode> {
         let id = part.partition.topic_id;
         let name = TopicKey::of_name(self.view.as_ref()?.image.topic(id)?.name.as_str());

@@ -2,16 +2,21 @@
 
 use std::sync::Arc;
 
+use chronik_messages::setbacks::SETBACKS_REMEMBERED;
 use chronik_messages::{Acks, FetchParts, OFFSETS_TOPIC, ShardInput, ShardReply, ShardRequest};
+use chronik_model::batch::ProducerState;
+use chronik_model::{ProducerEpoch, ProducerId};
 use chronik_test_cluster::Cluster;
 
 use super::*;
 use crate::testing::{
-    committed, empty_shard, fetch, first_partition, part, produce, ticket, whole_view,
+    committed, empty_shard, fetch, first_partition, part, produce, produce_as, ticket, whole_view,
 };
 
 const OK: ErrorCode = ErrorCode::None;
 const REFUSED: ErrorCode = ErrorCode::NotLeaderOrFollower;
+const DOUBTED: ErrorCode = ErrorCode::NotEnoughReplicas;
+const GAP: ErrorCode = ErrorCode::OutOfOrderSequenceNumber;
 const FOLLOWER: NodeId = NodeId(2);
 
 struct Leader {
@@ -83,6 +88,26 @@ impl Leader {
         [self.send(at_ms, topic, Acks::Leader), self.commit(at_ms)].concat()
     }
 
+    /// What comes of one record for each sequence.
+    fn produce_as(&mut self, at_ms: i64, id: i64, acks: Acks, sequences: &[i32]) -> Vec<ErrorCode> {
+        let send = |sequence: &i32| {
+            let producer = ProducerState {
+                id: ProducerId(id),
+                epoch: ProducerEpoch(0),
+                base_sequence: *sequence,
+            };
+            let input = produce_as(Some(producer), self.ticket(), self.partition("t"), acks);
+            [self.step(at_ms, input), self.commit(at_ms)].concat()
+        };
+        sequences.iter().flat_map(send).collect()
+    }
+
+    /// It resigns, and leads again from 9 s on.
+    fn come_back(&mut self) {
+        assert_eq!(self.produce(8_000, "t"), [REFUSED]);
+        self.step(9_000, ShardInput::Lease(Mono(0).plus_ms(3_600_000)));
+    }
+
     fn fetch(&mut self, at_ms: i64, follower: Option<NodeId>, offset: i64) -> Vec<ErrorCode> {
         let partition = self.partition("t");
         let epoch = self.view.image.partition(partition).unwrap().leader_epoch;
@@ -123,6 +148,37 @@ chronik_model::killed_by!(
     CutOffLeaderWrites,
     without_a_lease_nothing_is_acknowledged_that_another_leader_would_lose
 );
+
+#[test]
+fn a_leader_that_is_back_doubts_gaps_for_ten_minutes() {
+    let (mut leader, acks) = (Leader::new(), Acks::Leader);
+    assert_eq!(leader.produce_as(0, 7, acks, &[0, 2]), [OK, GAP]);
+    leader.come_back();
+    assert_eq!(leader.produce_as(9_000, 7, acks, &[2, 2]), [DOUBTED, GAP]);
+    assert_eq!(leader.produce_as(608_999, 7, acks, &[5]), [DOUBTED]);
+    assert_eq!(leader.produce_as(609_000, 7, acks, &[9]), [GAP]);
+    assert_eq!(leader.produce_as(609_000, 8, acks, &[9]), [OK]);
+}
+
+#[test]
+fn a_batch_that_gets_no_answer_is_not_doubted() {
+    let mut leader = Leader::new();
+    leader.come_back();
+    leader.produce_as(9_000, 7, Acks::None, &[5]);
+    assert_eq!(leader.produce_as(9_000, 7, Acks::Leader, &[6]), [OK]);
+}
+
+#[test]
+fn a_retry_is_not_doubted_however_many_other_batches_were() {
+    let (mut leader, acks) = (Leader::new(), Acks::Leader);
+    leader.come_back();
+    let most = i64::try_from(SETBACKS_REMEMBERED).unwrap();
+    for id in 0..most {
+        assert_eq!(leader.produce_as(9_000, id, acks, &[5]), [DOUBTED]);
+    }
+    assert_eq!(leader.produce_as(9_000, most, acks, &[5]), [OK]);
+    assert_eq!(leader.produce_as(9_000, 0, acks, &[5]), [OK]);
+}
 
 #[test]
 fn a_consumer_is_sent_away_when_it_has_read_all() {

@@ -280,8 +280,7 @@ impl Shard {
                     && part.header.base_sequence() > 0
                     && is_newcomer(&self.replicas, place) =>
             {
-                self.replicas
-                    .refuse_batch(&part, ErrorCode::OutOfOrderSequenceNumber, out);
+                self.replicas.refuse_gap(now, &part, out);
             }
             Content::Batch(part) => self.replicas.produce(now, &part, out),
             Content::Offsets(asked) => {
