@@ -126,6 +126,28 @@ def test_a_batch_that_has_timed_out_is_not_stored_again(cluster: Cluster, proxie
     assert (told["error_code"], found) in [(None, [0, 1, 2]), (50003, [0, 1, 2]), (50003, [0, 2])]
 
 
+def test_a_write_goes_on_after_an_unclean_election_has_taken_its_predecessor(
+    cluster: Cluster, proxies: dict[int, Proxy]
+):
+    """The new leader finds a gap in the sequences of the port's producer."""
+    one, two, _ = cluster.nodes
+    config = {"min.insync.replicas": "1", "unclean.leader.election.enable": "true"}
+    cluster.create(NewTopic("t", 1, replica_assignment=[[1, 2]], config=config))
+    cluster.wait_in_sync("t", [one, two])
+    write = lambda value: proxies[3].produce("t", [{"value": value}])["offsets"][0]["offset"]
+    assert write("kept") == 0
+    two.stop()
+    cluster.wait_in_sync("t", [one])
+    assert write("lost") == 1
+    one.kill9()
+    two.start()
+    cluster.wait_in_sync("t", [two])
+    is_served = lambda: proxies[3].send("GET /topics/t/partitions/0/records?offset=0")[0] == 200
+    wait_until("the new leader", PATIENCE_S, is_served)
+    assert write("next") == 1
+    assert values(proxies[3].read("t")) == ["kept", "next"]
+
+
 def test_a_group_goes_on_at_another_node_when_that_of_an_instance_dies(cluster: Cluster, proxies: dict[int, Proxy]):
     fill = lambda numbers: proxies[2].produce("orders", [{"value": it, "partition": it % 3} for it in numbers])
     fill(range(9))

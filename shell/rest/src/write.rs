@@ -331,8 +331,11 @@ impl Writing<'_> {
 
 impl Batch {
     /// Of one that has failed. A refusal says nothing about the attempts before it: a setting or an ACL may have changed.
+    /// Only a gap does. The batch is its producer's last, so a leader that had it would find the duplicate.
     fn may_be_stored(&self) -> bool {
-        self.attempts > 1 || self.is_open()
+        let gap = ErrorCode::OutOfOrderSequenceNumber.code();
+        let is_gap = self.answer.as_ref().is_ok_and(|it| it.error_code == gap);
+        (self.attempts > 1 && !is_gap) || self.is_open()
     }
 
     /// Whether another attempt may end otherwise.
@@ -415,7 +418,7 @@ mod tests {
             |it: ErrorCode| Ok(PartitionProduceResponse::default().with_error_code(it.code()));
         for (answer, at_once) in [
             (code(ErrorCode::MessageTooLarge), &[][..]),
-            (code(ErrorCode::OutOfOrderSequenceNumber), &[]),
+            (code(ErrorCode::UnknownProducerId), &[]),
             (code(ErrorCode::InvalidRecord), &[KAFKA; 2]),
             (code(ErrorCode::TopicAuthorizationFailed), &[FORBIDDEN; 2]),
             (code(ErrorCode::UnknownServerError), &[RETRIABLE; 2]),
@@ -424,5 +427,12 @@ mod tests {
             assert_eq!(settled(1, answer.clone()), at_once, "{answer:?}");
             assert_eq!(settled(2, answer.clone()), [RETRIABLE; 2], "{answer:?}");
         }
+    }
+
+    #[test]
+    fn a_batch_behind_a_gap_is_sent_again_after_any_number_of_attempts() {
+        let gap = ErrorCode::OutOfOrderSequenceNumber.code();
+        let answer = Ok(PartitionProduceResponse::default().with_error_code(gap));
+        assert!((1..4).all(|attempts| settled(attempts, answer.clone()).is_empty()));
     }
 }
