@@ -35,6 +35,11 @@ impl Row<'_> {
         }
     }
 
+    /// What tells it from the other rows: its number of nodes, workload and figure.
+    fn key(&self) -> (u16, &str, Metric) {
+        (self.report.nodes, self.id, self.metric)
+    }
+
     /// `None` unless both were measured.
     fn is_kafka_ahead(&self) -> Option<bool> {
         let [ours, _, theirs] = self.medians();
@@ -57,7 +62,7 @@ pub(crate) fn publish(reports: &[Report]) -> Result<(), String> {
 }
 
 fn put_in(readme: &str, reports: &[Report]) -> Result<String, String> {
-    let (mut all, ahead) = (headlines(reports, Shown::Table), kafka_ahead(reports));
+    let (mut all, mut ahead) = (headlines(reports, Shown::Table), kafka_ahead(reports));
     let mut out = format!(
         "![Bar chart of Chronik beside Kafka, syncing and with its defaults. \
          The table below has the same figures.]({CHART})\n\n{}\n",
@@ -67,13 +72,16 @@ fn put_in(readme: &str, reports: &[Report]) -> Result<String, String> {
     let _infallible = writeln!(
         out,
         "Kafka's default is ahead in {} of the {} figures that the benchmarks page compares with it \
-         for one node and for three.\n",
+         for one node and for three.",
         ahead.len(),
         compared.count()
     );
+    ahead.retain(|row| all.iter().all(|it| it.key() != row.key()));
     if !ahead.is_empty() {
-        out += &(table(&ahead) + "\n");
+        out += "Those that the table above leaves out are:\n\n";
+        out += &table(&ahead);
     }
+    out += "\n";
     all.extend(ahead);
     page::replace(readme, "race", &(out + &origin(&all)))
 }
@@ -175,9 +183,8 @@ mod tests {
         let is_fresh = put_in(&readme, &reports).unwrap() == readme && chart_of(&reports) == chart;
         assert!(is_fresh, "run: cargo xtask race --from {FIGURES} --write");
         for row in headlines(&reports, Shown::Table) {
-            let (nodes, id, metric) = (row.report.nodes, row.id, row.metric);
-            let mut page = on_page(&reports).map(|it| (it.report.nodes, it.id, it.metric));
-            assert!(page.any(|it| it == (nodes, id, metric)), "{id}");
+            let is_on_page = on_page(&reports).any(|it| it.key() == row.key());
+            assert!(is_on_page, "{}", row.id);
         }
         for plan in [1, 3].map(Plan::of) {
             let is_on_page = |id: &String| plan.page.iter().any(|it| it.0 == *id);
