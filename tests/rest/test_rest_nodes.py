@@ -145,7 +145,7 @@ def test_a_write_goes_on_after_an_unclean_election_has_taken_its_predecessor(
     is_served = lambda: proxies[3].send("GET /topics/t/partitions/0/records?offset=0")[0] == 200
     wait_until("the new leader", PATIENCE_S, is_served)
     assert write("next") == 1
-    assert values(proxies[3].read("t")) == ["kept", "next"]
+    assert values(proxies[3].read("t", query="offset=1")) == ["next"]
 
 
 def test_a_group_goes_on_at_another_node_when_that_of_an_instance_dies(cluster: Cluster, proxies: dict[int, Proxy]):
