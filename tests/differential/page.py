@@ -202,7 +202,7 @@ OTHERS = (
         "Produce",
         "For 10 minutes after a leader has changed, a batch behind a gap in sequences first gets NOT_ENOUGH_REPLICAS. "
         "So does a batch of an unknown producer that does not begin at sequence 0. A client that repeats it and leaves "
-        "the gap gets Kafka's answer.",
+        "the gap gets Kafka's answer. If several batches are behind the gap, each takes one more repetition.",
         "librdkafka can send a new leader a batch ahead of one that has failed at the former leader.",
     ),
     Row(
