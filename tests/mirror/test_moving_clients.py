@@ -207,10 +207,10 @@ def test_offsets_wait_for_an_open_transaction_and_kafkas_tools_read_them(old: Ol
         ("__consumer_offsets", "Offsets", 3 * PARTITIONS, '"offset":8'),
         ("__transaction_state", "TransactionLog", 1, producer_id),
     ):
-        words = ["--bootstrap-server", new.bootstrap, "--topic", internal, "--from-beginning", "--timeout-ms", "4000"]
-        printed = run_tool(
-            CONSUMER, *words, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}MessageFormatter"
-        )
+        words = ["--bootstrap-server", new.bootstrap, "--topic", internal, "--from-beginning"]
+        words += ["--formatter", f"org.apache.kafka.tools.consumer.{formatter}MessageFormatter", "--timeout-ms"]
+        # The timeout ends the tool, and also covers its start. On a busy machine the short one is over by then.
+        printed = run_tool(CONSUMER, *words, "4000") or run_tool(CONSUMER, *words, "30000")
         assert expected in printed and printed.count('"key"') >= count, printed
     new.stop()
     files = ",".join(map(str, new.nodes[0].data_dir.glob("**/__consumer_offsets-*/*.log")))
