@@ -227,6 +227,8 @@ def test_records_outgrow_the_disks_under_faults_and_outlive_them(server: Seaweed
     read = run.read([run.restart_a_leader, run.restart_the_store])
     run.say(f"read in {read}")
 
+    # A producer that still runs would create its topic anew in the empty cluster, which `recover` refuses.
+    run.flow.producer.close()
     cluster.kill9()
     for node in cluster.nodes:
         shutil.rmtree(node.data_dir)
