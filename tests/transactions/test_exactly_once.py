@@ -86,9 +86,14 @@ class Watch:
 
 def producer_of(brokers: Brokers, prefix: str) -> Answer:
     """What its coordinator says of the one transactional id that begins so."""
-    listed = [brokers.must(lambda one=one: one, ask("ListTransactions", "")) for one in brokers.running()]
-    names = {one["transactionalId"] for answer in listed for one in answer["transactionStates"]}
-    (name,) = (one for one in names if one.startswith(prefix))
+
+    def names() -> set[str]:
+        listed = [brokers.must(lambda one=one: one, ask("ListTransactions", "")) for one in brokers.running()]
+        found = (one["transactionalId"] for answer in listed for one in answer["transactionStates"])
+        return {one for one in found if one.startswith(prefix)}
+
+    # A coordinator can move to a node that has been asked already.
+    (name,) = wait_until(f"a node to list {prefix}", PATIENCE_S, names)
     request = ask("DescribeTransactions", "", transactionalIds=[name])
     return brokers.must(lambda: brokers.coordinator(name), request)["transactionStates"][0]
 
