@@ -1,6 +1,6 @@
 //! What will not work in a move, and what to do about it.
 //!
-//! A client fills a [`Survey`] of both clusters. Each check is a function from it to findings, and [`CHECKS`] lists them.
+//! A client fills a [`Survey`] of both clusters. Each check is a function from it to findings, and `CHECKS` lists them.
 //!
 //! **Invariant:** a check says "ok" only about what it has seen. What could not be read is a finding of its own.
 

@@ -21,7 +21,7 @@ pub struct RaftWatch {
     vote: Option<NodeId>,
 }
 
-/// [`RaftWatch`] at the moment of a scrape.
+/// The metrics of Raft at the moment of a scrape.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftSample {
     pub(super) propose_nanos: HistogramSnapshot,
