@@ -19,8 +19,10 @@ impl Level {
     pub const ZERO: Self = Self(0);
     /// Sick nodes are set aside, followers with slow disks fetch ahead of them, and nodes take turns to stop.
     pub const ONE: Self = Self(1);
+    /// The ways out of a lost or shared bucket. It is not released, so new forms get this level.
+    pub const TWO: Self = Self(2);
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::ONE;
+    pub const NEWEST: Self = Self::TWO;
 
     /// Whether a cluster at this level may use `what`, which came with the level `needed`.
     ///

@@ -45,6 +45,8 @@ impl Form<'_> {
         const ZERO: Option<Level> = Some(Level::ZERO);
         const ONE: Option<Level> = Some(Level::ONE);
         match self {
+            // Level 2, which is open until the next release.
+
             // Level 1, which is released.
             Self::Record(24 | 32 | 33, 0) => ONE,
             Self::Record(34, 0) | Self::Question(60) | Self::Request(10_008, 0) => ONE,
