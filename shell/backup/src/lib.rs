@@ -22,11 +22,11 @@ mod restore;
 mod snapshot;
 mod work;
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::process::ExitCode;
-use std::time::Instant;
 
 use chronik_cli::GlobalArgs;
+use chronik_client::system;
 
 pub use args::BackupCommand;
 pub use drill::{StartThrowaway, Throwaway};
@@ -92,7 +92,7 @@ fn create_in_turns(
     globals: &GlobalArgs,
 ) -> Result<(), BackupError> {
     loop {
-        let next = Instant::now() + args.every.unwrap_or_default();
+        let next = system::now() + args.every.unwrap_or_default();
         // The properties are read anew, so that passwords and certificates can be renewed.
         match create::run(args, backup, &mut cluster(globals)?) {
             Ok(report) => report.print(globals.output)?,
@@ -100,7 +100,7 @@ fn create_in_turns(
             Err(error) if backup.refuses_keys() => return Err(error),
             Err(error) => tell(&error),
         }
-        std::thread::sleep(next.saturating_duration_since(Instant::now()));
+        system::sleep(next.saturating_duration_since(system::now()));
     }
 }
 
@@ -118,5 +118,5 @@ fn cluster(globals: &GlobalArgs) -> Result<Cluster, BackupError> {
 
 /// One line on standard error. Nobody may be reading it; that changes nothing.
 fn tell(line: &dyn std::fmt::Display) {
-    drop(writeln!(io::stderr(), "{line}"));
+    drop(writeln!(system::err(), "{line}"));
 }

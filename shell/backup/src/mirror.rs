@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use chronik_cli::{GlobalArgs, OutputFormat};
-use chronik_client::{BrokerAddress, ClientError, ClientResult, LoginArgs, now_ms, plain};
+use chronik_client::{BrokerAddress, ClientError, ClientResult, LoginArgs, now_ms, plain, system};
 use chronik_mirror::check::{Finding, Level, Seen, Survey, Unseen, examine};
 use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};
@@ -90,7 +90,7 @@ pub fn run(command: &MirrorCommand, globals: &GlobalArgs) -> ExitCode {
 
 fn check(args: &CheckArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
     let findings = examine(&survey(args, globals)?);
-    let mut out = io::stdout().lock();
+    let mut out = system::out();
     let written = if args.json || globals.output == OutputFormat::Json {
         writeln!(out, "{:#}", json!(findings))
     } else {

@@ -7,6 +7,7 @@ mod plan;
 mod recover;
 mod returning;
 mod sending;
+pub mod simulated;
 mod status;
 mod verify;
 

@@ -1,10 +1,10 @@
 //! What a command has done, for people and for programs.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::Write;
 
 use chronik_cli::OutputFormat;
-use chronik_client::plain;
+use chronik_client::{plain, system};
 pub(crate) use chronik_mirror::check::size;
 use serde_json::{Value, json};
 
@@ -28,7 +28,7 @@ pub(crate) struct Report {
 
 impl Report {
     pub(crate) fn print(mut self, format: OutputFormat) -> Result<(), BackupError> {
-        let mut out = io::stdout().lock();
+        let mut out = system::out();
         match format {
             OutputFormat::Json => {
                 self.figures["notes"] = json!(self.notes);

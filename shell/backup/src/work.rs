@@ -5,6 +5,8 @@ use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use chronik_client::system;
+
 use crate::error::BackupError;
 use crate::report::size;
 
@@ -30,7 +32,7 @@ impl Work {
         Self {
             words,
             rate,
-            paid_at: Mutex::new(Instant::now()),
+            paid_at: Mutex::new(system::now()),
             bytes: AtomicU64::new(0),
             has_failed: AtomicBool::new(false),
         }
@@ -51,11 +53,11 @@ impl Work {
         if let Some(rate) = self.rate {
             let cost = Duration::from_micros(bytes.saturating_mul(1_000_000) / rate);
             let mut paid_at = self.paid_at.lock().unwrap_or_else(PoisonError::into_inner);
-            let now = Instant::now();
+            let now = system::now();
             *paid_at = now.max(*paid_at) + cost;
             let wait = paid_at.saturating_duration_since(now);
             drop(paid_at);
-            thread::sleep(wait);
+            system::sleep(wait);
         }
         if self.has_failed.load(Relaxed) {
             return Err(BackupError::Failed("the run has ended".to_owned()));
@@ -73,6 +75,10 @@ impl Work {
         state: impl Fn() -> S + Sync,
         each: impl Fn(&mut S, &I) -> Result<T, BackupError> + Sync,
     ) -> Result<Vec<T>, BackupError> {
+        if system::is_simulated() {
+            let mut state = state();
+            return items.iter().map(|it| each(&mut state, it)).collect();
+        }
         let next = AtomicUsize::new(0);
         let (results, received) = mpsc::sync_channel(THREADS);
         let serve = |results: mpsc::SyncSender<_>| {
@@ -105,19 +111,19 @@ impl Work {
         total: usize,
     ) -> Result<Vec<T>, BackupError> {
         let mut done = Vec::with_capacity(total);
-        let mut tell_at = Instant::now() + PROGRESS_EVERY;
+        let mut tell_at = system::now() + PROGRESS_EVERY;
         loop {
-            match received.recv_timeout(tell_at.saturating_duration_since(Instant::now())) {
+            match received.recv_timeout(tell_at.saturating_duration_since(system::now())) {
                 Ok(result) => done.push(result?),
                 Err(mpsc::RecvTimeoutError::Disconnected) => break,
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
             }
-            if Instant::now() >= tell_at {
+            if system::now() >= tell_at {
                 let ((verb, items), bytes, count) = (self.words, size(self.bytes()), done.len());
                 crate::tell(&format_args!(
                     "{bytes} {verb}, {count} of {total} {items} done"
                 ));
-                tell_at = Instant::now() + PROGRESS_EVERY;
+                tell_at = system::now() + PROGRESS_EVERY;
             }
         }
         done.sort_by_key(|(index, _)| *index);

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use chronik_client::admin::Outcomes;
-use chronik_client::{ClientError, ClientResult, plain};
+use chronik_client::{ClientError, ClientResult, plain, system};
 use chronik_model::ErrorCode;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -105,7 +105,7 @@ pub(crate) fn write_json(value: &Value, out: &mut dyn Write) -> io::Result<()> {
 
 /// One line on standard error. The command goes on, also if nobody reads it.
 pub(crate) fn warn(text: &str) {
-    drop(writeln!(io::stderr(), "warning: {}", plain(text)));
+    drop(writeln!(system::err(), "warning: {}", plain(text)));
 }
 
 /// An object from names and values.

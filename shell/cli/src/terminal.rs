@@ -19,7 +19,8 @@ pub(crate) fn is_typed() -> bool {
     #[expect(unsafe_code, reason = "system calls without a sound wrapper")]
     // SAFETY: the calls take no memory.
     let (process, group, session) = unsafe { (libc::getpid(), libc::getpgrp(), libc::getsid(0)) };
-    io::stdin().is_terminal()
+    !chronik_client::system::is_simulated()
+        && io::stdin().is_terminal()
         && io::stdout().is_terminal()
         && group == process
         && session != process

@@ -23,6 +23,7 @@ use crate::args::BrokerAddress;
 use crate::error::{ClientError, ClientResult, check};
 use crate::login::Login;
 use crate::stream::Stream;
+use crate::system;
 pub use entry::Opened;
 use entry::SpeaksTls;
 
@@ -75,7 +76,10 @@ impl Connection {
         if self.stream.is_open() {
             return Ok(Some(self));
         }
-        if self.trusted.is_none_or(|at| at.elapsed() > MAY_BE_IDLE) {
+        if self
+            .trusted
+            .is_none_or(|at| system::since(at) > MAY_BE_IDLE)
+        {
             return Ok(None);
         }
         Err(ClientError::Lost {
@@ -93,7 +97,7 @@ impl Connection {
     pub fn call<A: Api>(&mut self, request: &A, timeout: Duration) -> ClientResult<A::Response> {
         let version = self.version_of::<A>()?;
         self.get_ready(timeout)?;
-        let deadline = Instant::now() + timeout;
+        let deadline = system::now() + timeout;
         let answer = self
             .write_request(request, version, deadline)
             .and_then(|()| self.read_answer(deadline))
@@ -114,7 +118,7 @@ impl Connection {
         timeout: Duration,
     ) -> ClientResult<Bytes> {
         self.get_ready(timeout)?;
-        let deadline = Instant::now() + timeout;
+        let deadline = system::now() + timeout;
         let api = ApiKey::from_i16(key).map_or("a request", ApiKey::name);
         let answer = self
             .write_body(key, version, body, deadline)
@@ -151,7 +155,7 @@ impl Connection {
         self.is_served |= key != ApiVersionsRequest::KEY;
         let ms = ApiKey::from_i16(key).and_then(|key| throttle_time(&answer, key, version));
         let delay = ms.and_then(|ms| u64::try_from(ms).ok().map(Duration::from_millis));
-        self.throttled = delay.map(|delay| Instant::now() + delay.min(LONGEST_THROTTLE));
+        self.throttled = delay.map(|delay| system::now() + delay.min(LONGEST_THROTTLE));
         Ok(answer)
     }
 
@@ -162,8 +166,8 @@ impl Connection {
     pub(crate) fn send<A: Api>(&mut self, request: &A, timeout: Duration) -> ClientResult<()> {
         let version = self.version_of::<A>()?;
         self.get_ready(timeout)?;
-        self.trusted = Some(Instant::now());
-        self.write_request(request, version, Instant::now() + timeout)
+        self.trusted = Some(system::now());
+        self.write_request(request, version, system::now() + timeout)
             .map_err(|error| self.broken::<A>(&error, timeout))
     }
 
@@ -200,7 +204,7 @@ impl Connection {
             request.client_software_name = StrBytes::from_static_str(OWN_CLIENT);
             request.client_software_version = StrBytes::from_static_str(env!("CARGO_PKG_VERSION"));
         }
-        let deadline = Instant::now() + timeout;
+        let deadline = system::now() + timeout;
         let answer = self
             .write_request(&request, version, deadline)
             .and_then(|()| self.read_answer(deadline))

@@ -19,9 +19,10 @@ mod reader;
 pub mod registry;
 mod retry;
 mod share;
+mod socket;
 mod status;
 mod stream;
-mod time;
+pub mod system;
 pub mod waiting;
 mod writer;
 
@@ -48,5 +49,5 @@ pub use reader::{Fetched, Reader, aborted_in};
 pub use retry::Retry;
 pub use share::{Lent, ShareMember};
 pub use status::{ask_status, ask_turn, name_transactions};
-pub use time::now_ms;
+pub use system::now_ms;
 pub use writer::{NewRecord, WriteOptions, Writer, Written};

@@ -1,9 +1,9 @@
 //! Trying again, with growing pauses and an end.
 
-use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::error::{ClientError, ClientResult};
+use crate::system;
 
 /// The attempts of one operation.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ impl Retry {
     #[must_use]
     pub fn within(timeout: Duration) -> Self {
         Self {
-            deadline: Instant::now() + timeout,
+            deadline: system::now() + timeout,
             pause: FIRST_PAUSE,
         }
     }
@@ -50,11 +50,11 @@ impl Retry {
     /// Pauses before another attempt; `false`, without a pause, when the time is used up.
     pub fn again(&mut self) -> bool {
         // Clients that fail together come back apart. As in Kafka, a pause varies by a fifth.
-        let pause = self.pause * (80 + getrandom::u32().unwrap_or(20) % 41) / 100;
-        if Instant::now() + pause >= self.deadline {
+        let pause = self.pause * (80 + u32::try_from(system::random() % 41).unwrap_or(20)) / 100;
+        if system::now() + pause >= self.deadline {
             return false;
         }
-        thread::sleep(pause);
+        system::sleep(pause);
         self.pause = (self.pause * 2).min(MAX_PAUSE);
         true
     }

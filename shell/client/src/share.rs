@@ -16,6 +16,7 @@ use crate::client::{Client, IfMissing, Target, wire_name};
 use crate::coordinator::{call_coordinator, wire_group};
 use crate::error::{ClientError, ClientResult, check, is_transient};
 use crate::retry::Retry;
+use crate::system;
 
 const JOINING_EPOCH: i32 = 0;
 const LEAVING_EPOCH: i32 = -1;
@@ -70,15 +71,14 @@ impl ShareMember {
     /// # Errors
     /// Those of [`Client::topic`].
     pub fn new(client: &mut Client, group: &str, topic: &TopicName) -> ClientResult<Self> {
-        let mut id = [0; 16];
-        getrandom::fill(&mut id).map_err(|error| ClientError::cannot("draw a member id", error))?;
+        let id = (u128::from(system::random()) << 64 | u128::from(system::random())).to_be_bytes();
         Ok(Self {
             group: group.to_owned(),
             topic: topic.clone(),
             topic_id: client.topic(topic, IfMissing::Fail)?.id,
             id: base64_url(&id),
             epoch: JOINING_EPOCH,
-            next_heartbeat: Instant::now(),
+            next_heartbeat: system::now(),
             assigned: Vec::new(),
             sessions: BTreeMap::new(),
             turn: 0,
@@ -101,7 +101,7 @@ impl ShareMember {
         max_records: i32,
         wait: Duration,
     ) -> ClientResult<Vec<Lent>> {
-        if self.next_heartbeat <= Instant::now() {
+        if self.next_heartbeat <= system::now() {
             self.heartbeat(client)?;
         }
         let mut by_leader: BTreeMap<NodeId, BTreeSet<i32>> = BTreeMap::new();
@@ -112,7 +112,7 @@ impl ShareMember {
         let (leaders, turn) = (by_leader.len().max(1), self.turn);
         self.turn = turn.wrapping_add(1);
         let Some((leader, partitions)) = by_leader.into_iter().nth(turn % leaders) else {
-            std::thread::sleep(wait.min(self.next_heartbeat - Instant::now()));
+            system::sleep(wait.min(self.next_heartbeat - system::now()));
             return Ok(Vec::new());
         };
         let request = ShareFetchRequest {
@@ -234,7 +234,7 @@ impl ShareMember {
         check(answer.error_code, answer.error_message.as_deref(), what)?;
         self.epoch = answer.member_epoch;
         let interval_ms = answer.heartbeat_interval_ms.max(1).unsigned_abs();
-        self.next_heartbeat = Instant::now() + Duration::from_millis(interval_ms.into());
+        self.next_heartbeat = system::now() + Duration::from_millis(interval_ms.into());
         if let Some(assignment) = answer.assignment {
             // Among the partitions may be new ones, or those of a new topic with the same name.
             client.forget_topic(&self.topic);

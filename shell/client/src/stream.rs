@@ -1,25 +1,21 @@
 //! The bytes of one connection, encrypted or not. Every read and write ends at a deadline.
 
 use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
 
 use crate::args::BrokerAddress;
 use crate::login::{Login, TLS_SCRATCH_BYTES, Tls};
+use crate::socket::Socket;
+use crate::system;
 
 /// A socket with a deadline, and its TLS session if it has one.
 #[derive(Debug)]
 pub(crate) struct Stream {
-    socket: WithDeadline,
+    socket: Socket,
     encrypted: Option<Box<Encrypted>>,
-}
-
-#[derive(Debug)]
-struct WithDeadline {
-    stream: TcpStream,
-    deadline: Instant,
 }
 
 #[derive(Debug)]
@@ -33,39 +29,19 @@ struct Encrypted {
 }
 
 impl Stream {
-    /// Tries every address of the name within one deadline.
-    pub(crate) fn connect(address: &BrokerAddress, timeout: Duration) -> io::Result<Self> {
-        let deadline = Instant::now() + timeout;
-        let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-        for socket in (address.host.as_str(), address.port).to_socket_addrs()? {
-            match TcpStream::connect_timeout(&socket, remaining(deadline)?) {
-                Ok(stream) => {
-                    stream.set_nodelay(true)?;
-                    return Ok(Self {
-                        socket: WithDeadline { stream, deadline },
-                        encrypted: None,
-                    });
-                }
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure)
-    }
-
     /// Connects as the login wants it.
     pub(crate) fn open(
         address: &BrokerAddress,
         login: &Login,
         timeout: Duration,
     ) -> io::Result<Self> {
-        let Some(stream) = login.dialled().transpose()? else {
-            return Self::connect(address, timeout);
+        let deadline = system::now() + timeout;
+        let socket = match login.dialled().transpose()? {
+            Some(stream) => Socket::over(stream, deadline),
+            None => Socket::connect(address, deadline)?,
         };
-        let deadline = Instant::now() + timeout;
-        Ok(Self {
-            socket: WithDeadline { stream, deadline },
-            encrypted: None,
-        })
+        let encrypted = None;
+        Ok(Self { socket, encrypted })
     }
 
     /// Makes the handshake with `host`, if the login has TLS.
@@ -89,30 +65,26 @@ impl Stream {
 
     /// Sets the deadline of what follows.
     pub(crate) const fn until(&mut self, deadline: Instant) -> &mut Self {
-        self.socket.deadline = deadline;
+        self.socket.until(deadline);
         self
     }
 
     /// Whether the other side has neither closed it nor sent anything unasked.
     pub(crate) fn is_open(&self) -> bool {
-        let (stream, mut unasked) = (&self.socket.stream, [0]);
-        let looked = stream.set_nonblocking(true);
-        let found = looked.and_then(|()| stream.peek(&mut unasked));
-        let is_quiet = matches!(found, Err(error) if error.kind() == io::ErrorKind::WouldBlock);
-        is_quiet && stream.set_nonblocking(false).is_ok()
+        self.socket.is_quiet()
     }
 
-    pub(crate) const fn socket(&self) -> &TcpStream {
-        &self.socket.stream
+    pub(crate) const fn socket(&self) -> &Socket {
+        &self.socket
     }
 
     pub(crate) fn into_parts(self) -> (TcpStream, Option<Tls>) {
-        (self.socket.stream, self.encrypted.map(|it| it.tls))
+        (self.socket.into_tcp(), self.encrypted.map(|it| it.tls))
     }
 }
 
 impl Encrypted {
-    fn receive(&mut self, socket: &mut WithDeadline) -> io::Result<()> {
+    fn receive(&mut self, socket: &mut Socket) -> io::Result<()> {
         let keep = &mut |part: &[u8]| self.plain.extend_from_slice(part);
         let received = (self.tls).receive(socket, &mut self.scratch, keep, &mut self.wire);
         // After a failure this is the alert, from which the broker's log learns the cause.
@@ -123,7 +95,7 @@ impl Encrypted {
         }
     }
 
-    fn send(&mut self, socket: &mut WithDeadline) -> io::Result<()> {
+    fn send(&mut self, socket: &mut Socket) -> io::Result<()> {
         let sent = socket.write_all(&self.wire);
         self.wire.clear();
         sent
@@ -157,32 +129,4 @@ impl Write for Stream {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
-}
-
-impl Read for WithDeadline {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.stream
-            .set_read_timeout(Some(remaining(self.deadline)?))?;
-        self.stream.read(buffer)
-    }
-}
-
-impl Write for WithDeadline {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.stream
-            .set_write_timeout(Some(remaining(self.deadline)?))?;
-        self.stream.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-fn remaining(deadline: Instant) -> io::Result<Duration> {
-    let remaining = deadline.saturating_duration_since(Instant::now());
-    if remaining.is_zero() {
-        return Err(io::Error::new(io::ErrorKind::TimedOut, "timed out"));
-    }
-    Ok(remaining)
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use crate::args::BrokerAddress;
 use crate::output::plain;
+use crate::system;
 
 /// The node's side. It ends when it is dropped.
 #[derive(Debug)]
@@ -60,6 +61,9 @@ pub fn is_this_machine(ip: IpAddr) -> bool {
 
 /// What the node says that has just refused a connection to this address, if it is on this machine and waits.
 pub(crate) fn ask(address: &BrokerAddress) -> Option<String> {
+    if system::is_simulated() {
+        return None;
+    }
     let read = |host| {
         let stream = UnixStream::connect_addr(&name(host, address.port)?)?;
         stream.set_read_timeout(Some(PATIENCE))?;

@@ -14,7 +14,7 @@ use crate::args::{Acks, CompressionArg, KeyValue};
 use crate::client::{Client, IfMissing, no_such_partition, wire_name};
 use crate::error::{ClientError, ClientResult, check};
 use crate::partitioner::Partitioner;
-use crate::time::now_ms;
+use crate::system::now_ms;
 
 /// Batches under way to one topic.
 #[derive(Debug)]

@@ -1,9 +1,9 @@
 //! The groups in `mirror status`, as their coordinators know them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use chronik_client::{ClientError, ClientResult, Target, now_ms};
+use chronik_client::{ClientError, ClientResult, Target, now_ms, system};
 use chronik_mirror::document::Names;
 use chronik_model::NodeId;
 use chronik_protocol::ApiKey;
@@ -98,19 +98,19 @@ pub(super) fn wait_until_held(
     chosen: &Names,
     topics: &BTreeSet<&str>,
 ) -> Option<String> {
-    let deadline = Instant::now() + FIRST_HOLD;
+    let deadline = system::now() + FIRST_HOLD;
     let mut held = BTreeSet::new();
     for group in there.some_groups().into_keys().filter(|it| chosen.has(it)) {
-        if held.contains(&group) || Instant::now() >= deadline {
+        if held.contains(&group) || system::now() >= deadline {
             continue;
         }
         let offsets = there.committed(&group).unwrap_or_default();
         let is_reader = offsets.iter().any(|it| topics.contains(it.topic.as_str()));
         while is_reader && !held.contains(&group) {
-            if Instant::now() >= deadline {
+            if system::now() >= deadline {
                 return Some(group);
             }
-            std::thread::sleep(PAUSE);
+            system::sleep(PAUSE);
             let entries = Groups::read(admin, mirror).entries.into_iter();
             held.extend(entries.map(|it| it.name));
         }

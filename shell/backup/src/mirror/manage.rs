@@ -1,12 +1,12 @@
 //! `mirror create`, `pause`, `resume` and `delete`.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chronik_cli::{GlobalArgs, OutputFormat};
-use chronik_client::{BrokerAddress, Login, Target, now_ms, parse_rate};
+use chronik_client::{BrokerAddress, Login, Target, now_ms, parse_rate, system};
 use chronik_mirror::aside;
 use chronik_mirror::document::{Document, Names, Source};
 use chronik_mirror::steward::Rules;
@@ -249,7 +249,7 @@ fn refuse_during_order(name: &str, document: &Document) -> Result<(), BackupErro
 }
 
 fn say(globals: &GlobalArgs, name: &str, result: &str, more: &str) -> Result<(), BackupError> {
-    let mut out = io::stdout().lock();
+    let mut out = system::out();
     Ok(match globals.output {
         OutputFormat::Json => writeln!(out, "{:#}", json!({"mirror": name, "result": result})),
         OutputFormat::Table => writeln!(out, "mirror {name} is {result}{more}"),

@@ -1,12 +1,11 @@
 //! `mirror promote`, `failover`, `reverse` and `unfence`. The first three leave an order in the mirror's document, and watch the
 //! brokers carry it out.
 
-use std::hash::{BuildHasher, RandomState};
-use std::io::{self, Write};
-use std::time::{Duration, Instant};
+use std::io::Write;
+use std::time::Duration;
 
 use chronik_cli::{GlobalArgs, OutputFormat};
-use chronik_client::{BrokerAddress, Target, now_ms, parse_duration, plain};
+use chronik_client::{BrokerAddress, Target, now_ms, parse_duration, plain, system};
 use chronik_mirror::document::{Source, matches};
 use chronik_mirror::steward::{Kind, Order, Outcome, Promotion};
 use chronik_protocol::own::mirror::{MirrorChange, MirrorRequest, TopicChange};
@@ -161,10 +160,7 @@ pub(super) fn unfence(args: &UnfenceArgs, globals: &GlobalArgs) -> Result<(), Ba
         ..MirrorChange::default()
     });
     admin.ask(Target::Any, &request, "lift the fences")?;
-    let (names, mut out) = (
-        fenced.iter().map(|it| it.name.as_str()),
-        io::stdout().lock(),
-    );
+    let (names, mut out) = (fenced.iter().map(|it| it.name.as_str()), system::out());
     Ok(match globals.output {
         OutputFormat::Json => writeln!(out, "{:#}", json!({"topics": names.collect::<Vec<_>>()})),
         OutputFormat::Table => names
@@ -193,7 +189,7 @@ fn give(
     kind: Kind,
     format: OutputFormat,
 ) -> Result<(), BackupError> {
-    let (id, command) = (RandomState::new().hash_one(now_ms()), kind.name());
+    let (id, command) = (system::random(), kind.name());
     let within_ms = i64::try_from(args.within.as_millis()).unwrap_or(i64::MAX);
     let order = Order::new(id, kind, now_ms().saturating_add(within_ms));
     admin.change(&args.name, |it| {
@@ -210,7 +206,7 @@ fn await_outcome(
     id: u64,
     within: Duration,
 ) -> Result<Outcome, BackupError> {
-    let (began, mut seen, mut told) = (Instant::now(), Instant::now(), String::new());
+    let (began, mut seen, mut told) = (system::now(), system::now(), String::new());
     loop {
         match admin.read(name) {
             Ok((_, document)) => {
@@ -218,7 +214,7 @@ fn await_outcome(
                     return Ok(outcome.clone());
                 }
                 if let Some(order) = document.steward.order().filter(|it| it.id == id) {
-                    seen = Instant::now();
+                    seen = system::now();
                     if !order.waits_for.is_empty() && order.line() != told {
                         if told.is_empty() && !order.is_aborted {
                             crate::tell(&format!(
@@ -228,21 +224,21 @@ fn await_outcome(
                         told = order.line();
                         crate::tell(&plain(&told));
                     }
-                } else if seen.elapsed() > STALE {
+                } else if system::since(seen) > STALE {
                     return Err(Failed(format!(
                         "another command has taken this one's place. See: mirror status {name}"
                     )));
                 }
             }
             Err(error @ Usage(_)) => return Err(error),
-            Err(_) => seen = Instant::now(),
+            Err(_) => seen = system::now(),
         }
-        if began.elapsed() > within.saturating_add(UNDOING) {
+        if system::since(began) > within.saturating_add(UNDOING) {
             return Err(Failed(format!(
                 "the brokers have not ended the command, and go on with it. See: mirror status {name}"
             )));
         }
-        std::thread::sleep(POLL);
+        system::sleep(POLL);
     }
 }
 
@@ -252,7 +248,7 @@ fn report(
     outcome: &Outcome,
     format: OutputFormat,
 ) -> Result<(), BackupError> {
-    let mut out = io::stdout().lock();
+    let mut out = system::out();
     match format {
         OutputFormat::Json => {
             let all = json!({"mirror": name, "failure": outcome.failure, "report": outcome.lines});

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_cli::{GlobalArgs, OutputFormat, Table};
-use chronik_client::{Target, parse_duration, plain};
+use chronik_client::{Target, parse_duration, plain, system};
 use chronik_mirror::document::Document;
 use chronik_mirror::progress::{Progress, State, Summary};
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicPartition};
@@ -71,7 +71,7 @@ pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> Result<(), BackupE
     let mirrors = admin.describe()?.mirrors;
     let all = mirrors.iter().map(|it| Status::read(&mut admin, &it.name));
     let all = all.collect::<Result<Vec<_>, _>>()?;
-    let mut out = io::stdout().lock();
+    let mut out = system::out();
     if globals.output == OutputFormat::Json {
         return Ok(writeln!(
             out,
@@ -98,13 +98,13 @@ impl Status {
         patience: Duration,
         mut is_enough: impl FnMut(&Self) -> bool,
     ) -> Result<Self, BackupError> {
-        let began = Instant::now();
+        let began = system::now();
         loop {
             let status = Self::read(admin, name)?;
-            if is_enough(&status) || began.elapsed() >= patience {
+            if is_enough(&status) || system::since(began) >= patience {
                 return Ok(status);
             }
-            std::thread::sleep((began.elapsed() / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
+            system::sleep((system::since(began) / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
         }
     }
 
@@ -195,7 +195,7 @@ impl Status {
     }
 
     pub(super) fn print(&self, partitions: bool, format: OutputFormat) -> io::Result<()> {
-        let mut out = io::stdout().lock();
+        let mut out = system::out();
         match format {
             OutputFormat::Json => writeln!(out, "{:#}", self.json()),
             OutputFormat::Table => self.write(partitions, &mut out),

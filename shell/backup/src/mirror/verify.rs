@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_cli::GlobalArgs;
 use chronik_client::{
     Aborted, BrokerAddress, EARLIEST, LATEST, LogMark, Retry, Topic, parse_duration, parse_rate,
+    system,
 };
 use chronik_mirror::aside;
 use chronik_mirror::document::Document;
@@ -70,7 +71,7 @@ type Verified = BTreeMap<(TopicId, i32), i64>;
 pub(super) fn run(args: &VerifyArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
     let mut verified = Verified::new();
     loop {
-        let began = Instant::now();
+        let began = system::now();
         let printed = pass(args, globals, &mut verified).and_then(|it| it.print(globals.output));
         match (printed, args.every) {
             (Ok(()), Some(_)) => {}
@@ -81,10 +82,10 @@ pub(super) fn run(args: &VerifyArgs, globals: &GlobalArgs) -> Result<(), BackupE
             }
             (result, _) => return result,
         }
-        std::thread::sleep(
+        system::sleep(
             args.every
                 .unwrap_or_default()
-                .saturating_sub(began.elapsed()),
+                .saturating_sub(system::since(began)),
         );
     }
 }

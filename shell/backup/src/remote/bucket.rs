@@ -1,14 +1,14 @@
 //! The bucket of a cluster, which the commands only read.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use chronik_client::now_ms;
+use chronik_client::{now_ms, system};
 use chronik_model::{Mono, Now};
 use chronik_objects::{Settings, Store};
 use chronik_tier::catalog::Catalog;
 use chronik_tier::{Failure, Input, Job, ObjectDone, ObjectError, Outbox, Patience, inspect};
 
+use super::simulated;
 use crate::error::BackupError;
 
 /// A bucket with its address.
@@ -29,21 +29,23 @@ impl Bucket {
 
     /// Runs a job to its end.
     pub(super) fn run<T>(&self, job: impl FnOnce(Patience) -> Job<T>) -> T {
-        let (mut job, began) = (job(Patience::default()), Instant::now());
+        let (mut job, began) = (job(Patience::default()), system::now());
         let (mut out, mut input) = (Outbox::default(), Input::Time);
         loop {
-            let mono = Mono(0) + began.elapsed();
+            let mono = Mono(0) + system::since(began);
             let wall_ms = now_ms();
             if let Some(result) = job.step(Now { mono, wall_ms }, input, &mut out) {
                 return result;
             }
             input = if let Some(request) = out.objects.pop() {
-                let (token, result) =
-                    (request.token, self.store.once(&request.op, request.timeout));
+                let (token, result) = (
+                    request.token,
+                    simulated::once(&*self.store, &self.url, &request),
+                );
                 Input::Object(ObjectDone { token, result })
             } else {
                 let due = job.deadline().expect("a job that has not ended waits");
-                thread::sleep(Duration::from_nanos(due.0.saturating_sub(mono.0)));
+                system::sleep(Duration::from_nanos(due.0.saturating_sub(mono.0)));
                 Input::Time
             };
         }

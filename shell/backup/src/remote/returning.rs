@@ -3,10 +3,10 @@
 //! The cluster does the work, and the command only watches. So a run that is broken off is simply run again.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_cli::GlobalArgs;
-use chronik_client::{Topic, plain};
+use chronik_client::{Topic, plain, system};
 use chronik_model::NodeId;
 use chronik_model::tier::{Head, Keep, ReturnStep};
 use chronik_protocol::own::remote::TieredTopic;
@@ -132,13 +132,13 @@ fn check_disks(
 
 /// Waits until the topic is tiered no more, unless an obstacle lets nothing move for `patience`.
 fn watch(cluster: &mut Cluster, name: &str, patience: Duration) -> Result<(), BackupError> {
-    let (mut last, mut moved_at, mut tell_at) = (None, Instant::now(), Instant::now());
+    let (mut last, mut moved_at, mut tell_at) = (None, system::now(), system::now());
     loop {
-        std::thread::sleep(LOOK_EVERY);
+        system::sleep(LOOK_EVERY);
         let (topic, Some(tiered)) = look(cluster, name)? else {
             return Ok(());
         };
-        let (progress, now) = (Progress::of(&topic, &tiered), Instant::now());
+        let (progress, now) = (Progress::of(&topic, &tiered), system::now());
         let moves = progress.as_ref().is_some_and(|it| {
             let before = last.replace((it.whole, it.missing_bytes));
             it.obstacles.is_empty() || before != last

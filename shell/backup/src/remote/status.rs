@@ -1,10 +1,10 @@
 //! `remote status`: the heads of the metadata beside what the leaders have on their disks, and the nodes' reports. It does not ask the bucket.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use chronik_cli::{GlobalArgs, OutputFormat, Table};
 use chronik_client::admin::topics::Log;
-use chronik_client::{LogMark, Topic};
+use chronik_client::{LogMark, Topic, system};
 use chronik_model::calendar;
 use chronik_model::tier::Heads;
 use chronik_protocol::own::remote::{RemoteResponse, TieredTopic};
@@ -99,7 +99,7 @@ pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> Result<(), BackupE
     });
     let (topics, notes): (Vec<_>, _) = (topics.collect(), notes(&tiers, &known));
     let nodes = cluster.remote_nodes()?;
-    let mut out = io::stdout().lock();
+    let mut out = system::out();
     if globals.output == OutputFormat::Json {
         let mut all = json!({
             "catalog": tiers.catalogs.published.map(|it| it.0),

@@ -11,6 +11,7 @@ use crate::args::BrokerAddress;
 use crate::error::{ClientError, ClientResult};
 use crate::login::{Login, SaslExchange, SaslStep, Tls, explain, failure_of, protocol_name};
 use crate::stream::Stream;
+use crate::system;
 
 /// To find out whether a port wants a login may take this long.
 const PROBE_TIME: Duration = Duration::from_secs(2);
@@ -83,9 +84,9 @@ impl Connection {
     /// Waits for as long as a quota asks for, and logs in again if the session is about to end.
     pub(super) fn get_ready(&mut self, timeout: Duration) -> ClientResult<()> {
         if let Some(until) = self.throttled.take() {
-            std::thread::sleep(until.saturating_duration_since(Instant::now()));
+            system::sleep(until.saturating_duration_since(system::now()));
         }
-        if self.renewal.is_some_and(|at| at <= Instant::now()) {
+        if self.renewal.is_some_and(|at| at <= system::now()) {
             self.log_in(timeout)?;
         }
         Ok(())
@@ -125,7 +126,7 @@ impl Connection {
             return Ok(());
         };
         self.is_served = true;
-        let deadline = Instant::now() + timeout;
+        let deadline = system::now() + timeout;
         loop {
             let stream = self.stream.until(deadline);
             let answer = stream.write_all(&frame).and_then(|()| read_frame(stream));

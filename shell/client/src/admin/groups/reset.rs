@@ -16,7 +16,7 @@ use crate::client::{Client, IfMissing, no_such_partition};
 use crate::coordinator::{call_coordinator, wire_group};
 use crate::error::{ClientError, ClientResult};
 use crate::offsets::{EARLIEST, KnownOffsets, LATEST, list_offset};
-use crate::time::now_ms;
+use crate::system::now_ms;
 
 /// Where a group goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -22,7 +22,7 @@ use crate::admin::text;
 use crate::client::{Client, IfMissing, Target};
 use crate::coordinator::{call_coordinator, wire_group};
 use crate::error::{ClientError, ClientResult, check};
-use crate::time::now_ms;
+use crate::system::now_ms;
 
 /// Enough ranges to find the oldest record, and to show all of a partition with the default number of locks.
 const MAX_RANGES: u32 = 2_000;
