@@ -186,6 +186,13 @@ OTHERS = (
     Row(
         Subject.RECORDS,
         "Produce",
+        "A batch with the sequence numbers of a transaction that has ended gets UNKNOWN_PRODUCER_ID. Kafka "
+        "acknowledges it as a duplicate, or answers OUT_OF_ORDER_SEQUENCE_NUMBER.",
+        "librdkafka reuses them after an abort, and would commit a transaction whose records were not stored.",
+    ),
+    Row(
+        Subject.RECORDS,
+        "Produce",
         "After a node has refused a batch with a retriable error, such as NOT_ENOUGH_REPLICAS, the next batch gets "
         "the same error. Kafka answers OUT_OF_ORDER_SEQUENCE_NUMBER.",
         "librdkafka would raise its epoch, and duplicate the unanswered batches of its other partitions.",

@@ -27,6 +27,8 @@ pub const fn of_sequence(error: &SequenceError) -> ErrorCode {
         SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
         SequenceError::FencedEpoch { .. } => ErrorCode::InvalidProducerEpoch,
         SequenceError::OpenTransaction => ErrorCode::InvalidTxnState,
+        // After this code clients abort and raise their epoch. OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal for librdkafka.
+        SequenceError::Reused(_) => ErrorCode::UnknownProducerId,
     }
 }
 

@@ -17,8 +17,10 @@
 
 use std::hash::BuildHasher;
 
-use chronik_model::batch::BatchHeader;
-use chronik_model::{ErrorCode, Mono, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use chronik_model::batch::{BatchHeader, Marker};
+use chronik_model::{
+    ErrorCode, Mono, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicPartition,
+};
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
 /// A shard remembers at least so many of the latest refusals, and at most twice as many.
@@ -173,6 +175,18 @@ impl Setbacks {
                 let is_behind = next_sequence == batch.base_sequence();
                 is_behind.then(|| all.remove(&stream)).map(|_| error)
             })
+    }
+
+    /// Forgets the setback of a transaction that has ended: none of its batches will be repeated.
+    pub fn see_marker(&mut self, partition: TopicPartition, marker: &Marker) {
+        let stream = Stream {
+            topic: TopicKey::Id(partition.topic_id),
+            index: partition.partition,
+            producer: marker.producer_id,
+            epoch: marker.producer_epoch,
+        };
+        self.newer.remove(&stream);
+        self.older.remove(&stream);
     }
 
     /// Whether a new leader refuses this batch, which may be behind a gap. Its retry is not doubted, until [`Self::age`]

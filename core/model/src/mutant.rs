@@ -105,6 +105,7 @@ mod chosen {
         ProducersNotInCheckpoint: "checkpoints leave out the idempotent producers",
         ProducersForgotten: "replay appends batches but does not learn their producers",
         ProducersAheadOfLog: "recovery keeps what producers wrote behind the end of the log",
+        AbortedBatchRepeated: "a batch that reuses the sequences of an aborted one is acknowledged as its repetition",
         WindowOfOne: "of an idempotent producer only the newest batch is known again",
         DuplicateAnsweredEarly: "a duplicate is acknowledged before its original is durable",
         RunToldOneOffset: "requests that are decided together are all told the offset of the first",

@@ -152,10 +152,8 @@ impl Replicas {
                     append_time_ms: append_time_ms.unwrap_or(-1),
                 });
             }
-            // A producer that the log does not know may begin with any sequence.
             if (!self.setbacks.is_empty() || led.is_new(now.mono))
-                && !log.producers.has_batches(sequenced.producer_id)
-                && let Some(error) = self.cause_of_gap(now, part)
+                && let Some(error) = self.cause_of_hidden_gap(now, slot, part)
             {
                 return Err(error);
             }
@@ -190,6 +188,25 @@ impl Replicas {
     #[cold]
     fn cause_of_gap(&mut self, now: Now, part: &ProducePart) -> Option<ErrorCode> {
         self.setback_before(part).or_else(|| self.doubt(now, part))
+    }
+
+    /// The same for a batch that the log would take. A producer that it does not know may begin with any sequence, and
+    /// the refused first batch of a transaction may have reused the sequences of an aborted one (rule X8).
+    #[inline]
+    fn cause_of_hidden_gap(
+        &mut self,
+        now: Now,
+        slot: LogSlot,
+        part: &ProducePart,
+    ) -> Option<ErrorCode> {
+        let (log, producer_id) = (self.held_log(slot), part.header.producer_id());
+        if !log.producers.has_batches(producer_id) {
+            self.cause_of_gap(now, part)
+        } else if part.header.is_transactional() && log.transaction_start(producer_id).is_none() {
+            self.setback_before(part)
+        } else {
+            None
+        }
     }
 
     /// An error, if another node may have refused the batch before this one. Unlike `NOT_LEADER_OR_FOLLOWER`, the code

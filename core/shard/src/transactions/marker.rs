@@ -79,6 +79,7 @@ impl Shard {
         self.coordinate(out)
             .see_marker(slot, marker.producer_id, marker.kind);
         self.replicas.note_dispatch(slot, sent);
+        self.replicas.setbacks().see_marker(partition, marker);
         self.txn.waits.see_marker(partition, marker);
         let until = offset.next();
         let is_limited = sent.dispatch.is_some() && self.replicas.led(slot).replica.has_followers();

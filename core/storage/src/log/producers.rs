@@ -27,6 +27,8 @@ use self::producer::Producer;
 pub const BATCHES_REMEMBERED: usize = 5;
 /// Producers remembered per partition; the longest idle ones give way, unless they have an open transaction.
 pub const MAX_PRODUCERS: usize = 100_000;
+/// Sequences wrap. One that seems further behind than this is taken to lie ahead.
+const MAX_DISTANCE: i32 = 1 << 30;
 
 /// Producer fields of one batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +79,11 @@ const fn following(sequence: i32) -> i32 {
     } else {
         sequence + 1
     }
+}
+
+/// Steps from one sequence to a later one.
+const fn distance(from: i32, to: i32) -> i32 {
+    to.wrapping_sub(from) & i32::MAX
 }
 
 impl ProducerTable {

@@ -182,7 +182,9 @@ impl PartitionLog {
         self.transactions.ledger.lies_below(self.log_end)
     }
 
-    fn transaction_start(&self, producer_id: ProducerId) -> Option<Offset> {
+    /// First offset of the open transaction of this producer.
+    #[must_use]
+    pub fn transaction_start(&self, producer_id: ProducerId) -> Option<Offset> {
         let first = self.transactions.ledger.first_offset_of(producer_id);
         first.filter(|_| self.knows_transactions())
     }

@@ -30,6 +30,7 @@ type World = Box<dyn Fn(u64) -> Report>;
 const FIRST_OF_CLUSTERS: Mutant = Mutant::PositionBeforeSync;
 /// Wherever these stand in the list, they need transactional clients, and some of them a cluster.
 const OF_TRANSACTIONS: &[Mutant] = &[
+    Mutant::AbortedBatchRepeated,
     Mutant::OldEpochDeduplicated,
     Mutant::OpenTransactionsNotInCheckpoint,
     Mutant::TruncationKeepsProducers,

@@ -245,6 +245,8 @@ pub enum Deed {
     OutlivesTimeout,
     /// A request is sent after its transaction has ended.
     SendsLate,
+    /// A producer takes back the sequences of batches that it has aborted.
+    ReusesSequences,
     /// A producer's epochs were used up, and it got a new id.
     GetsNewId,
     /// An administrator has written an abort marker.
@@ -259,11 +261,12 @@ pub enum Deed {
 
 impl Deed {
     /// Every deed, with the name of its counter.
-    pub const ALL: [(Self, &'static str); 9] = [
+    pub const ALL: [(Self, &'static str); 10] = [
         (Self::EndsEmpty, "transactions-empty"),
         (Self::IsFenced, "transactions-fenced"),
         (Self::OutlivesTimeout, "transactions-outlived"),
         (Self::SendsLate, "transactions-late-requests"),
+        (Self::ReusesSequences, "transactions-reused-sequences"),
         (Self::GetsNewId, "transactions-epochs-used-up"),
         (Self::AbortsByHand, "transactions-aborted-by-hand"),
         (Self::ReadsFollower, "transactions-read-at-followers"),

@@ -171,3 +171,33 @@ fn a_coordinator_whose_successor_has_sent_a_marker_is_not_asked() {
     assert_eq!(bench.results(), [CoordinatorNotAvailable]);
     assert!(bench.calls.is_empty());
 }
+
+/// librdkafka would take the answer to the second batch for an acknowledgement of the first.
+#[test]
+fn a_batch_does_not_overtake_a_refused_one_that_reuses_a_sequence() {
+    let mut bench = Bench::new();
+    bench.begin(1, 0, 0);
+    bench.mark(marker(1, 0, Abort), None);
+    assert_eq!(bench.results(), [OK]);
+    for (sequence, answer, result) in [
+        (0, CoordinatorNotAvailable, CoordinatorNotAvailable),
+        (1, OK, CoordinatorNotAvailable),
+        (0, OK, ErrorCode::UnknownProducerId),
+    ] {
+        bench.produce(1, 0, sequence);
+        bench.answer(answer);
+        assert_eq!(bench.results(), [result]);
+    }
+}
+
+#[test]
+fn a_refusal_does_not_delay_the_next_transaction() {
+    let mut bench = Bench::new();
+    bench.produce(1, 0, 0);
+    bench.answer(CoordinatorNotAvailable);
+    assert_eq!(bench.results(), [CoordinatorNotAvailable]);
+    bench.begin(1, 0, 0);
+    bench.mark(marker(1, 0, Commit), None);
+    assert_eq!(bench.results(), [OK]);
+    bench.begin(1, 0, 1);
+}

@@ -4,7 +4,10 @@ use chronik_model::batch::Marker;
 use chronik_model::{ProducerEpoch, ProducerId, mutant};
 
 use super::producer::Producer;
-use super::{BATCHES_REMEMBERED, ProducerTable, RememberedBatch, Sequenced, following};
+use super::{
+    BATCHES_REMEMBERED, MAX_DISTANCE, ProducerTable, RememberedBatch, Sequenced, distance,
+    following,
+};
 
 /// Why a batch of an idempotent producer is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -28,6 +31,9 @@ pub enum SequenceError {
     /// The batch is outside of transactions, but its producer has one open.
     #[error("the producer has an open transaction, and the batch is not a part of it")]
     OpenTransaction,
+    /// The batch has a sequence of a transaction that has ended, so it repeats nothing that its own transaction could commit.
+    #[error("sequence {0} belongs to a transaction that has ended")]
+    Reused(i32),
 }
 
 /// Why a marker is refused.
@@ -61,10 +67,10 @@ pub enum SequenceCheck {
 }
 
 impl ProducerTable {
-    /// Decides about a batch that a leader is about to append (rules P1 and P2).
+    /// Decides about a batch that a leader is about to append.
     ///
     /// # Errors
-    /// The sequence does not follow, the epoch is fenced, or the batch leaves an open transaction.
+    /// The sequence does not follow or is reused, the epoch is fenced, or the batch leaves an open transaction.
     pub fn check(&self, batch: &Sequenced) -> Result<SequenceCheck, SequenceError> {
         let Some(producer) = self.producers.get(&batch.producer_id.0) else {
             return Ok(SequenceCheck::New);
@@ -76,6 +82,9 @@ impl ProducerTable {
             }
             let (current, found) = (current.0, batch.epoch.0);
             return Err(SequenceError::FencedEpoch { current, found });
+        }
+        if batch.is_transactional && producer.is_reused(batch) && !mutant!(AbortedBatchRepeated) {
+            return Err(SequenceError::Reused(batch.first_sequence));
         }
         if let Some(known) = producer.original_of(batch) {
             return Ok(SequenceCheck::Duplicate(*known));
@@ -132,6 +141,17 @@ impl ProducerTable {
 }
 
 impl Producer {
+    /// Whether the batch begins with a sequence that was written before the last marker (rule X8).
+    ///
+    /// At an abort, librdkafka takes back the sequences of its unanswered batches, although they may be stored.
+    fn is_reused(&self, batch: &Sequenced) -> bool {
+        let ended = self.batches.iter().rfind(|it| self.is_before_marker(it));
+        ended.is_some_and(|ended| {
+            ended.epoch == batch.epoch
+                && distance(batch.first_sequence, ended.last_sequence) < MAX_DISTANCE
+        })
+    }
+
     /// The batch in the window that `batch` repeats.
     #[inline]
     fn original_of(&self, batch: &Sequenced) -> Option<&RememberedBatch> {

@@ -5,12 +5,9 @@
 
 use chronik_model::Offset;
 
-use super::{ProducerTable, RememberedBatch, Sequenced, following};
+use super::{MAX_DISTANCE, ProducerTable, RememberedBatch, Sequenced, distance, following};
 
-/// Sequences wrap. One that seems further behind than this is taken to lie ahead.
-const MAX_RECORDS: i32 = 1 << 30;
-
-/// How many records a producer is known to have written right before its oldest remembered batch, without a gap.
+/// How many records a producer is known to have written right before its oldest remembered batch, without a gap or a marker.
 /// A low sequence alone proves nothing, as a producer may begin with any. A start counts from 0 again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Forgotten(i32);
@@ -23,7 +20,11 @@ impl Forgotten {
         let records = self
             .0
             .saturating_add(distance(gone.first_sequence, oldest.first_sequence));
-        self.0 = if follows { records.min(MAX_RECORDS) } else { 0 };
+        self.0 = if follows {
+            records.min(MAX_DISTANCE)
+        } else {
+            0
+        };
     }
 }
 
@@ -52,11 +53,6 @@ impl ProducerTable {
                 .filter(counts)
                 .is_some_and(follows_it)
     }
-}
-
-/// Steps from one sequence to a later one.
-const fn distance(from: i32, to: i32) -> i32 {
-    to.wrapping_sub(from) & i32::MAX
 }
 
 #[cfg(test)]

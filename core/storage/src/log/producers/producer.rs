@@ -67,6 +67,13 @@ impl Producer {
         self.newest().is_some_and(|it| it.is_in_transaction())
     }
 
+    /// Whether a marker follows this batch.
+    #[inline]
+    pub(super) fn is_before_marker(&self, batch: &RememberedBatch) -> bool {
+        let marker = self.unsequenced.iter().rfind(|it| it.is_marker);
+        marker.is_some_and(|it| batch.last_offset < it.last_offset)
+    }
+
     /// Highest epoch of a coordinator that has written a marker at or behind `from`; -1 for none.
     pub(super) fn coordinator_epoch(&self, from: Offset) -> i32 {
         let entries = self.unsequenced.iter().filter(|it| it.last_offset >= from);
@@ -133,8 +140,12 @@ impl Producer {
         };
         while newer_are_final(&self.batches) || self.batches.len() > MAX_ENTRIES {
             let gone = self.batches.pop_front().expect("there are too many");
-            self.forgotten
-                .add(&gone, self.batches.front().expect("the window stays"));
+            if self.is_before_marker(&gone) {
+                self.forgotten = Forgotten::default();
+            } else {
+                let oldest = self.batches.front().expect("the window stays");
+                self.forgotten.add(&gone, oldest);
+            }
         }
         loop {
             let is_full = self.unsequenced.len() > MAX_ENTRIES;

@@ -190,6 +190,35 @@ fn in_transaction() -> ProducerTable {
 }
 
 #[test]
+fn no_batch_counts_as_a_repetition_of_one_before_a_marker() {
+    let mut table = ProducerTable::default();
+    table.record(&transactional(1, 0, 2), (Offset(0), Offset(2)), Offset(0));
+    end_transaction(&mut table, 1, 0, 3);
+    for (first, last) in [(0, 2), (0, 0), (0, 5), (2, 3), (i32::MAX, 0)] {
+        let check = table.check(&transactional(1, first, last));
+        assert_eq!(check, Err(SequenceError::Reused(first)));
+    }
+    assert_eq!(table.check(&transactional(2, 0, 2)), Ok(SequenceCheck::New));
+
+    // Later batches of the client may follow by chance, and push the aborted one out of the window.
+    for sequence in 3..20 {
+        let (next, at) = (
+            transactional(1, sequence, sequence),
+            Offset(i64::from(sequence) + 1),
+        );
+        assert_eq!(table.check(&next), Ok(SequenceCheck::New));
+        table.record(&next, (at, at), at);
+        assert!(matches!(
+            table.check(&next),
+            Ok(SequenceCheck::Duplicate(_))
+        ));
+        assert!(table.check(&transactional(1, 0, 2)).is_err());
+    }
+    assert!(!table.has_written(&transactional(1, 0, 2), Offset(99)));
+    assert!(table.has_written(&transactional(1, 3, 3), Offset(99)));
+}
+
+#[test]
 fn a_marker_needs_the_epochs_of_its_protocol() {
     let check = |table: &ProducerTable, (version, epoch, coordinator_epoch), expected: &str| {
         let marker = Marker {

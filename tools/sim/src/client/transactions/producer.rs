@@ -228,6 +228,18 @@ impl Producer {
         }
     }
 
+    /// Writes, and will use the same sequences again, as librdkafka does when it aborts before it has an answer.
+    /// The transaction may not commit afterwards.
+    pub(super) async fn write_and_rewind(&mut self, client: &mut Client, part: Part) {
+        let before = self.sequences.get(&part).copied().unwrap_or(0);
+        if self.write(client, part).await.is_err() {
+            client.is_in_doubt = true;
+        } else if self.protocol == Protocol::One {
+            client.did(Deed::ReusesSequences);
+            self.sequences.insert(part, before);
+        }
+    }
+
     /// Commits an offset in the transaction. `from` is where its input began.
     pub(super) async fn advance(
         &mut self,

@@ -56,7 +56,12 @@ async fn fill(
 async fn end(client: &mut Client, producer: &mut Producer) -> bool {
     let commit = match client.dice.between(0, 99) {
         0..=59 => true,
-        60..=78 => false,
+        60..=71 => false,
+        72..=78 => {
+            let part = client.dice.pick(&Part::all());
+            producer.write_and_rewind(client, part).await;
+            false
+        }
         79..=90 => {
             let part = client.dice.pick(&Part::all());
             producer.write_and_forget(client, part).await;
