@@ -33,10 +33,7 @@ pub(crate) async fn size(
     let mut bytes = 0;
     while !range.is_empty() && bytes <= most {
         let log = read(from, key, &range).await?;
-        let within = batches(&log)
-            .flatten()
-            .filter(|it| it.header().base_offset() < range.end);
-        bytes += within.map(|it| it.bytes().len() as u64).sum::<u64>();
+        bytes += log.len() as u64;
         range.start = reads::end_of(&log).unwrap_or(range.end);
     }
     Ok(bytes)
@@ -80,7 +77,7 @@ pub(crate) async fn store(
     Ok(count + packed.store(here, &name).await?)
 }
 
-/// Batches from the start of the range on; none if the log has no more within it.
+/// The first batches that reach into the range; none if the log has no more there.
 async fn read(from: &Cluster, key: &Key, range: &Range<Offset>) -> Result<Bytes, Failure> {
     let target = Target::Leader(key.0.clone(), key.1);
     let wants = [Want {
@@ -102,7 +99,11 @@ async fn read(from: &Cluster, key: &Key, range: &Range<Offset>) -> Result<Bytes,
             Err(code) => Err(Failure::refused(code, what)),
         }
     };
-    from.on_line(&target, work).await
+    let log = from.on_line(&target, work).await?;
+    let within = batches(&log)
+        .flatten()
+        .take_while(|it| it.header().base_offset() < range.end);
+    Ok(log.slice(..within.map(|it| it.bytes().len()).sum::<usize>()))
 }
 
 /// Records on their way, in batches that each fit a request.

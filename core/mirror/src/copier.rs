@@ -11,6 +11,7 @@
 
 mod compare;
 mod cut;
+mod loss;
 mod part;
 mod pump;
 mod report;
@@ -158,7 +159,10 @@ impl Copier {
                     known.unwrap_or_else(|| Part::new(id, mirrored.source_id, now.wall_ms));
                 part.configure(view.topic_config(topic.id));
                 part.purged_ms = document.steward.purged_ms.get(topic.name.as_str()).copied();
+                let decision = document.decisions.get(topic.name.as_str()).copied();
+                let is_answered = part.question.hear(decision);
                 if part.lead(image.leader_epoch)
+                    || is_answered
                     || document.is_paused != (part.stage == Stage::Paused)
                 {
                     self.begin(&mut part, document.is_paused);
@@ -300,4 +304,5 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 const AFTER_A_STOP: Duration = Duration::from_secs(5);
 const BETWEEN_METADATA: Duration = Duration::from_millis(20);
-const MAX_REASON_BYTES: usize = 1024;
+/// With the other fields of a progress it fits what a leader keeps.
+const MAX_REASON_BYTES: usize = 1900;

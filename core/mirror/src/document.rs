@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::decision::{Decision, Remedy};
+
 /// What the operator has asked of a mirror, and what the mirror has done. It holds no secret.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -20,6 +22,9 @@ pub struct Document {
     pub rate_bytes: Option<u64>,
     /// Bytes of one partition that may be set aside at once, if not [`crate::aside::MAX_BYTES`].
     pub aside_limit_bytes: Option<u64>,
+    /// By topic, what becomes of records that the source has lost.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub decisions: BTreeMap<String, Decision>,
     /// The ACLs and quotas that it copies.
     pub rules: crate::steward::Rules,
     /// The operator has paused it.
@@ -76,6 +81,16 @@ impl Document {
             true => 0,
             false => self.created_ms,
         }
+    }
+
+    /// Lets the partitions of a topic go on that wait for a decision now.
+    pub fn decide(&mut self, topic: &str, remedy: Remedy) {
+        let number = self
+            .decisions
+            .get(topic)
+            .map_or(0, |it| it.number.wrapping_add(1));
+        self.decisions
+            .insert(topic.to_owned(), Decision { number, remedy });
     }
 
     /// JSON without spaces.

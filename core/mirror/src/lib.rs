@@ -10,6 +10,7 @@
 pub mod aside;
 pub mod check;
 mod copier;
+pub mod decision;
 pub mod document;
 pub mod dump;
 pub mod groups;

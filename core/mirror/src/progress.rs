@@ -39,7 +39,7 @@ pub enum State {
     Waiting,
     /// Something is in the way that needs the operator.
     Stopped,
-    /// The log is not the source's, and no leader epoch says from where on.
+    /// The log is not the source's, and no part of it is known to be.
     Diverged,
 }
 

@@ -24,7 +24,7 @@ use chronik_model::{ErrorCode, Mono, NodeId, Now};
 pub use self::cluster::{Cluster, Leadership, SeenTopic, Target, wire_name};
 use self::handle::Polled;
 pub use self::handle::{Handle, Task, join_all};
-pub use self::line::Line;
+pub use self::line::{Line, OTHER_CLUSTER};
 use crate::document::Source;
 use crate::progress::Summaries;
 

@@ -23,6 +23,8 @@ pub struct LeaderEpoch(pub i32);
 impl LeaderEpoch {
     /// "Not known": what clients send that do not track epochs.
     pub const NONE: Self = Self(-1);
+    /// A partition's epoch rises by so much when its oldest records are lost. That tells mirrors a loss from a deletion (rule C12).
+    pub const LOSS_JUMP: i32 = 100_000;
 }
 
 /// One log in one data directory; never reused there, so that a deleted topic's bytes can not be
@@ -55,6 +57,14 @@ pub struct TopicId(pub [u8; 16]);
 impl TopicId {
     /// "No id": requests that name topics by name.
     pub const ZERO: Self = Self([0; 16]);
+
+    /// The id of this topic once a recovery has created it without its records. A repeated recovery derives the same one.
+    #[must_use]
+    pub const fn successor(self) -> Self {
+        // The first bytes stay, so the id's text does not come to begin with a dash.
+        const STEP: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c061 << 32;
+        Self(u128::from_le_bytes(self.0).wrapping_add(STEP).to_le_bytes())
+    }
 }
 
 impl fmt::Display for TopicId {

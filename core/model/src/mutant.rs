@@ -235,6 +235,7 @@ mod chosen {
         MirrorAppendsUncompared: "a copier appends to a log that it has not compared with the source's",
         MirrorCutsOnLowerEnd: "a copier cuts its log because a leader of the source reports a lower end",
         MirrorCutsWithoutAside: "a copier gives records up without setting them aside",
+        LossTakenForDeletion: "a copier follows the log start of a source that has lost its oldest records",
         MirrorCutsCompactedLog: "a copier cuts a compacted log and goes on, although the records that it cuts have replaced older ones",
         MirrorMissesTombstones: "a copier goes on after the source may have removed tombstones and markers that it has not read",
         HeldGroupJoined: "members can join a group that lives at the source of a mirror",

@@ -37,7 +37,7 @@ pub enum MirrorCommand {
     Verify(verify::VerifyArgs),
     /// Stop copying for now.
     Pause(manage::NameArgs),
-    /// Go on copying, perhaps with other limits.
+    /// Go on copying, perhaps with other limits, or after the source has lost records.
     Resume(manage::ResumeArgs),
     /// Fence the source, copy the last records, and open the topics to producers. Nothing is lost or doubled.
     Promote(orders::PromoteArgs),

@@ -5,11 +5,13 @@
 
 use chronik_model::config::TopicTiering;
 use chronik_model::tier::{Head, Holding, Holdings, Keep, Leaving, ReturnStep};
-use chronik_model::{ErrorCode, NodeId, Offset, TopicId, TopicPartition, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicId, TopicPartition, mutant};
 use imbl::OrdMap;
 
 use super::TierRecord;
+use super::recovery::MAX_EPOCH;
 use crate::delta::MetadataDelta;
+use crate::failover::draft::Draft;
 use crate::image::{MetadataImage, PartitionImage, TopicImage};
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
 use crate::replay::ReplayError;
@@ -133,8 +135,29 @@ pub(super) fn step(image: &MetadataImage, topic_id: TopicId, step: ReturnStep) -
         _ if !image.is_tiered(topic) => Ok(vec![unchanged]),
         ReturnStep::Begin if returns => Ok(vec![unchanged]),
         ReturnStep::Begin => Ok(begin(image, topic, Keep::All)),
-        ReturnStep::Abandon => Ok(end(image, topic, Keep::All)),
+        ReturnStep::Abandon => Ok(abandon(image, topic)),
     }
+}
+
+/// Ends the tiering of a topic whose bucket is lost.
+fn abandon(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
+    let mut draft = Draft::on(image);
+    let loses = |it: &TopicPartition| uploaded(image, *it).is_some_and(Head::has_records);
+    for partition in topic.identities().filter(loses) {
+        mark_loss(&mut draft, partition);
+    }
+    [draft.into_records(), end(image, topic, Keep::All)].concat()
+}
+
+/// Tells mirrors that the log start moves with this entry because records are lost (rule C12).
+fn mark_loss(draft: &mut Draft, partition: TopicPartition) {
+    draft.change(partition, |state, _| {
+        let jumped = state.leader_epoch.0.saturating_add(LeaderEpoch::LOSS_JUMP);
+        // Half of the epochs are left to elections.
+        state.leader_epoch = state
+            .leader_epoch
+            .max(LeaderEpoch(jumped.min(MAX_EPOCH / 2)));
+    });
 }
 
 /// A replica reports. The last report that is missing ends the tiering of its topic.

@@ -104,7 +104,7 @@ fn take_topic(context: &Context<'_>, rng: &mut Rng, wanted: &CatalogTopic, at: O
     let mut draft = Draft::on(context.image);
     let topic_id = match context.image.topic_by_name(&wanted.name) {
         // Any client may have caused an internal topic by now. It only needs the epochs, which name the groups' objects.
-        Some(topic) if topic.id == wanted.id || topic.name.is_internal() => {
+        Some(topic) if wanted.is(topic.id) || topic.name.is_internal() => {
             take_settings(context, topic, wanted, &mut draft)?;
             topic.id
         }
@@ -168,10 +168,11 @@ fn take_partitions(
     wanted: &CatalogPartitions,
     at: Offset,
 ) -> Decided<()> {
-    let (topic_id, first) = (wanted.topic_id, wanted.first.0);
-    let Some(topic) = draft.image().topic(topic_id) else {
-        return invalid(format!("there is no topic with the id {topic_id}"));
+    let ids = [wanted.topic_id, wanted.topic_id.successor()];
+    let Some(topic) = ids.into_iter().find_map(|it| draft.image().topic(it)) else {
+        return invalid(format!("there is no topic with the id {}", wanted.topic_id));
     };
+    let (topic_id, first) = (topic.id, wanted.first.0);
     let is_tiered = TopicTiering::is_on(&topic.configs) && !topic.is_mirrored();
     let fits = |(epoch, head): &(LeaderEpoch, Option<Head>)| {
         let is_written_before = |it: Head| it.floor.epoch.max(it.last_epoch) <= *epoch;
@@ -276,28 +277,29 @@ fn create(
     wanted: &CatalogTopic,
     draft: &mut Draft,
 ) -> Decided<TopicId> {
-    if wanted.id == TopicId::ZERO || context.image.has_had_topic_id(wanted.id) {
+    let is_taken = |id| id == TopicId::ZERO || context.image.has_had_topic_id(id);
+    if is_taken(wanted.id) || is_taken(wanted.id.successor()) {
         let message = format!(
             "this cluster has had a topic with the id of {}: recover into a new cluster",
             wanted.name
         );
         return Err(RequestError::new(ErrorCode::DuplicateResource, message));
     }
-    let topic = new_topic(wanted);
+    let (topic, id) = (new_topic(wanted), wanted.recovered_id());
     for mut record in create_topic(context, rng, &topic)?.1 {
         if let MetadataRecord::PartitionCreated(partition) = &mut record {
-            partition.topic_id = wanted.id;
+            partition.topic_id = id;
         } else if let MetadataRecord::TopicCreated { topic_id, .. }
         | MetadataRecord::ConfigSet(ConfigSet {
             target: ConfigTarget::Topic(topic_id),
             ..
         }) = &mut record
         {
-            *topic_id = wanted.id;
+            *topic_id = id;
         }
         draft.add(record);
     }
-    Ok(wanted.id)
+    Ok(id)
 }
 
 fn finish(

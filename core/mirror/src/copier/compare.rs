@@ -58,6 +58,7 @@ pub(super) async fn run(
     round.ask_offsets(line).await?;
     round.ask_first_batches(line).await?;
     round.ask_epochs(line).await?;
+    round.ask_losses().await?;
     round.ask_batches(line).await?;
     round.ask_identity(line).await?;
     round.act(asked_ms).await
@@ -81,6 +82,7 @@ fn facts(part: &Part, ends: Ends) -> Result<Facts, Hold> {
         source_epoch: part.source_epoch,
         epoch_end: None,
         own_epoch_end: None,
+        before_loss: None,
         last: None,
         source_last: None,
         since: None,
@@ -165,6 +167,27 @@ impl Round<'_> {
         Ok(())
     }
 
+    /// A log start that has moved together with the source's leader epoch may stand for a loss (rule C12).
+    async fn ask_losses(&mut self) -> Result<(), Failure> {
+        let mut wants = self.own_wants(|it| {
+            has_batches(it) && it.ends.log_start < it.source.0 && it.epoch_before_loss().0 >= 0
+        });
+        wants.retain(|it| {
+            let (part, _) = &self.cases[&it.key];
+            part.trusted_epoch != part.source_epoch
+        });
+        if wants.is_empty() {
+            return Ok(());
+        }
+        let asked = self.beside(&wants, |it| it.epoch_before_loss().min(it.ends.last_epoch));
+        let work = async |line: &mut _| reads::epoch_ends(line, &asked).await;
+        let answers = self.copier.here.on_line(&Target::Any, work).await?;
+        self.take(&wants, answers, of_this_node, |facts, (_, end)| {
+            facts.before_loss = Some(if end.0 < 0 { facts.ends.log_end } else { end });
+        });
+        Ok(())
+    }
+
     async fn ask_batches(&mut self, line: &mut Line) -> Result<(), Failure> {
         let mut wants = self.own_wants(has_batches);
         for want in &mut wants {
@@ -216,6 +239,9 @@ impl Round<'_> {
                 part.progress.source_end = Some(facts.source.1);
                 part.source_start = before.source_start;
                 let verdict = with_tombstones(part, &facts, facts.verdict()?)?;
+                let verdict = part
+                    .question
+                    .settle(verdict, &copier.name, key.0.as_str())?;
                 if let Some(at_least) = higher_epoch(part, &verdict) {
                     let raise = TopicChange::RaiseEpoch {
                         partition: part.id,
@@ -230,6 +256,7 @@ impl Round<'_> {
                         let last_ms = facts.last.map_or(0, |it| it.max_timestamp().min(asked_ms));
                         let whole_ms = last_ms.max(copier.document.borrow().logs_begun_ms());
                         part.whole_ms.get_or_insert(whole_ms);
+                        part.trusted_epoch = facts.source_epoch;
                         part.see_end(facts.source.1, asked_ms);
                         copier.restage(part, Stage::Flowing(broker));
                     }
@@ -239,6 +266,7 @@ impl Round<'_> {
                         part.append(facts.ends.log_end, start),
                     )),
                     Verdict::Cut(cut) => copier.restage(part, Stage::Cutting(cut)),
+                    Verdict::Loss(..) => unreachable!("a loss is settled or held"),
                 }
                 Ok(())
             });

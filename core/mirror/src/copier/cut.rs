@@ -1,4 +1,4 @@
-//! How a log gives up records: its tail for a cut, or all of them where the source's log starts beyond its end.
+//! How a log gives up records: those that the source has lost, or all of them where the source's log starts beyond its end.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -12,13 +12,13 @@ use super::Copier;
 use super::part::{Hold, Turn};
 use super::verdict::Cut;
 use crate::aside::{self, MAX_BYTES, SUFFIX};
+use crate::decision::Remedy;
 use crate::progress::State;
 use crate::reads::Key;
 use crate::runtime::{Failure, Target};
 
 /// Sets the lost records aside, and has the controller cut the log. The new leader epoch ends this task.
 pub(super) async fn run(copier: Rc<Copier>, key: Key, turn: Turn, cut: Cut) {
-    let place = format!("mirror {}: {} [{}]", copier.name, key.0, key.1.0);
     let tell = |Hold(state, reason)| {
         copier.change(&key, turn, |part| {
             copier.tell(part, state, reason);
@@ -30,7 +30,7 @@ pub(super) async fn run(copier: Rc<Copier>, key: Key, turn: Turn, cut: Cut) {
         cut.why
     )));
     let (mut rest, mut count) = (cut.lost.0..cut.lost.1, 0);
-    while let Err(hold) = set_aside(&copier, &key, &mut rest, &mut count).await {
+    while let Err(hold) = set_aside(&copier, &key, cut.remedy, &mut rest, &mut count).await {
         let pause = if hold.0 == State::Stopped {
             WHILE_STOPPED
         } else {
@@ -42,7 +42,12 @@ pub(super) async fn run(copier: Rc<Copier>, key: Key, turn: Turn, cut: Cut) {
     let mut topics = Vec::new();
     copier.change(&key, turn, |part| {
         part.progress.counts.aside_records += count;
-        if cut.end == Offset::ZERO {
+        let Some(end) = cut.end else {
+            part.trusted_epoch = part.source_epoch;
+            copier.begin(part, false);
+            return Ok(());
+        };
+        if end == Offset::ZERO {
             part.progress.counts.new_starts += 1;
             part.progress.caught_up_ms = None;
             part.anew_under_ms = part.tombstones_ms.filter(|_| part.is_spoilt);
@@ -50,24 +55,14 @@ pub(super) async fn run(copier: Rc<Copier>, key: Key, turn: Turn, cut: Cut) {
         topics.push(TopicChange::Cut {
             partition: part.id,
             leader_epoch: part.epoch,
-            end: cut.end,
+            end,
         });
         Ok(())
     });
-    let what = match cut.end {
-        Offset::ZERO => "is copied anew".to_owned(),
-        end => format!("is cut at offset {}", end.0),
-    };
-    let aside = match cut.lost.0 < cut.lost.1 {
-        true => format!(
-            ". {count} records from offset {} on are in topic {}{SUFFIX}",
-            cut.lost.0.0, key.0
-        ),
-        false => String::new(),
-    };
-    copier
-        .handle
-        .warn(format!("{place} {what}: {}{aside}", cut.why));
+    copier.handle.warn(report(&copier.name, &key, &cut, count));
+    if topics.is_empty() {
+        return;
+    }
     let change = MirrorChange {
         mirror: copier.name.clone(),
         topics,
@@ -83,13 +78,38 @@ pub(super) async fn run(copier: Rc<Copier>, key: Key, turn: Turn, cut: Cut) {
     }
 }
 
+/// The line for the server's log, once `count` records are set aside.
+fn report(mirror: &str, (topic, index): &Key, cut: &Cut, count: i64) -> String {
+    let what = match cut.end {
+        None => "follows the source's log start".to_owned(),
+        Some(Offset::ZERO) => "is copied anew".to_owned(),
+        Some(end) => format!("is cut at offset {end}"),
+    };
+    let (first, end) = cut.lost;
+    let records = if first >= end {
+        String::new()
+    } else if cut.remedy == Some(Remedy::Discard) {
+        format!(
+            ". The operator has discarded offsets {first} to {}",
+            end - 1
+        )
+    } else {
+        format!(". {count} records from offset {first} on are in topic {topic}{SUFFIX}")
+    };
+    format!(
+        "mirror {mirror}: {topic} [{}] {what}: {}{records}",
+        index.0, cut.why
+    )
+}
+
 async fn set_aside(
     copier: &Copier,
     key: &Key,
+    remedy: Option<Remedy>,
     rest: &mut Range<Offset>,
     count: &mut i64,
 ) -> Result<(), Hold> {
-    if mutant!(MirrorCutsWithoutAside) {
+    if remedy == Some(Remedy::Discard) || mutant!(MirrorCutsWithoutAside) {
         return Ok(());
     }
     let limit = || {
@@ -101,15 +121,16 @@ async fn set_aside(
     };
     loop {
         let most = limit();
-        if aside::size(&copier.here, key, rest.clone(), most).await? <= most {
+        if remedy.is_some() || aside::size(&copier.here, key, rest.clone(), most).await? <= most {
             return Ok(aside::keep(&copier.here, key, rest, count).await?);
         }
         let reason = format!(
-            "the source has lost offsets {} to {}, which are more than {most} bytes here. To set them aside in topic {}{SUFFIX} and go on: mirror resume {} --aside-limit SIZE",
+            "the source has lost offsets {} to {}, which are more than {most} bytes here. To set them aside in topic {}{SUFFIX} and go on: `mirror resume {} --aside-limit {}`",
             rest.start.0,
             rest.end.0 - 1,
             key.0,
-            copier.name
+            copier.name,
+            most.saturating_mul(10).max(MAX_BYTES)
         );
         if let Some(part) = copier.parts.borrow_mut().get_mut(key) {
             copier.tell(part, State::Stopped, reason);

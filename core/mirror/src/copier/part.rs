@@ -4,6 +4,7 @@ use chronik_model::config::TopicConfig;
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, Offset, TopicId, TopicPartition};
 use chronik_protocol::own::mirror::{Append, Field};
 
+use super::loss::Question;
 use super::verdict::Cut;
 use crate::progress::{Progress, State};
 use crate::reads::{Key, Want};
@@ -20,6 +21,9 @@ pub(super) struct Part {
     pub(super) source_epoch: LeaderEpoch,
     /// The source's log start in the last comparison. It may lie inside the batch that continues the log.
     pub(super) source_start: Offset,
+    /// In this leader epoch of the source, its log start moves only for deletions (rule C12).
+    pub(super) trusted_epoch: LeaderEpoch,
+    pub(super) question: Question,
     /// The highest epoch of a batch that had to wait for a higher one here.
     pub(super) batch_epoch: LeaderEpoch,
     pub(super) stage: Stage,
@@ -77,6 +81,8 @@ impl Part {
             source_id,
             epoch: LeaderEpoch::NONE,
             source_epoch: LeaderEpoch::NONE,
+            trusted_epoch: LeaderEpoch::NONE,
+            question: Question::default(),
             batch_epoch: LeaderEpoch::NONE,
             stage: Stage::Unplaced(Mono(0)),
             turn: Turn(0),

@@ -311,7 +311,7 @@ impl Run {
             }
             if header.base_offset() < end && (last_epoch.is_some() || !is_empty) {
                 let why = format!(
-                    "a batch of the source overlaps the one before offset {}",
+                    "a batch of the source overlaps the one before offset {}. Fail over, or delete the topic here to have it copied anew",
                     end.0
                 );
                 return Err(Hold(State::Diverged, why));

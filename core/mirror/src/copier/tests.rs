@@ -5,9 +5,12 @@ use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec};
 use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, killed_by};
 use chronik_protocol::own::mirror::Ends;
 
+use super::loss::Question;
 use super::part::{Hold, Part};
 use super::pump::{Run, prepare};
-use super::verdict::{Facts, Verdict};
+use super::verdict::{Cut, Facts, Verdict};
+use crate::decision::{Decision, Remedy};
+use crate::progress::State;
 use crate::reads::Fetched;
 
 /// A batch from `base` to before `end`, with records at these offsets.
@@ -52,6 +55,7 @@ fn check(change: impl FnOnce(&mut Facts), expected: &str) {
         source_epoch: LeaderEpoch(7),
         epoch_end: Some((LeaderEpoch(5), Offset(120))),
         own_epoch_end: None,
+        before_loss: None,
         last: header(98, 100, &[98, 99], "a"),
         source_last: header(98, 100, &[98, 99], "a"),
         since: None,
@@ -63,8 +67,15 @@ fn check(change: impl FnOnce(&mut Facts), expected: &str) {
         Ok(Verdict::BeginAt(start)) => format!("begin at {}", start.0),
         Ok(Verdict::Cut(cut)) => format!(
             "keep {}..{}, cut at {}",
-            cut.lost.0.0, cut.lost.1.0, cut.end.0
+            cut.lost.0.0,
+            cut.lost.1.0,
+            cut.end.unwrap().0
         ),
+        Ok(Verdict::Loss(State::Stopped, cut)) => format!("ask for {}..{}", cut.lost.0, cut.lost.1),
+        Ok(Verdict::Loss(state, cut)) => {
+            assert_eq!(cut.lost, (Offset(10), Offset(100)));
+            state.name().to_owned()
+        }
         Err(Hold(state, _)) => state.name().to_owned(),
     };
     assert_eq!(found, expected, "{facts:?}");
@@ -133,10 +144,7 @@ fn impossible_offsets_of_the_source_empty_no_log() {
 
 #[test]
 fn an_epoch_that_the_source_never_had_is_cut_whole() {
-    for (own_end, expected) in [
-        (60, "keep 60..100, cut at 60"),
-        (10, "keep 10..100, cut at 0"),
-    ] {
+    for (own_end, expected) in [(60, "keep 60..100, cut at 60"), (10, "diverged")] {
         let change = |it: &mut Facts| {
             parted(it, 3, 130);
             it.own_epoch_end = Some(Offset(own_end));
@@ -172,6 +180,55 @@ fn a_log_begins_where_the_source_does() {
         it.since = Some(Offset(40));
     };
     check(since, "begin at 40");
+}
+
+#[test]
+fn a_log_start_passes_no_record_from_before_a_loss_at_the_source() {
+    for (before_loss, start, expected) in [
+        (100, 60, "ask for 10..60"),
+        (40, 60, "ask for 10..40"),
+        (100, 110, "ask for 10..100"),
+        (100, 10, "flow"),
+        (10, 60, "flow"),
+    ] {
+        let change = |it: &mut Facts| {
+            (it.before_loss, it.source.0) = (Some(Offset(before_loss)), Offset(start))
+        };
+        check(change, expected);
+    }
+    let before_a_new_copy = |it: &mut Facts| {
+        parted(it, 5, 80);
+        (it.before_loss, it.source.0, it.ends.clean_end) =
+            (Some(Offset(100)), Offset(60), Offset(100));
+    };
+    check(before_a_new_copy, "ask for 10..60");
+}
+
+#[test]
+fn a_decision_holds_only_for_the_offsets_that_the_status_had_named() {
+    let goes_on = |question: &mut Question, end| {
+        let cut = Cut {
+            lost: (Offset::ZERO, Offset(end)),
+            ..Cut::anew(Offset(end), "")
+        };
+        question
+            .settle(Verdict::Loss(State::Diverged, cut), "m", "t")
+            .is_ok()
+    };
+    let decision = |number| {
+        Some(Decision {
+            number,
+            remedy: Remedy::Discard,
+        })
+    };
+    let question = &mut Question::default();
+    assert!(!question.hear(decision(0)) && !goes_on(question, 5));
+    assert!(!question.hear(decision(0)) && !goes_on(question, 5));
+    assert!(question.hear(decision(1)) && goes_on(question, 5));
+    assert!(!goes_on(question, 6));
+    assert!(question.hear(decision(2)) && goes_on(question, 6));
+    assert_eq!(question.settle(Verdict::Flow, "m", "t"), Ok(Verdict::Flow));
+    assert!(!goes_on(question, 6));
 }
 
 #[test]

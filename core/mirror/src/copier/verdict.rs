@@ -5,6 +5,7 @@ use chronik_model::{LeaderEpoch, Offset, mutant};
 use chronik_protocol::own::mirror::Ends;
 
 use super::part::Hold;
+use crate::decision::Remedy;
 use crate::progress::State;
 
 /// What was seen of one partition on both sides.
@@ -19,6 +20,8 @@ pub(super) struct Facts {
     pub(super) epoch_end: Option<(LeaderEpoch, Offset)>,
     /// Where that epoch ends in our log, if it is a lower one than that of our last batch.
     pub(super) own_epoch_end: Option<Offset>,
+    /// Where our batches end that are older than a loss at the source, if its log start may have moved for that loss.
+    pub(super) before_loss: Option<Offset>,
     /// Our batch with the offset [`Self::compared_at`].
     pub(super) last: Option<BatchHeader>,
     /// The source's batch with that offset, or its next one.
@@ -36,21 +39,48 @@ pub(super) enum Verdict {
     /// The log is to be emptied, and to begin at this offset beyond its end.
     BeginAt(Offset),
     Cut(Cut),
+    /// The cut needs the operator's decision. Until then the part is in this state.
+    Loss(State, Cut),
 }
 
 /// How a log gives records up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Cut {
-    /// The source has lost the records from the first offset to the second, which is the log end.
+    /// The source has lost the records from the first offset to the second.
     pub(super) lost: (Offset, Offset),
-    /// The new log end: where they begin, or 0 to copy the partition anew.
-    pub(super) end: Offset,
+    /// The new log end: where they begin, or 0 to copy the partition anew. `None` if they are the oldest, and the log start
+    /// is to pass them.
+    pub(super) end: Option<Offset>,
+    /// What the operator has decided. Without a decision they are set aside, up to the mirror's limit.
+    pub(super) remedy: Option<Remedy>,
     /// For the server's log.
     pub(super) why: &'static str,
 }
 
 impl Facts {
     pub(super) fn verdict(&self) -> Result<Verdict, Hold> {
+        let (verdict, start) = (self.of_end()?, self.ends.log_start);
+        let takes_all = matches!(&verdict, Verdict::Loss(_, cut) if cut.lost.0 == start);
+        let lost_end = self.before_loss.map_or(start, |it| it.min(self.source.0));
+        if lost_end <= start || takes_all || mutant!(LossTakenForDeletion) {
+            return Ok(verdict);
+        }
+        let cut = Cut {
+            lost: (start, lost_end),
+            end: None,
+            remedy: None,
+            why: "the source has lost records of its bucket, and its log starts later than this one",
+        };
+        Ok(Verdict::Loss(State::Stopped, cut))
+    }
+
+    /// The source wrote the batches up to this epoch before it lost records of its bucket. Negative if it never has.
+    pub(super) const fn epoch_before_loss(&self) -> LeaderEpoch {
+        LeaderEpoch(self.source_epoch.0.saturating_sub(LeaderEpoch::LOSS_JUMP))
+    }
+
+    /// Whether the source continues the log.
+    fn of_end(&self) -> Result<Verdict, Hold> {
         let (end, (source_start, source_end)) = (self.ends.log_end, self.source);
         if !(Offset::ZERO..=source_end).contains(&source_start) {
             return Err(Hold::waiting(
@@ -69,7 +99,7 @@ impl Facts {
         let is_known = self.source_epoch != LeaderEpoch::NONE;
         if is_known && self.source_epoch < self.ends.last_epoch {
             return Err(Hold::waiting(
-                "the source's leader has a lower epoch than the last batch here: it is stale, or its topic was created again",
+                "the source's leader has a lower epoch than the last batch here: it is stale, or its topic was created again. If this lasts, fail over, or delete the topic here to have it copied anew",
             ));
         }
         if let Some(parting) = self.parting() {
@@ -79,23 +109,23 @@ impl Facts {
                 .map_or(parting, |it| it.base_offset().min(parting));
             return match self.source_epoch > self.ends.last_epoch {
                 true => Ok(self.cut_at(parting)),
-                false => Err(diverged("the source has lost records without an election")),
+                false => Ok(self.diverged("the source has lost records without an election")),
             };
         }
         if source_start > end {
             return Ok(Verdict::BeginAt(source_start));
         }
         if source_end < end {
-            return Err(match self.epoch_end {
-                Some(_) => Hold::waiting(
+            return match self.epoch_end {
+                Some(_) => Err(Hold::waiting(
                     "the high watermark of the source's leader is below the log end here",
-                ),
-                None => diverged("the source's log ends before this one"),
-            });
+                )),
+                None => Ok(self.diverged("the source's log ends before this one")),
+            };
         }
         match source_start == end || self.has_same_last_batch() {
             true => Ok(Verdict::Flow),
-            false => Err(diverged("the last batch here is not the source's")),
+            false => Ok(self.diverged("the last batch here is not the source's")),
         }
     }
 
@@ -133,13 +163,28 @@ impl Facts {
 
     /// Compaction may have removed an older record for one that is cut. Only a new copy brings that back.
     fn cut_at(&self, parting: Offset) -> Verdict {
-        let is_cleaned = parting < self.ends.clean_end && !mutant!(MirrorCutsCompactedLog);
-        let is_anew = is_cleaned || parting <= self.ends.log_start;
+        if parting <= self.ends.log_start {
+            return self.diverged("the source has none of the records here any more");
+        }
+        let is_anew = parting < self.ends.clean_end && !mutant!(MirrorCutsCompactedLog);
         Verdict::Cut(Cut {
-            lost: (parting.max(self.ends.log_start), self.ends.log_end),
-            end: if is_anew { Offset::ZERO } else { parting },
-            why: "the source has lost records in an election",
+            lost: (parting, self.ends.log_end),
+            end: Some(if is_anew { Offset::ZERO } else { parting }),
+            remedy: None,
+            why: "the source has lost records in an election or a recovery",
         })
+    }
+
+    /// No record of the log is known to be the source's.
+    const fn diverged(&self, why: &'static str) -> Verdict {
+        let lost = (self.ends.log_start, self.ends.log_end);
+        Verdict::Loss(
+            State::Diverged,
+            Cut {
+                lost,
+                ..Cut::anew(lost.1, why)
+            },
+        )
     }
 
     /// Compaction on either side keeps the offsets, the epoch and the producer of a batch, or removes it whole.
@@ -171,7 +216,8 @@ impl Cut {
     pub(super) const fn anew(end: Offset, why: &'static str) -> Self {
         Self {
             lost: (end, end),
-            end: Offset::ZERO,
+            end: Some(Offset::ZERO),
+            remedy: None,
             why,
         }
     }
@@ -180,10 +226,4 @@ impl Cut {
 /// Whether a batch has a record for each of its offsets.
 pub(super) fn is_full(batch: &BatchHeader) -> bool {
     batch.record_count() > batch.last_offset_delta()
-}
-
-fn diverged(why: &str) -> Hold {
-    let advice =
-        "Keep what you need of the topic here, then delete it here: the mirror copies it anew";
-    Hold(State::Diverged, format!("{why}. {advice}"))
 }

@@ -15,6 +15,7 @@ use chronik_protocol::own::handover::{
 use chronik_protocol::own::mirror::{self, MirrorRequest, MirrorResponse};
 
 use super::{AT_ONCE, Ends, Scope};
+use crate::progress::{Progress, State};
 use crate::runtime::{Cluster, Failure, Handle, Target, join_all};
 
 /// By group or transactional id.
@@ -102,11 +103,15 @@ pub(super) async fn has_passed(
 ) -> Result<(), String> {
     let view = handle.view();
     let mut by_leader = BTreeMap::<_, Vec<_>>::new();
-    for ((name, index), end) in ends.iter().filter(|(_, end)| **end > Offset::ZERO) {
+    for ((name, index), end) in ends {
         let found = view.image.topic_by_name(name.as_str());
-        let found = found.and_then(|topic| Some((topic.id, topic.partition(*index)?.leader?)));
-        let (topic_id, leader) =
-            found.ok_or_else(|| format!("{name} [{}] has no leader here", index.0))?;
+        let found = found.and_then(|topic| Some((topic.id, topic.partition(*index)?.leader)));
+        if found.is_none() && *end == Offset::ZERO {
+            continue;
+        }
+        let Some((topic_id, Some(leader))) = found else {
+            return Err(format!("{name} [{}] has no leader here", index.0));
+        };
         let partition = TopicPartition {
             topic_id,
             partition: *index,
@@ -123,11 +128,14 @@ pub(super) async fn has_passed(
             .into_iter()
             .try_for_each(|(name, partition, end)| {
                 let index = partition.partition.0;
-                match answers.next().and_then(Result::ok).map(|it| reached(&it)) {
-                    Some(reached) if reached >= end => Ok(()),
-                    Some(Offset(reached)) => Err(format!(
-                        "{name} [{index}] is at offset {reached} here, and has to reach {}",
-                        end.0
+                match answers.next().and_then(Result::ok) {
+                    Some(it) if may_differ(&it, end) => Err(format!(
+                        "{name} [{index}] may have other records here than at the source"
+                    )),
+                    Some(it) if reached(&it) >= end => Ok(()),
+                    Some(it) => Err(format!(
+                        "{name} [{index}] is at offset {} here, and has to reach {end}",
+                        reached(&it)
                     )),
                     None => Err(format!("{name} [{index}] has no leader here")),
                 }
@@ -135,6 +143,15 @@ pub(super) async fn has_passed(
     };
     let answers = join_all(by_leader.into_iter().map(ask)).await;
     answers.into_iter().collect()
+}
+
+/// Whether the source's offsets up to `end` may name other records than this log has, as after a loss there.
+fn may_differ(ends: &mirror::Ends, end: Offset) -> bool {
+    match Progress::decode(&ends.progress).unwrap_or_default().state {
+        State::Copying => false,
+        State::Diverged => true,
+        State::Starting | State::Paused | State::Waiting | State::Stopped => end < ends.log_end,
+    }
 }
 
 /// `topic` holds the coordinators, and `target` finds one.

@@ -15,6 +15,9 @@ use chronik_protocol::own::OWN_CLIENT;
 
 use super::{Failure, Handle, LineId, Output, Peer, Request};
 
+/// The words by which a failure says that another cluster than the source has answered.
+pub const OTHER_CLUSTER: &str = "the mirror's source is cluster";
+
 /// A connection that knows the versions of its broker. It never connects again, and is closed when it is dropped.
 #[derive(Debug)]
 pub struct Line {
@@ -177,7 +180,7 @@ impl Line {
             return Ok(());
         }
         Err(Failure::Unreachable(format!(
-            "{} belongs to cluster {:?}, and the mirror's source is cluster {expected:?}",
+            "{} belongs to cluster {:?}, and {OTHER_CLUSTER} {expected:?}",
             self.peer,
             found.as_str()
         )))

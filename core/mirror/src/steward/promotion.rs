@@ -177,7 +177,7 @@ async fn check_orphans(steward: &Steward, orphans: &[Arc<TopicImage>]) -> Done {
     let seen = ends::seen(steward, orphans).await?;
     seen.iter().find(|it| !topics::is_gone(it)).map_or(Ok(()), |it| {
         let name = &it.name;
-        Err(format!("topic {name} is orphaned, and the source has another of its name. Delete it here to have that one copied"))
+        Err(format!("topic {name} is orphaned, and the source has another of its name. This may be the last copy. To serve it from this cluster: `mirror failover {} --accept-data-loss`. To delete it and copy the new one: `topic delete {name}`", steward.name))
     })
 }
 

@@ -173,7 +173,9 @@ async fn keep(steward: &Steward, place: &Place, index: usize, point: Offset, end
     while from < ends.log_end {
         if tail().unwrap_or_default().3 > steward.aside_limit() {
             return Err(format!(
-                "{place} has too much behind its seam, and waits. Allow more with `mirror resume --aside-limit`"
+                "{place} has too much behind its seam, and waits. Allow more with `mirror resume {} --aside-limit {}`",
+                steward.name,
+                steward.aside_limit().saturating_mul(10)
             ));
         }
         let bytes = fetch::one(&steward.here, place, from).await?;

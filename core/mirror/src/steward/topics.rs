@@ -54,7 +54,7 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
             };
             notes.extend(is_wanted(&stored, there, &seen).then(note));
         } else if phase.is_some() || is_wanted(&stored, there, &seen) {
-            match decide(here, phase, there) {
+            match decide(&steward.name, here, phase, there) {
                 Ok(decided) => changes.extend(decided.into_iter().map(|it| (name.clone(), it))),
                 Err(note) => notes.push(note),
             }
@@ -134,7 +134,12 @@ fn is_wanted(stored: &Stored, topic: &SeenTopic, all: &BTreeMap<TopicName, SeenT
 }
 
 /// What becomes of a topic that both sides name, or else a note. `phase` is `None` for a topic that is not ours.
-fn decide(here: &TopicImage, phase: Option<Phase>, there: &SeenTopic) -> Done<Vec<TopicChange>> {
+fn decide(
+    mirror: &str,
+    here: &TopicImage,
+    phase: Option<Phase>,
+    there: &SeenTopic,
+) -> Done<Vec<TopicChange>> {
     let (name, topic) = (&here.name, here.id);
     let is_described = there.error_code == 0;
     let is_lost = is_gone(there) || (is_described && !is_same(here, there));
@@ -151,7 +156,7 @@ fn decide(here: &TopicImage, phase: Option<Phase>, there: &SeenTopic) -> Done<Ve
             Ok(if is_more { grow() } else { raises(here, there) })
         }
         Some(Phase::Orphaned) if is_gone(there) => Err(format!(
-            "topic {name} is orphaned: the source has deleted it. Delete it here, or promote it"
+            "topic {name} is orphaned: the source has deleted it, or has lost it. This may be the last copy. To serve it from this cluster: `mirror promote {mirror} --topic {name}`. To delete it: `topic delete {name}`"
         )),
         // The broker that did not know it was behind.
         Some(Phase::Orphaned)
@@ -161,7 +166,7 @@ fn decide(here: &TopicImage, phase: Option<Phase>, there: &SeenTopic) -> Done<Ve
             Ok(vec![TopicChange::Follow { topic, source_id }])
         }
         Some(Phase::Orphaned) if is_described => Err(format!(
-            "topic {name} is orphaned: the source has created it anew. Delete it here to have the new one copied"
+            "topic {name} is orphaned: the source has created it anew, or has lost it. This may be the last copy. To serve it from this cluster: `mirror failover {mirror} --accept-data-loss`. To delete it and copy the new one: `topic delete {name}`"
         )),
         Some(Phase::Following | Phase::Orphaned) => {
             Failure::check(

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use super::{CatalogToken, Head};
-use crate::{LeaderEpoch, PartitionIndex, TopicId, fields};
+use crate::config::TopicTiering;
+use crate::{LeaderEpoch, PartitionIndex, TopicId, TopicName, fields};
 
 /// A topic in a catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +41,7 @@ pub enum Recovery {
     Begin,
     /// Takes the records of a catalog: settings, ACLs and quotas.
     Records(Vec<Bytes>),
-    /// Creates a topic with its id and heads, or gives them to the topic that has this id, with the settings if it is tiered.
+    /// Creates a topic with its [id](CatalogTopic::recovered_id) and heads, or gives them to the topic that has this id, with the settings if it is tiered.
     /// Its leader epochs rise above those of the catalog. The caller has made sure that each log continues its head.
     Topic(CatalogTopic),
     /// The same for further partitions of that topic, and for those whose logs do not continue their heads.
@@ -56,6 +57,28 @@ pub enum Recovery {
         /// The deleted topics of the catalog.
         deleted: Vec<TopicId>,
     },
+}
+
+impl CatalogTopic {
+    /// The id with which a recovery creates it. A topic without a folder in the bucket begins at offset 0 again, so it gets a
+    /// new id: clients and mirrors must not take its records for those that they have seen.
+    #[must_use]
+    pub fn recovered_id(&self) -> TopicId {
+        let is_kept = TopicTiering::is_on(&self.configs.iter().cloned().collect())
+            || self.partitions.iter().any(|it| it.1.is_some())
+            || TopicName::new(&self.name).is_ok_and(|it| it.is_internal());
+        if is_kept {
+            self.id
+        } else {
+            self.id.successor()
+        }
+    }
+
+    /// Whether a cluster's topic with this id is this one, or was created for it by a recovery.
+    #[must_use]
+    pub fn is(&self, id: TopicId) -> bool {
+        id == self.id || id == self.recovered_id()
+    }
 }
 
 fields!(struct CatalogTopic { name, id, replication_factor, configs, partitions });

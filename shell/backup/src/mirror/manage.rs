@@ -8,7 +8,8 @@ use std::time::Duration;
 use chronik_cli::{GlobalArgs, OutputFormat};
 use chronik_client::{BrokerAddress, Login, Target, now_ms, parse_rate, system};
 use chronik_mirror::aside;
-use chronik_mirror::document::{Document, Names, Source};
+use chronik_mirror::decision::Remedy;
+use chronik_mirror::document::{Document, Names, Source, matches};
 use chronik_mirror::steward::Rules;
 use chronik_model::TopicName;
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -66,6 +67,17 @@ pub struct ResumeArgs {
     /// Set up to so many bytes of a partition aside, if the source has lost them [default: 1G].
     #[arg(long, value_parser = parse_size, value_name = "BYTES")]
     aside_limit: Option<u64>,
+    /// Move the records that the source has lost, as the status names them, to TOPIC.aside. With * for any characters.
+    #[arg(long, value_delimiter = ',', value_name = "TOPIC")]
+    set_aside: Vec<String>,
+    /// Delete those records, although this may be their last copy.
+    #[arg(
+        long,
+        conflicts_with = "set_aside",
+        value_delimiter = ',',
+        value_name = "TOPIC"
+    )]
+    discard: Vec<String>,
 }
 
 /// Names one mirror.
@@ -179,7 +191,14 @@ pub(super) fn pause(NameArgs { name }: &NameArgs, globals: &GlobalArgs) -> Resul
 }
 
 pub(super) fn resume(args: &ResumeArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
-    Admin::new(globals)?.change(&args.name, |document| {
+    let mut admin = Admin::new(globals)?;
+    let (remedy, patterns, fate) = match args.discard.is_empty() {
+        true => (Remedy::SetAside, &args.set_aside, "set aside"),
+        false => (Remedy::Discard, &args.discard, "deleted"),
+    };
+    let topics = undecided(&mut admin, &args.name, patterns)?;
+    admin.change(&args.name, |document| {
+        topics.iter().for_each(|it| document.decide(it, remedy));
         document.is_paused = false;
         document.rate_bytes = args
             .rate
@@ -188,7 +207,39 @@ pub(super) fn resume(args: &ResumeArgs, globals: &GlobalArgs) -> Result<(), Back
         document.aside_limit_bytes = args.aside_limit.or(document.aside_limit_bytes);
         Ok(())
     })?;
-    say(globals, &args.name, "resumed", "")
+    let more = match topics.is_empty() {
+        true => String::new(),
+        false => format!(
+            ". What the source has lost of {} is being {fate}",
+            topics.join(", ")
+        ),
+    };
+    say(globals, &args.name, "resumed", &more)
+}
+
+/// The topics with these patterns that wait for a decision. Each pattern must have one.
+fn undecided(
+    admin: &mut Admin,
+    name: &str,
+    patterns: &[String],
+) -> Result<Vec<String>, BackupError> {
+    if patterns.is_empty() {
+        return Ok(Vec::new());
+    }
+    let status = Status::until(admin, name, Duration::ZERO, |_| true)?;
+    let named = status
+        .undecided()
+        .filter(|topic| patterns.iter().any(|it| matches(it, topic)));
+    let topics: Vec<_> = named.map(str::to_owned).collect();
+    match patterns
+        .iter()
+        .find(|it| !topics.iter().any(|topic| matches(it, topic)))
+    {
+        Some(pattern) => Err(Usage(format!(
+            "no topic {pattern} waits for a decision. See: mirror status {name}"
+        ))),
+        None => Ok(topics),
+    }
 }
 
 pub(super) fn delete(

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use chronik_cli::{GlobalArgs, OutputFormat, Table};
 use chronik_client::{Target, parse_duration, plain, system};
+use chronik_mirror::decision::Remedy;
 use chronik_mirror::document::Document;
 use chronik_mirror::progress::{Progress, State, Summary};
+use chronik_mirror::runtime::OTHER_CLUSTER;
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicPartition};
 use chronik_protocol::own::mirror::{DescribedTopic, Field, MirrorRequest, Phase};
 use clap::Args;
@@ -50,6 +52,7 @@ struct Topic {
 #[derive(Debug)]
 struct Partition {
     leader: Option<NodeId>,
+    start: Option<Offset>,
     end: Option<Offset>,
     progress: Progress,
 }
@@ -168,6 +171,18 @@ impl Status {
             .map(|it| plain(it).to_string())
     }
 
+    /// The topics that wait for a decision about records that the source has lost.
+    pub(super) fn undecided(&self) -> impl Iterator<Item = &str> {
+        let notes = self.notes();
+        self.topics
+            .iter()
+            .map(|it| it.name.as_str())
+            .filter(move |topic| {
+                let command = Remedy::SetAside.command(&self.name, topic);
+                notes.iter().any(|it| it.contains(&command))
+            })
+    }
+
     /// Whether every partition has all that the source had at the first look. `first_ms` keeps that time by each leader's clock.
     fn has_passed(&self, first_ms: &mut BTreeMap<Option<NodeId>, i64>) -> bool {
         let is_left_out = self.document.steward.notes.contains_key("topics");
@@ -278,8 +293,19 @@ impl Status {
             .chain(notes)
             .chain(self.groups.lines())
             .chain(self.document.steward.lines())
+            .chain(self.topics.iter().filter_map(Topic::orphaned))
+            .chain(self.new_source())
             .filter(|it| said.insert(it.clone()))
             .collect()
+    }
+
+    /// The ways out if another cluster answers at the source's address.
+    fn new_source(&self) -> Option<String> {
+        let (name, from) = (&self.name, self.document.source.bootstrap.join(","));
+        let mut notes = self.document.steward.notes.get("topics")?.iter();
+        notes.any(|it| it.contains(OTHER_CLUSTER)).then(|| format!(
+            "If the source was recovered under a new cluster id, run `mirror delete {name}`, and then `mirror create {name} --from {from}` with its former options. The copy stays. To serve it from this cluster instead: `mirror failover {name} --accept-data-loss`"
+        ))
     }
 
     fn json(&self) -> Value {
@@ -306,6 +332,7 @@ impl Topic {
     fn of(described: &DescribedTopic) -> Self {
         let partition = |(leader, _): &(Option<NodeId>, _)| Partition {
             leader: *leader,
+            start: None,
             end: None,
             progress: waiting("it has no leader here".to_owned()),
         };
@@ -375,6 +402,21 @@ impl Topic {
         })
     }
 
+    /// How much would go with an orphan.
+    fn orphaned(&self) -> Option<String> {
+        let counts = self
+            .partitions
+            .iter()
+            .map(|it| Some(it.end?.since(it.start?)));
+        let count = counts
+            .sum::<Option<i64>>()
+            .filter(|_| self.phase == Phase::Orphaned)?;
+        Some(format!(
+            "{}: offsets that may exist only here: {count}",
+            self.name
+        ))
+    }
+
     fn losses(&self) -> impl Iterator<Item = String> {
         let (summary, name) = (Self::summary(&self.partitions), &self.name);
         let lines = [
@@ -407,6 +449,7 @@ fn ask_leader(
     for (index, (_, partition)) in partitions.iter_mut().enumerate() {
         partition.progress = match answer.as_ref().map(|it| it.ends.get(index)) {
             Ok(Some(Ok(ends))) => {
+                partition.start = Some(ends.log_start);
                 partition.end = Some(ends.log_end);
                 Progress::decode(&ends.progress).unwrap_or_default()
             }

@@ -106,7 +106,7 @@ impl Plan {
                     plan.passed_over.push((name.clone(), NO_SCHEMAS));
                 }
                 (None, None) => plan.topics.push((topic.clone(), false)),
-                (Some(own), None) if own.id == id => {
+                (Some(own), None) if topic.is(own.id) => {
                     if is_tiered(topic) {
                         plan.compare(bucket, (cluster, tiers), own, topic)?;
                     }

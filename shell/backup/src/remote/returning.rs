@@ -30,7 +30,7 @@ pub struct ReturnArgs {
     /// Stop a return that is under way. The topic stays tiered.
     #[arg(long, conflicts_with = "accept_data_loss")]
     cancel: bool,
-    /// For a bucket that is lost: download nothing, and wait for no replica. Each partition then starts where its leader's disk does.
+    /// For a bucket that is lost: download nothing, and wait for no replica. Each partition then starts where its leader's disk does. If a standby has the records, promote it first.
     #[arg(long)]
     accept_data_loss: bool,
 }

@@ -21,6 +21,30 @@ fn a_mended_topic_gets_the_settings_and_partitions_of_the_catalog() {
 }
 
 #[test]
+fn a_topic_that_comes_back_empty_gets_one_new_id() {
+    let mut bench = Bench::new();
+    bench.recover(Recovery::Begin).unwrap();
+    let plain = CatalogTopic {
+        configs: Vec::new(),
+        partitions: vec![(LeaderEpoch(8), None)],
+        ..of_catalog("plain", TopicId([5; 16]))
+    };
+    let more = CatalogPartitions {
+        topic_id: plain.id,
+        first: PartitionIndex(1),
+        partitions: plain.partitions.clone(),
+        replaced: Vec::new(),
+    };
+    for _ in 0..2 {
+        bench.recover(Recovery::Topic(plain.clone())).unwrap();
+        bench.recover(Recovery::Partitions(more.clone())).unwrap();
+        let topic = bench.node.published.topic_by_name("plain").unwrap();
+        assert!(topic.id != plain.id && plain.is(topic.id));
+        assert_eq!(topic.partitions.len(), 2);
+    }
+}
+
+#[test]
 fn a_replaced_log_is_cut_in_its_new_epoch_and_starts_where_the_bucket_does() {
     let mut bench = Bench::new();
     let TopicPartition {

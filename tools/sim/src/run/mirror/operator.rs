@@ -1,12 +1,14 @@
 //! The commands of an operator. Each changes the mirror's document, as the command line does.
 
+use chronik_mirror::decision::Remedy;
 use chronik_mirror::document::Document;
+use chronik_mirror::progress::{Progress, State};
 use chronik_mirror::runtime::Target;
 use chronik_mirror::steward::{Kind, Order, Outcome, Promotion};
 use chronik_model::mirror::{DocumentChange, MirrorChange, Phase};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
-use chronik_protocol::own::mirror::{Field, MirrorRequest};
+use chronik_protocol::own::mirror::{Field, MirrorRequest, MirrorResponse};
 
 use super::caller::{Broken, Caller, unless};
 use super::desk::{Desk, Site};
@@ -51,6 +53,20 @@ pub(super) async fn pause(caller: &mut Caller, is_paused: bool) -> Result<(), Br
         "mirror resume"
     });
     change(caller, Site::New, |it| it.is_paused = is_paused).await
+}
+
+/// Has the records of a partition set aside whenever its copy has diverged. Runs until it is dropped.
+pub(super) async fn attend(mut caller: Caller, part: Part) {
+    loop {
+        caller.pause(500, 1_000).await;
+        let has_diverged = state(&mut caller, part).await == Some(State::Diverged);
+        let known = read(&caller.desk(), Site::New).ok();
+        if let Some((version, mut document)) = known.filter(|_| has_diverged) {
+            caller.tell("mirror resume --set-aside");
+            document.decide(part.0, Remedy::SetAside);
+            put(&mut caller, Site::New, version, &document).await;
+        }
+    }
 }
 
 /// Asks until a promotion succeeds. It may be refused for its lag, or run out of time.
@@ -211,6 +227,21 @@ async fn put(caller: &mut Caller, site: Site, version: i64, document: &Document)
     });
     let request = OwnRequest::<{ ApiKey::Mirror.code() }>(request.encode());
     caller.ask(site, &Target::Any, &request).await;
+}
+
+/// What the status says of a partition of the new cluster.
+async fn state(caller: &mut Caller, part: Part) -> Option<State> {
+    let topic = caller
+        .desk()
+        .image(Site::New)?
+        .topic_by_name(part.0)?
+        .clone();
+    let id = topic.identities().find(|it| it.partition.0 == part.1)?;
+    let leader = Target::Broker(topic.partition(id.partition)?.leader?);
+    let request = OwnRequest::<{ ApiKey::Mirror.code() }>(MirrorRequest::Ends(vec![id]).encode());
+    let answer = caller.ask(Site::New, &leader, &request).await?;
+    let ends = MirrorResponse::decode(&answer.0).ok()?.ends.pop()?.ok()?;
+    Some(Progress::decode(&ends.progress).ok()?.state)
 }
 
 fn phase(desk: &Desk, site: Site, part: Part) -> Option<Phase> {

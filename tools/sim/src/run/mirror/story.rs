@@ -38,6 +38,12 @@ struct Story {
 impl Story {
     async fn tell(&mut self) -> Result<(), Broken> {
         self.begin().await?;
+        // An unclean election may lose all records of a log.
+        let _operator = (self.caller.terms.case == MirrorCase::Unclean).then(|| {
+            self.caller
+                .handle
+                .spawn(operator::attend(self.caller.another(), FRAIL))
+        });
         let ending = Box::pin(self.happen()).await?;
         self.progress().await?;
         let caller = &mut self.caller;
