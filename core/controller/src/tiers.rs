@@ -352,6 +352,13 @@ impl Tiers {
 
 impl TierRequest {
     pub(crate) fn encode_with_kind(&self, out: &mut Writer) {
+        if let Self::Return {
+            step: ReturnStep::Trim { .. },
+            ..
+        } = self
+        {
+            out.uses(Form::Field("trim"));
+        }
         out.u8(TIER);
         out.raw(&self.encode());
     }

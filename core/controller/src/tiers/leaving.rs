@@ -136,6 +136,17 @@ pub(super) fn step(image: &MetadataImage, topic_id: TopicId, step: ReturnStep) -
         ReturnStep::Begin if returns => Ok(vec![unchanged]),
         ReturnStep::Begin => Ok(begin(image, topic, Keep::All)),
         ReturnStep::Abandon => Ok(abandon(image, topic)),
+        ReturnStep::Trim { partition, start } => {
+            let trimmed = trim(
+                image,
+                TopicPartition {
+                    topic_id,
+                    partition,
+                },
+                start,
+            );
+            Ok(trimmed.unwrap_or_else(|| vec![unchanged]))
+        }
     }
 }
 
@@ -147,6 +158,21 @@ fn abandon(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
         mark_loss(&mut draft, partition);
     }
     [draft.into_records(), end(image, topic, Keep::All)].concat()
+}
+
+/// Moves a log start behind objects that are lost; `None` if it is there already.
+fn trim(
+    image: &MetadataImage,
+    partition: TopicPartition,
+    start: Offset,
+) -> Option<Vec<MetadataRecord>> {
+    let mut heads = Box::new(*image.heads(partition)?);
+    let head = &mut heads.committed;
+    head.start = Some(start.min(head.all.end)).filter(|it| *it > head.start)?;
+    let mut draft = Draft::on(image);
+    mark_loss(&mut draft, partition);
+    draft.add(MetadataRecord::Tier(TierRecord::Heads { partition, heads }));
+    Some(draft.into_records())
 }
 
 /// Tells mirrors that the log start moves with this entry because records are lost (rule C12).

@@ -46,6 +46,7 @@ impl Form<'_> {
         const ONE: Option<Level> = Some(Level::ONE);
         match self {
             // Level 2, which is open until the next release.
+            Self::Field("trim") => Some(Level::TWO),
 
             // Level 1, which is released.
             Self::Record(24 | 32 | 33, 0) => ONE,

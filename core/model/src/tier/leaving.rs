@@ -4,7 +4,7 @@
 //!  tiered - leaving: the bucket stands still, and replicas download - all have all, and are in sync - heads emptied - swept
 //! ```
 
-use crate::{NodeId, Offset, fields};
+use crate::{NodeId, Offset, PartitionIndex, fields};
 
 /// A topic that leaves its bucket. It counts as tiered until that is over, whatever its settings say.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum Keep {
     OnDisks,
 }
 
-/// What `remote return` asks for. Each may be repeated.
+/// What `remote return` and `remote trim` ask for. Each may be repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReturnStep {
     /// The topic leaves with all its records.
@@ -33,6 +33,13 @@ pub enum ReturnStep {
     Cancel,
     /// It is tiered no more from now on. Each log starts where its leader's disk does.
     Abandon,
+    /// It stays tiered, and one partition gives up records because objects are lost. Level 2.
+    Trim {
+        /// The partition.
+        partition: PartitionIndex,
+        /// Its new log start, as far as the bucket reaches.
+        start: Offset,
+    },
 }
 
 /// What one replica of a leaving topic has on its disk, also after a crash.
@@ -69,6 +76,6 @@ impl Holdings {
 
 fields!(struct Leaving { since, keep });
 fields!(enum Keep { 0 => All, 1 => OnDisks });
-fields!(enum ReturnStep { 0 => Begin, 1 => Cancel, 2 => Abandon });
+fields!(enum ReturnStep { 0 => Begin, 1 => Cancel, 2 => Abandon, 3 => Trim { partition, start } });
 fields!(struct Holding { node, partition_epoch, log_start, local_start, trouble });
 fields!(struct Holdings { is_decided, replicas });

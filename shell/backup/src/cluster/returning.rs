@@ -26,6 +26,7 @@ impl Cluster {
         let what = match step {
             ReturnStep::Begin | ReturnStep::Abandon => format!("return topic {name}"),
             ReturnStep::Cancel => format!("cancel the return of topic {name}"),
+            ReturnStep::Trim { .. } => format!("trim topic {name}"),
         };
         let answer = self.ask_remote(&RemoteRequest::Return { topic_id, step }, &what);
         answer.map(drop)
