@@ -164,11 +164,10 @@ def becomes(what: str, look: Callable[[], object], expected: object) -> None:
         raise
 
 
-class Forgetful:
-    """While entered, an address of a broker. It hangs up in place of the first answer to each of `KINDS`."""
+class Relay:
+    """While entered, an address of a broker whose answers a test can change."""
 
     def __init__(self, broker: Broker):
-        self.lost: set[str] = set()
         self._broker, self._server = broker, socket.create_server((broker.host, free_port()))
         self.address = f"{broker.host}:{self._server.getsockname()[1]}"
 
@@ -179,6 +178,10 @@ class Forgetful:
     def __exit__(self, *_error: object) -> None:
         self._server.shutdown(socket.SHUT_RDWR)
         self._server.close()
+
+    def change(self, request: bytes, answer: bytes) -> bytes | None:
+        """The frame that the client gets; nothing to hang up."""
+        return answer
 
     def _accept(self) -> None:
         with suppress(OSError):
@@ -193,13 +196,25 @@ class Forgetful:
         with near, socket.create_connection((self._broker.host, self._broker.port)) as far, suppress(OSError):
             while request := frame(near):
                 far.sendall(request)
-                answer = frame(far)
-                key, _version, _correlation, client_bytes = struct.unpack_from(">hhih", request, 4)
-                kind = KINDS.get(request[14 + max(client_bytes, 0)]) if key == MIRROR else None
-                if kind and kind not in self.lost:
-                    self.lost.add(kind)
+                if not (answer := self.change(request, frame(far))):
                     return
                 near.sendall(answer)
+
+
+class Forgetful(Relay):
+    """It hangs up in place of the first answer to each of `KINDS`."""
+
+    def __init__(self, broker: Broker):
+        super().__init__(broker)
+        self.lost: set[str] = set()
+
+    def change(self, request: bytes, answer: bytes) -> bytes | None:
+        key, _version, _correlation, client_bytes = struct.unpack_from(">hhih", request, 4)
+        kind = KINDS.get(request[14 + max(client_bytes, 0)]) if key == MIRROR else None
+        if not kind or kind in self.lost:
+            return answer
+        self.lost.add(kind)
+        return None
 
 
 class Sender:

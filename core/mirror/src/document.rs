@@ -116,6 +116,35 @@ impl Names {
         let is_among = |patterns: &[String]| patterns.iter().any(|it| matches(it, name));
         (self.included.is_empty() || is_among(&self.included)) && !is_among(&self.excluded)
     }
+
+    /// Whether this topic is chosen. One that [brokers write](is_written_by_brokers) has to be named in full.
+    #[must_use]
+    pub fn has_topic(&self, name: &str) -> bool {
+        self.has(name)
+            && (!is_written_by_brokers(name) || self.included.iter().any(|it| it == name))
+    }
+}
+
+/// Whether brokers or their plug-ins write this topic as clients do. Metadata does not call it internal, but it describes its own
+/// cluster, and a fence would break that cluster.
+#[must_use]
+pub fn is_written_by_brokers(topic: &str) -> bool {
+    const PATTERNS: [&str; 13] = [
+        "__remote_log_metadata",
+        "__CruiseControlMetrics",
+        "strimzi.cruisecontrol.metrics",
+        "__amazon_msk_canary*",
+        "__auto_balancer_metrics",
+        "_confluent-link-metadata",
+        "_confluent-metadata-auth",
+        "_confluent-metrics",
+        "_confluent-telemetry-metrics",
+        "_confluent-tier-state",
+        "_confluent_balancer_*",
+        "confluent-audit-log-events",
+        "_redpanda.*",
+    ];
+    PATTERNS.iter().any(|it| matches(it, topic))
 }
 
 /// Whether `name` is `pattern`, with any characters for each `*`.

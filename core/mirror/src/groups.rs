@@ -18,9 +18,8 @@ use chronik_protocol::own::handover::{CopiedOffset, GroupAction, GroupCopy, Stan
 pub use self::follower::follow;
 pub(crate) use self::here::ask;
 pub use self::here::list;
-pub use self::producers::prepare;
 use crate::document::Document;
-use crate::runtime::{Cluster, Handle};
+use crate::runtime::{Cluster, Failure, Handle, Target};
 
 /// A mirror with some of its topics, as this node's metadata has it at one moment.
 #[derive(Debug)]
@@ -83,26 +82,46 @@ pub async fn committed(
     Ok(found)
 }
 
+/// Asks for the lists that [`finish`] needs, so that no producer waits for a promotion that can not end. Unless it `is_trial`,
+/// this cluster creates its coordinators of transactions if there are ids to import.
+///
+/// # Errors
+/// One line that says what a cluster did not answer.
+pub async fn prepare(
+    source: &Cluster,
+    here: &Cluster,
+    name: &str,
+    is_trial: bool,
+) -> Result<(), String> {
+    if let Some(id) = producers::first_id(source).await?.filter(|_| !is_trial) {
+        here.locate(&Target::Transaction(id)).await?;
+    }
+    source::all_groups(source).await?;
+    list(here, name).await?;
+    Ok(())
+}
+
 /// Imports the transactional ids, and stores the last offsets of these topics. It opens no group, and may be repeated.
 ///
 /// The topics must be sealed and wholly copied. The entry that sealed them must have given the mirror a new version: then
 /// no copy of [`follow`] can come behind this one.
 ///
 /// # Errors
-/// One line that says what is in the way for now, such as an open transaction.
+/// What is in the way, such as an open transaction.
 pub async fn finish(
     source: &Cluster,
     here: &Cluster,
     name: &str,
     topics: &[TopicName],
-) -> Result<(), String> {
+) -> Result<(), Failure> {
     let handle = here.handle();
     let scope = Scope::of(handle, name, Phase::Sealed);
-    let mut scope = scope.ok_or_else(|| format!("mirror {name} has no sealed topic"))?;
+    let mut scope =
+        scope.ok_or_else(|| Failure::Lost(format!("mirror {name} has no sealed topic")))?;
     scope.topics.retain(|topic, _| topics.contains(topic));
     producers::import(handle, source, here, &scope).await?;
 
-    let held = list(here, name).await.map_err(|it| it.to_string())?;
+    let held = list(here, name).await?;
     let held = held.into_iter().filter(|it| is_held(it.standing));
     let held: BTreeSet<String> = held.map(|it| it.name).collect();
     let listed = source::all_groups(source).await?;
@@ -118,12 +137,12 @@ pub async fn finish(
             Err(it) if it.code() == Some(ErrorCode::GroupAuthorizationFailed) && !is_held => {
                 handle.warn(format!("mirror {name}: {it}; the group stays behind"));
             }
-            Err(failure) => return Err(failure.to_string()),
+            Err(failure) => return Err(failure),
         }
     }
     let answers = here::store(handle, here, &scope, copies).await;
     let mut answers = answers.into_values();
-    answers.try_for_each(|it| it.map(drop).map_err(|failure| failure.to_string()))
+    answers.try_for_each(|it| it.map(drop))
 }
 
 impl Scope {

@@ -28,7 +28,7 @@ impl Cluster {
         };
         let answer = self.on_line(target, call).await?;
         let mut answer = MirrorResponse::decode(&answer).map_err(|error| {
-            Failure::Lost(format!("the answer to Mirror is malformed: {error}"))
+            Failure::Malformed(format!("the answer to Mirror is malformed: {error}"))
         })?;
         answer.error.take().map_or(Ok(answer), |it| Err(it.into()))
     }

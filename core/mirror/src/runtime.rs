@@ -106,9 +106,12 @@ pub enum Failure {
     /// The request was not sent: no leader is known, no connection or login, or the broker is one of another cluster.
     #[error("{0}")]
     Unreachable(String),
-    /// The request may have been carried out: the connection broke, the time ran out, or the answer was malformed.
+    /// The request may have been carried out: the connection broke, or the time ran out.
     #[error("{0}")]
     Lost(String),
+    /// The same where an answer has come that can not be read.
+    #[error("{0}")]
+    Malformed(String),
     /// The broker has no version of the request that we speak.
     #[error("{0}")]
     Unsupported(String),
@@ -256,7 +259,26 @@ impl Failure {
     pub const fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused(code, _) => Some(*code),
-            Self::Unreachable(_) | Self::Lost(_) | Self::Unsupported(_) => None,
+            Self::Unreachable(_) | Self::Lost(_) | Self::Malformed(_) | Self::Unsupported(_) => {
+                None
+            }
+        }
+    }
+
+    /// Whether the same request would fail again until somebody acts.
+    #[must_use]
+    pub const fn is_final(&self) -> bool {
+        match self {
+            Self::Unreachable(_) | Self::Lost(_) => false,
+            Self::Malformed(_) | Self::Unsupported(_) => true,
+            Self::Refused(code, _) => matches!(
+                code,
+                ErrorCode::ClusterAuthorizationFailed
+                    | ErrorCode::GroupAuthorizationFailed
+                    | ErrorCode::TopicAuthorizationFailed
+                    | ErrorCode::TransactionalIdAuthorizationFailed
+                    | ErrorCode::OffsetMetadataTooLarge
+            ),
         }
     }
 }

@@ -9,6 +9,7 @@ mod fence;
 mod fetch;
 mod orders;
 mod promotion;
+mod readiness;
 mod reverse;
 mod rules;
 mod settings;

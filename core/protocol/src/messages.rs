@@ -90,12 +90,13 @@ pub fn decode_request<T: Decodable>(body: &Bytes, version: i16) -> Result<T, Dec
     decode_bounded(body, version, 1)
 }
 
-/// Reads the body of an answer that a broker got from another cluster. It may hold records, and describe 300,000 partitions.
+/// Reads the body of an answer that a broker got from another cluster. It may hold records, and lists that grow with that
+/// cluster. So each MiB of it allows as many further parts as a request may have.
 ///
 /// # Errors
 /// A malformed or unfinished message, or one with too many parts.
 pub fn decode_answer<T: Decodable>(body: &Bytes, version: i16) -> Result<T, DecodeError> {
-    decode_bounded(body, version, 5)
+    decode_bounded(body, version, 5 + (body.len() >> 20))
 }
 
 fn decode_bounded<T: Decodable>(

@@ -1,6 +1,7 @@
 //! What only a mirror needs of the source: to know its logs again, and to close them to producers.
 
 use super::{Findings, Survey, Unseen};
+use crate::document::is_written_by_brokers;
 
 pub(super) fn copy(survey: &Survey, found: &mut Findings) -> String {
     for topic in survey.source.topics.iter().filter(|it| !it.has_id) {
@@ -21,7 +22,19 @@ pub(super) fn copy(survey: &Survey, found: &mut Findings) -> String {
 }
 
 pub(super) fn fence(survey: &Survey, found: &mut Findings) -> String {
+    if let Err(Unseen::Failed(why)) = &survey.source.transactional_ids {
+        found.problem(
+            &format!("a promotion would fail, because the source does not list its transactional ids ({why})"),
+            "Bring all its brokers back. If the list is too large, lower transactional.id.expiration.ms there.",
+        );
+    }
     for topic in &survey.source.topics {
+        if is_written_by_brokers(&topic.name) {
+            let message = "a promotion would close topics that the source's own brokers write";
+            found
+                .warning(message, "Do not name them with --topic.")
+                .about(&topic.name);
+        }
         let (why, advice) = match &topic.fence {
             Ok(()) => continue,
             Err(Unseen::Denied) => (

@@ -205,9 +205,10 @@ impl From<&Failure> for Hold {
             Failure::Unsupported(text) | Failure::Refused(ErrorCode::InvalidRecord, text) => {
                 Self::stopped(text)
             }
-            Failure::Unreachable(text) | Failure::Lost(text) | Failure::Refused(_, text) => {
-                Self::waiting(text)
-            }
+            Failure::Unreachable(text)
+            | Failure::Lost(text)
+            | Failure::Malformed(text)
+            | Failure::Refused(_, text) => Self::waiting(text),
         }
     }
 }

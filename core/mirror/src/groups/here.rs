@@ -214,7 +214,8 @@ pub(crate) async fn ask(
     let request = HandoverRequest { mirror, step }.encode();
     let request = OwnRequest::<{ ApiKey::Handover.code() }>(request);
     let answer = here.call(&Target::Broker(node), &request).await?;
-    let answer = HandoverResponse::decode(&answer.0).map_err(|it| Failure::Lost(it.to_string()))?;
+    let answer =
+        HandoverResponse::decode(&answer.0).map_err(|it| Failure::Malformed(it.to_string()))?;
     match answer.error {
         Some(code) => Err(refused(code, &format!("ask node {} for groups", node.0))),
         None => Ok(answer.entries),

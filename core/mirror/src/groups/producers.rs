@@ -14,22 +14,19 @@ use crate::runtime::{Cluster, Failure, Handle, Target, join_all};
 /// So many of the ids that were left alone are named in the log.
 const NAMED: usize = 20;
 
-/// Has this cluster create its coordinators of transactions if there are ids to import. No producer should wait for that.
-///
-/// # Errors
-/// One line that says why they are not there yet.
-pub async fn prepare(source: &Cluster, here: &Cluster) -> Result<(), String> {
-    let view = here.handle().view();
-    if view.image.topic_by_name(TRANSACTIONS_TOPIC).is_some() {
-        return Ok(());
+/// Lists the ids of each broker, describes the first ones, and returns one if there is any.
+pub(super) async fn first_id(source: &Cluster) -> Result<Option<String>, Failure> {
+    let mut first = None;
+    for broker in source.brokers().await? {
+        match states_of(source, broker, AT_ONCE).await {
+            Ok(states) => {
+                first = first.or_else(|| Some(states.first()?.transactional_id.to_string()))
+            }
+            Err(Failure::Unsupported(_)) => {}
+            Err(failure) => return Err(failure),
+        }
     }
-    let brokers = source.brokers().await?.into_iter();
-    let states = join_all(brokers.map(|it| states_of(source, it))).await;
-    if let Some(state) = states.into_iter().flatten().flatten().next() {
-        let target = Target::Transaction(state.transactional_id.to_string());
-        here.locate(&target).await?;
-    }
-    Ok(())
+    Ok(first)
 }
 
 /// Imports all ids that the mirror may describe. It fails while a transaction of the source includes a topic of the scope.
@@ -38,18 +35,24 @@ pub(super) async fn import(
     source: &Cluster,
     here: &Cluster,
     scope: &Scope,
-) -> Result<(), String> {
+) -> Result<(), Failure> {
     let name = &scope.name;
     let read = async {
         let mut states = Vec::new();
-        let brokers = source.brokers().await.map_err(|it| it.to_string())?;
-        for answer in join_all(brokers.into_iter().map(|it| states_of(source, it))).await {
+        let brokers = source.brokers().await?;
+        for answer in join_all(
+            brokers
+                .into_iter()
+                .map(|it| states_of(source, it, usize::MAX)),
+        )
+        .await
+        {
             match answer {
                 Ok(more) => states.extend(more),
                 Err(Failure::Unsupported(why)) => handle.warn(format!(
                     "mirror {name}: transactional producers have to be restarted: {why}"
                 )),
-                Err(failure) => return Err(failure.to_string()),
+                Err(failure) => return Err(failure),
             }
         }
         Ok(states)
@@ -57,10 +60,11 @@ pub(super) async fn import(
     let states = source::whole(source, TRANSACTIONS_TOPIC, read).await?;
     let topics = scope.names();
     let copies = (states.iter()).filter_map(|state| copy(state, &topics).transpose());
-    let copies = copies.collect::<Result<_, _>>()?;
+    let copies = copies.collect::<Result<_, _>>();
+    let copies = copies.map_err(|why| Failure::Refused(ErrorCode::ConcurrentTransactions, why))?;
     let mut left = Vec::new();
     for (id, answer) in here::import(handle, here, scope, copies).await {
-        left.extend((answer.map_err(|it| it.to_string())? == Standing::Local).then_some(id));
+        left.extend((answer? == Standing::Local).then_some(id));
     }
     if !left.is_empty() {
         let count = left.len();
@@ -72,10 +76,16 @@ pub(super) async fn import(
     Ok(())
 }
 
-async fn states_of(source: &Cluster, broker: NodeId) -> Result<Vec<TransactionState>, Failure> {
+/// Of the `most` ids that a broker lists first.
+async fn states_of(
+    source: &Cluster,
+    broker: NodeId,
+    most: usize,
+) -> Result<Vec<TransactionState>, Failure> {
     let (target, request) = (Target::Broker(broker), ListTransactionsRequest::default());
-    let listed = source.call(&target, &request).await?;
+    let mut listed = source.call(&target, &request).await?;
     Failure::check(listed.error_code, "list the source's transactional ids")?;
+    listed.transaction_states.truncate(most);
     let mut states = Vec::new();
     for chunk in listed.transaction_states.chunks(AT_ONCE) {
         let ids = chunk.iter().map(|it| it.transactional_id.clone());

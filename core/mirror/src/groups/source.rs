@@ -30,8 +30,8 @@ pub(super) struct ListedGroup {
 type Fetched = BTreeMap<String, Result<Vec<CopiedOffset>, Failure>>;
 
 /// The groups of the brokers that answer, and why another did not.
-pub(super) async fn some_groups(source: &Cluster) -> Result<(Listed, Option<Failure>), String> {
-    let brokers = source.brokers().await.map_err(|it| it.to_string())?;
+pub(super) async fn some_groups(source: &Cluster) -> Result<(Listed, Option<Failure>), Failure> {
+    let brokers = source.brokers().await?;
     let (mut listed, mut failure) = (Listed::new(), None);
     for answer in join_all(brokers.into_iter().map(|it| groups_of(source, it))).await {
         match answer {
@@ -47,10 +47,10 @@ pub(super) async fn some_groups(source: &Cluster) -> Result<(Listed, Option<Fail
 }
 
 /// All groups.
-pub(super) async fn all_groups(source: &Cluster) -> Result<Listed, String> {
+pub(super) async fn all_groups(source: &Cluster) -> Result<Listed, Failure> {
     let list = async {
         let (listed, failure) = some_groups(source).await?;
-        failure.map_or(Ok(listed), |it| Err(it.to_string()))
+        failure.map_or(Ok(listed), Err)
     };
     whole(source, OFFSETS_TOPIC, list).await
 }
@@ -60,12 +60,11 @@ pub(super) async fn all_groups(source: &Cluster) -> Result<Listed, String> {
 pub(super) async fn whole<T>(
     source: &Cluster,
     topic: &str,
-    list: impl Future<Output = Result<T, String>>,
-) -> Result<T, String> {
+    list: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     let names = [TopicName::new(topic).expect("an internal topic has a valid name")];
-    let leaders = async || -> Result<Vec<Leadership>, String> {
-        let topics = source.topics(Some(&names)).await;
-        let topics = topics.map_err(|it| it.to_string())?.into_iter();
+    let leaders = async || -> Result<Vec<Leadership>, Failure> {
+        let topics = source.topics(Some(&names)).await?.into_iter();
         Ok(topics.flat_map(|it| it.partitions.into_values()).collect())
     };
     let before = leaders().await?;
@@ -73,9 +72,9 @@ pub(super) async fn whole<T>(
     if before.iter().all(|it| it.leader.is_some()) && before == leaders().await? {
         Ok(listed)
     } else {
-        Err(format!(
+        Err(Failure::Unreachable(format!(
             "a partition of {topic} at the source is between two leaders"
-        ))
+        )))
     }
 }
 

@@ -137,7 +137,7 @@ impl Cluster {
             let may_pass = match &answer {
                 Ok(_) | Err(Failure::Unsupported(_)) => false,
                 Err(Failure::Unreachable(_)) => true,
-                Err(Failure::Lost(_)) => !A::CHANGES,
+                Err(Failure::Lost(_) | Failure::Malformed(_)) => !A::CHANGES,
                 Err(Failure::Refused(code, _)) => PASSING.contains(code),
             };
             if !may_pass || self.handle.now().mono + pause > end {

@@ -79,7 +79,7 @@ impl Line {
     /// Sends a request in the highest common version, and waits for the answer.
     ///
     /// # Errors
-    /// [`Failure::Unsupported`]; [`Failure::Lost`], after which the line is of no use.
+    /// [`Failure::Unsupported`]; [`Failure::Lost`] or [`Failure::Malformed`], after which the line is of no use.
     pub async fn call<A: Api>(&mut self, request: &A) -> Result<A::Response, Failure> {
         let version = self.version_of::<A>(A::VERSIONS)?;
         self.call_in(version, request).await
@@ -149,7 +149,7 @@ impl Line {
         decoded.map_err(|error| {
             self.is_busy = true;
             let (peer, api) = (&self.peer, A::NAME);
-            Failure::Lost(format!("{peer} sent a malformed answer to {api}: {error}"))
+            Failure::Malformed(format!("{peer} sent a malformed answer to {api}: {error}"))
         })
     }
 

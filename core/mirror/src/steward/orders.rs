@@ -163,7 +163,7 @@ async fn attempt(steward: &Steward, order: &Order) -> Done {
 }
 
 /// The topics here go on as before. The fences of the source come next.
-async fn give_up(steward: &Steward, order: &Order, why: &str) -> Done {
+pub(super) async fn give_up(steward: &Steward, order: &Order, why: &str) -> Done {
     let undo = |state: &mut State, order: &mut Order| {
         (order.step, order.failure) = (Step::Undoing, Some(why.to_owned()));
         if order.kind == Kind::HandBack {

@@ -17,9 +17,10 @@ use chronik_protocol::own::mirror::{Ends, Field, Phase, Seam, TopicChange};
 
 use super::ends::{self, Key, Mark, Place};
 use super::fence::{self, Fences};
+use super::orders::give_up;
 use super::state::{Kind, Order, Promotion, State, Step};
 use super::watch::Watch;
-use super::{Done, Steward, listed, reverse, rules, settings, topics};
+use super::{Done, Steward, listed, readiness, reverse, rules, settings, topics};
 use crate::document::matches;
 use crate::groups;
 use crate::progress::{self, Progress};
@@ -128,6 +129,7 @@ async fn check(
     if chosen.is_empty() {
         return Err("no topic is left to promote".to_owned());
     }
+    readiness::check(steward, asked, &chosen)?;
     let new = |phases: &[Phase]| {
         let mut topics = steward.topics(phases);
         topics.retain(|it| {
@@ -144,9 +146,7 @@ async fn check(
         let seen = ends::twins(steward, &following).await?;
         check_readers(steward, asked, &following).await?;
         settings::follow(steward).await?;
-        if !asked.is_dry_run {
-            groups::prepare(&steward.source, &steward.here).await?;
-        }
+        Box::pin(groups::prepare(&steward.source, &steward.here, &steward.name, asked.is_dry_run)).await?;
         let (fences, open) = fence::plan(steward, &seen).await?;
         if !open.is_empty() && !asked.is_cut_off {
             return Err(format!(
@@ -209,6 +209,7 @@ async fn begin(
     if asked.patterns.is_empty() {
         notes.extend(topics::follow(steward).await?);
     }
+    notes.extend(readiness::note(steward, chosen));
     let mut all = steward.stored().document.steward.idle_fences();
     all.extend(fences.clone());
     let mut lines = fence::lines(&all);
@@ -263,7 +264,12 @@ async fn drain(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
         let places = Place::here(&now.ok_or("a topic was deleted here")?);
         reached(steward, &places, &goals).await
     };
-    steward.patiently(LAST_RECORDS, has_arrived).await?;
+    if let Err(why) = steward.patiently(LAST_RECORDS, has_arrived).await {
+        return match readiness::stopped(steward, &following).await {
+            Some(why) => give_up(steward, order, &why).await,
+            None => Err(why),
+        };
+    }
     if !is_exact(fences, &seen) && !mutant!(PromotedUnfenced) {
         steward.handle.sleep_until(still_at).await;
         let places = seen.iter().flat_map(Place::there);
@@ -307,13 +313,19 @@ async fn finish(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
     let living = seen.filter(|(_, there)| !topics::is_gone(there));
     let living: Vec<_> = living.map(|it| Arc::clone(it.0)).collect();
     let names: Vec<_> = living.iter().map(|it| it.name.clone()).collect();
-    Box::pin(groups::finish(
+    match Box::pin(groups::finish(
         &steward.source,
         &steward.here,
         &steward.name,
         &names,
     ))
-    .await?;
+    .await
+    {
+        Err(failure) if failure.is_final() => {
+            return give_up(steward, order, &failure.to_string()).await;
+        }
+        result => result?,
+    }
     let ours = Place::here(&topics)
         .iter()
         .map(Place::key)

@@ -94,6 +94,9 @@ pub struct Promotion {
     pub is_cut_off: bool,
     /// Only check, and say what would be done.
     pub is_dry_run: bool,
+    /// Topics that validate schemas are promoted although this cluster has none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_without_schemas: bool,
     /// Go on with [`Kind::Reverse`].
     pub reverse: Option<Source>,
 }

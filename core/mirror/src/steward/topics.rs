@@ -130,7 +130,7 @@ fn is_wanted(stored: &Stored, topic: &SeenTopic, all: &BTreeMap<TopicName, SeenT
     let is_left_out = topic.is_internal || topic.name.is_internal() || is_aside;
     let is_over = state.is_finished || state.opened.contains_key(name);
     let exists = topic.error_code == 0 && !topic.partitions.is_empty();
-    exists && !is_left_out && !is_over && stored.document.topics.has(name)
+    exists && !is_left_out && !is_over && stored.document.topics.has_topic(name)
 }
 
 /// What becomes of a topic that both sides name, or else a note. `phase` is `None` for a topic that is not ours.

@@ -165,3 +165,18 @@ proptest! {
         drop(decode_request::<OffsetFetchRequest>(&body, version));
     }
 }
+
+#[test]
+fn an_answer_may_have_as_many_parts_as_its_size_accounts_for() {
+    let listed = |id: &'static str, state: &'static str, count: usize| {
+        let one = list_transactions_response::TransactionState::default()
+            .with_transactional_id(TransactionalId(id.into()))
+            .with_transaction_state(state.into());
+        let answer = ListTransactionsResponse::default().with_transaction_states(vec![one; count]);
+        encode_body(0, &answer).unwrap()
+    };
+    let body = listed("t", "Empty", 500_001);
+    let answer: ListTransactionsResponse = decode_answer(&body, 0).unwrap();
+    assert_eq!(answer.transaction_states.len(), 500_001);
+    assert!(decode_answer::<ListTransactionsResponse>(&body.slice(..1 << 20), 0).is_err());
+}

@@ -3,6 +3,8 @@
 //! [`Field`](chronik_model::codec::field::Field) encodes and decodes requests and answers. `List` needs Describe on the
 //! cluster, the other steps Alter.
 
+use chronik_model::codec::field::Field;
+use chronik_model::codec::wire::{Reader, WireError, Writer};
 use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, fields};
 
 /// One step for one mirror. Each may be repeated without harm.
@@ -152,6 +154,42 @@ fields!(struct CopiedOffset { topic, partition, offset, metadata });
 fields!(struct ProducerCopy {
     transactional_id, producer_id, epoch, timeout_ms, committed, started_ms,
 });
-fields!(struct HandoverResponse { error, entries });
 fields!(struct HandoverEntry { name, standing, as_of_ms, note });
 fields!(enum Standing { 0 => Local, 1 => Held, 2 => Wanted, 3 => Opened });
+
+/// The list grows with the groups of a node, so only the size of the answer bounds it.
+impl Field for HandoverResponse {
+    fn write(&self, out: &mut Writer<'_>) {
+        self.error.write(out);
+        self.entries.write(out);
+    }
+
+    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
+        let error = Field::read(it)?;
+        let entries = (0..it.array_len(1)?).map(|_| HandoverEntry::read(it));
+        Ok(Self {
+            error,
+            entries: entries.collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_lists_more_groups_than_a_request_may_name() {
+        let entry = HandoverEntry {
+            name: String::new(),
+            standing: Ok(Standing::Held),
+            as_of_ms: 0,
+            note: String::new(),
+        };
+        let answer = HandoverResponse {
+            error: None,
+            entries: vec![entry; 100_001],
+        };
+        assert!(HandoverResponse::decode(&answer.encode()).is_ok_and(|it| it == answer));
+    }
+}

@@ -39,6 +39,20 @@ impl Cluster {
         })
     }
 
+    /// Asks each broker for all its transactional ids, as a promotion does. That needs none from a broker that is too old.
+    pub(crate) fn try_transactional_ids(&mut self) -> ClientResult<()> {
+        let request = ListTransactionsRequest::default();
+        self.patiently(None, |it| {
+            let mut nodes = it.client.nodes()?.into_iter();
+            nodes.try_for_each(
+                |node| match it.client.call(Target::Broker(node), &request) {
+                    Err(ClientError::Unsupported { .. }) => Ok(()),
+                    listed => check(listed?.error_code, None, "list the transactional ids"),
+                },
+            )
+        })
+    }
+
     fn open_producers(&mut self, (topic, index): Named<'_>) -> ClientResult<Vec<ProducerState>> {
         const WHAT: &str = "read their producers";
         let wanted = TopicRequest::default()

@@ -144,7 +144,7 @@ pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> Result<(), Back
             )));
         }
     }
-    let chosen = names.filter(|it| args.topics.has(it) && !it.ends_with(aside::SUFFIX));
+    let chosen = names.filter(|it| document.topics.has_topic(it) && !it.ends_with(aside::SUFFIX));
     let chosen = chosen.collect();
     first_look((&mut admin, &mut there), args, &document, &chosen, globals)
 }

@@ -38,6 +38,9 @@ pub struct PromoteArgs {
     /// Check, say which fences the source would get, and change nothing.
     #[arg(long)]
     dry_run: bool,
+    /// Promote topics with schema validation although this cluster has no schemas. It refuses their records until it has them.
+    #[arg(long, conflicts_with = "abort")]
+    without_schemas: bool,
     /// Go on with `mirror reverse`.
     #[arg(long)]
     reverse: bool,
@@ -112,6 +115,7 @@ pub(super) fn promote(args: &PromoteArgs, globals: &GlobalArgs) -> Result<(), Ba
     let promotion = Promotion {
         patterns: args.topic.clone(),
         is_cut_off: args.fenced,
+        is_without_schemas: args.without_schemas,
         is_dry_run: args.dry_run,
         reverse: args
             .reverse

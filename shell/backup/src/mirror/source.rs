@@ -27,8 +27,15 @@ pub(super) fn read(
     let mut listed = cluster.topics().map_err(source_failure)?;
     let names: BTreeSet<_> = listed.iter().map(|it| it.name.to_string()).collect();
     let with_logs = sizes.iter().flatten().map(|((name, _), _)| name);
-    let hidden =
-        with_logs.filter(|it| !names.contains(*it) && !is_internal(it) && selection.has(it));
+    let chosen = selection.names();
+    let moves = |name: &str| {
+        if is_by_backup {
+            chosen.has(name)
+        } else {
+            chosen.has_topic(name)
+        }
+    };
+    let hidden = with_logs.filter(|it| !names.contains(*it) && !is_internal(it) && moves(it));
     let hidden_topics: BTreeSet<_> = hidden.cloned().collect();
     listed.retain(|it| !it.internal && !it.name.is_internal());
     let all = listed.iter().map(|it| it.name.as_str());
@@ -38,7 +45,7 @@ pub(super) fn read(
             "the source has no topic {pattern} that its user may describe. See what is there with: topic list"
         )));
     }
-    listed.retain(|it| selection.has(it.name.as_str()));
+    listed.retain(|it| moves(it.name.as_str()));
     let extents = extents(cluster, &listed);
     let topics = listed.iter().zip(extents);
     let mut topics: Vec<_> = topics
@@ -56,6 +63,11 @@ pub(super) fn read(
         defaults: seen(cluster.settings(Owner::AllBrokers)).map(|it| it.0),
         users: seen(cluster.users()),
         rules: rules(cluster),
+        transactional_ids: if is_by_backup {
+            Ok(())
+        } else {
+            seen(cluster.try_transactional_ids())
+        },
         tokens: cluster.tokens(),
     })
 }

@@ -172,7 +172,7 @@ fn plan(
     let mut sources = clusters[0].topics().map_err(source_failure)?;
     let is_due = |it: &Topic| {
         let (name, is_internal) = (it.name.as_str(), it.internal || it.name.is_internal());
-        document.topics.has(name)
+        document.topics.has_topic(name)
             && !is_internal
             && !name.ends_with(aside::SUFFIX)
             && !document.steward.is_finished()
