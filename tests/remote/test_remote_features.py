@@ -221,8 +221,9 @@ def test_a_mirror_copies_a_tiered_source_and_finds_it_equal(started, new_broker,
     assert "lack what the source has in a bucket" in checked, checked
 
 
-def test_the_way_back_to_a_tiered_source_says_what_to_do_and_where(started, new_broker, tmp_path):
-    source, target = started(tmp_path), new_broker(properties={"chronik.journal.bytes": str(32 << 20)})
+def test_the_way_back_to_a_tiered_source_at_level_1_says_what_to_do_and_where(started, new_broker, tmp_path):
+    source = started(tmp_path, {"chronik.version.initial": "1"})
+    target = new_broker(properties={"chronik.journal.bytes": str(32 << 20)})
     target.start()
     create_topic(source.bootstrap, "orders", 1, TIERED)
     produce(source.bootstrap, "orders", orders(0, 100))

@@ -4,6 +4,7 @@
 
 mod attached;
 mod leaving;
+pub(crate) mod mirrored;
 mod recovery;
 pub(crate) mod switch;
 
@@ -498,8 +499,7 @@ fn records_of(
     }
 }
 
-/// A mirror may cut the logs of its topics, which no head allows.
 fn is_tiered(image: &MetadataImage, partition: TopicPartition) -> bool {
     let topic = image.topic(partition.topic_id);
-    topic.is_some_and(|it| image.is_tiered(it) && !it.is_mirrored())
+    topic.is_some_and(|it| image.is_tiered(it))
 }

@@ -14,6 +14,9 @@ pub struct Document {
     pub source: Source,
     /// The topics that it copies.
     pub topics: Names,
+    /// The topics that it creates with tiered storage, with `*` for any characters.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tiered: Vec<String>,
     /// The groups whose offsets it copies.
     pub groups: Names,
     /// A first copy begins with the batch that holds this time, in ms since 1970; without it, at the log start.

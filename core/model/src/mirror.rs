@@ -63,7 +63,8 @@ pub enum TopicChange {
         partition: TopicPartition,
         /// The partition's leader epoch before this request, or else the answer is FENCED_LEADER_EPOCH.
         leader_epoch: LeaderEpoch,
-        /// Where a batch begins or ends. 0 empties the log, so that it can be copied anew.
+        /// Where a batch begins or ends. 0 empties the log, so that it can be copied anew. Any other offset that the bucket of a tiered
+        /// topic has passed gets OFFSET_OUT_OF_RANGE.
         end: Offset,
     },
     /// The topic is copied no more. It stays readable, and takes no Produce.

@@ -1,4 +1,4 @@
-//! The replicas of a topic that is mirrored, was opened, or is fenced as a source (rules C1 to C9).
+//! The replicas of a topic that is mirrored, was opened, or is fenced as a source (rules C1 to C9, and C13).
 //!
 //! A leader takes the source's batches as a follower does, with their offsets and epochs. Its followers compare epochs with
 //! it as always. What epochs can not show, the controller orders as a cut, and every replica carries that out by itself.
@@ -12,7 +12,7 @@ use chronik_controller::TopicImage;
 use chronik_messages::{Asker, PartitionAnswer, error_code};
 use chronik_model::batch::{BatchHeader, batches};
 use chronik_model::mirror::{Phase, Seam};
-use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, mutant};
 use chronik_protocol::own::mirror::{Append, Ends, MAX_OPEN_TRANSACTIONS};
 use chronik_storage::LogSlot;
 use chronik_storage::log::PartitionLog;
@@ -101,6 +101,7 @@ impl Shard {
     /// Takes what a copier has for a partition. The answer to batches waits for the high watermark.
     pub(super) fn append_mirrored(
         &mut self,
+        now: Mono,
         asker: Asker,
         slot: LogSlot,
         append: &Append,
@@ -110,7 +111,7 @@ impl Shard {
         let continues =
             self.replicas.held_log(slot).log_end == append.at || mutant!(CopierAppendsAnywhere);
         // Deleting comes first: it may be what a full disk needs.
-        self.follow_log_start(slot, continues.then_some(append.start), out);
+        self.follow_log_start(now, slot, continues.then_some(append.start), out);
         if continues && self.replicas.append_source_batches(slot, append)? {
             self.show(slot, out);
         }
@@ -132,13 +133,23 @@ impl Shard {
         Ok(None)
     }
 
-    fn follow_log_start(&mut self, slot: LogSlot, told: Option<Offset>, out: &mut ShardOutputs) {
+    fn follow_log_start(
+        &mut self,
+        now: Mono,
+        slot: LogSlot,
+        told: Option<Offset>,
+        out: &mut ShardOutputs,
+    ) {
         let led = self.replicas.led_mut(slot);
         let mirror = led.mirror.as_mut().expect("the copier was admitted");
         mirror.start = mirror.start.max(told.unwrap_or_default());
         let start = mirror.start.min(led.replica.high_watermark());
         let partition = led.partition;
-        if start > self.replicas.held_log(slot).log_start {
+        if self.tiering.has(partition) {
+            let beyond = told.filter(|it| *it > self.replicas.held_log(slot).log_end);
+            self.copy_tiered_start(now, partition, beyond.unwrap_or(start), out);
+            self.apply_log_start(slot, out);
+        } else if start > self.replicas.held_log(slot).log_start {
             self.replicas.store.delete_records(slot, start, None);
             self.maintenance.remove_emptied(&mut self.replicas, slot);
             self.wake_followers(partition, out);
@@ -174,6 +185,7 @@ impl Replicas {
         let last_epoch = log.epochs.latest().filter(|_| log.log_start < log.log_end);
         // Each replica compacts by itself, and the leader does not know how far the others are.
         let compacts = log.config.compact.is_some() || log.compaction.clean_end > Offset::ZERO;
+        let uploaded_end = self.head(log.partition).map_or(Offset::ZERO, |it| it.end());
         Ok(Ends {
             leader_epoch: replica.leader_epoch(),
             log_start: log.log_start,
@@ -181,7 +193,7 @@ impl Replicas {
             high_watermark,
             last_stable: log.last_stable_offset(high_watermark),
             last_epoch: last_epoch.unwrap_or(LeaderEpoch::NONE),
-            clean_end: if compacts { log.log_end } else { Offset::ZERO },
+            clean_end: if compacts { log.log_end } else { uploaded_end },
             has_min_isr: replica.has_min_isr(),
             is_settled: replica.all_end_at(log.log_end) && log.knows_transactions(),
             phase: mirror.and_then(|it| it.phase),
@@ -221,8 +233,14 @@ impl Replicas {
         let first = checked().next().map(|it| *it.header());
         let (log, replica) = (self.held_log(slot), &self.led(slot).replica);
         let anew = new_start(log, append.start, first.as_ref())?;
-        if first.is_none() && anew.is_none() {
+        // Offsets that a log skips before its head does would be in neither tier.
+        let awaits_head =
+            self.is_tiered(log.partition) && anew > self.head(log.partition).map(|it| it.start);
+        if awaits_head || (first.is_none() && anew.is_none()) {
             return Ok(false);
+        }
+        if self.spares_disk(log.partition) {
+            return Err(ErrorCode::KafkaStorageError);
         }
         let is_too_new = |epoch| epoch >= replica.leader_epoch() && !mutant!(SourceEpochAboveOurs);
         if checked().any(|it| is_too_new(it.header().leader_epoch())) {

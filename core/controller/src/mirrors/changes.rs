@@ -1,5 +1,6 @@
 //! A change of a mirror and its topics: all of it in one entry, or nothing.
 
+use chronik_model::config::TopicTiering;
 use chronik_model::mirror::{
     DocumentChange, MAX_DOCUMENT_BYTES, MirrorChange, Mirrored, NewMirroredTopic, Phase, Seam,
     TopicChange,
@@ -17,7 +18,7 @@ use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
 use crate::request::{ControllerReply, NewPartitions, NewTopic, RequestError};
 use crate::request_codec::MIRROR;
 use crate::restore::Restore;
-use crate::{topics, topics_create};
+use crate::{tiers, topics, topics_create};
 
 /// Mirrors of one cluster.
 const MAX_MIRRORS: usize = 64;
@@ -39,9 +40,10 @@ pub(crate) fn decide(
         context,
         rng,
         mirror: &request.mirror,
+        at: next_offset,
         draft: Draft::on(context.image),
     };
-    let begun = changes.begin(request, next_offset);
+    let begun = changes.begin(request);
     let mut results = vec![begun.clone()];
     for change in &request.topics {
         results.push(begun.as_ref().map_or(Ok(()), |()| changes.apply(change)));
@@ -62,11 +64,13 @@ struct Changes<'a> {
     context: &'a Context<'a>,
     rng: &'a mut Rng,
     mirror: &'a str,
+    /// Where the entry will be in the metadata log.
+    at: Offset,
     draft: Draft,
 }
 
 impl Changes<'_> {
-    fn begin(&mut self, request: &MirrorChange, next_offset: Offset) -> Decided {
+    fn begin(&mut self, request: &MirrorChange) -> Decided {
         let (image, name) = (self.context.image, self.mirror);
         let allowed = (image.level()).allows("a mirror", Form::Question(MIRROR).level());
         allowed.map_err(|message| RequestError::new(ErrorCode::UnsupportedVersion, message))?;
@@ -100,7 +104,7 @@ impl Changes<'_> {
             ));
         }
         self.set_mirror(Some(Mirror {
-            version: next_offset.0,
+            version: self.at.0,
             document: document.clone(),
         }));
         Ok(())
@@ -153,6 +157,9 @@ impl Changes<'_> {
         check_epoch(first_epoch)?;
         if let Ok(name) = TopicName::new(&new.name) {
             check_not_internal(&name)?;
+        }
+        if TopicTiering::is_on(&new.configs.iter().cloned().collect()) {
+            tiers::mirrored::check_level(self.context.image)?;
         }
         let configs = new.configs.iter().cloned();
         let topic = NewTopic {
@@ -231,6 +238,9 @@ impl Changes<'_> {
         let leader_epoch = leader_epoch(self.draft.image(), partition)?;
         let cut = LogCut { leader_epoch, end };
         self.add(MirrorRecord::Cut { partition, cut });
+        if let Some(record) = tiers::mirrored::cut(self.draft.image(), partition, cut, self.at)? {
+            self.draft.add(record);
+        }
         Ok(())
     }
 
@@ -288,9 +298,11 @@ impl Changes<'_> {
             }
             return invalid(format!("topic {name} follows mirror {}", known.mirror));
         }
-        if self.context.image.is_tiered(topic) {
+        if self.context.image.is_tiered(topic)
+            && tiers::mirrored::check_level(self.context.image).is_err()
+        {
             return invalid(format!(
-                "topic {name} is tiered in the cluster that is to follow: run `remote return {name}` there"
+                "topic {name} is tiered in the cluster that is to follow: run `remote return {name}` there, or `cluster upgrade --finalize`"
             ));
         }
         if self.draft.image().attachment(topic_id).is_some() {

@@ -3,6 +3,7 @@
 mod attached;
 mod leaving;
 mod mending;
+mod mirrored;
 
 use chronik_model::tier::{
     CatalogChange, CatalogToken, CatalogTopic, Commit, Head, HeadChange, Heads, Link, ObjectId,

@@ -145,9 +145,12 @@ fn take_settings(
         }
         return Ok(());
     }
-    if topic.is_mirrored() || topic.name.is_internal() {
+    if topic.is_mirrored() {
+        super::mirrored::check_level(context.image)?;
+    }
+    if topic.name.is_internal() {
         return invalid(format!(
-            "topic {name} is tiered in the bucket, and here it is internal or follows a mirror"
+            "topic {name} is tiered in the bucket, and here it is internal"
         ));
     }
     // What its replicas have reported was about other heads.
@@ -173,7 +176,7 @@ fn take_partitions(
         return invalid(format!("there is no topic with the id {}", wanted.topic_id));
     };
     let (topic_id, first) = (topic.id, wanted.first.0);
-    let is_tiered = TopicTiering::is_on(&topic.configs) && !topic.is_mirrored();
+    let is_tiered = TopicTiering::is_on(&topic.configs);
     let fits = |(epoch, head): &(LeaderEpoch, Option<Head>)| {
         let is_written_before = |it: Head| it.floor.epoch.max(it.last_epoch) <= *epoch;
         (0..MAX_EPOCH).contains(&epoch.0)

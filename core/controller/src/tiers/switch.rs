@@ -46,7 +46,7 @@ pub(crate) fn alter(
                 return Err(refusal("the topic is attached to another cluster's bucket"));
             }
             if topic.is_mirrored() {
-                return Err(refusal("the topic follows a mirror: promote it first"));
+                super::mirrored::check_level(image)?;
             }
             if has_heads() {
                 let why = "the topic's old objects are still being deleted: try again in a minute";

@@ -70,7 +70,7 @@ pub(super) fn of_topics(survey: &Survey, found: &mut Findings) -> String {
                 )
             } else if key == TopicTiering::KEY && value == "true" {
                 let advice = survey.words(
-                    "A mirror copies all their records to the disks. Switch tiering on after the promotion.",
+                    "A mirror copies all their records to the disks, unless you create it with --tier.",
                     "Set chronik.remote.url first, or restore with --unset remote.storage.enable.",
                 );
                 found.warning("topics use tiered storage", advice)

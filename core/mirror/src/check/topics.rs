@@ -92,8 +92,7 @@ pub(super) fn disk(survey: &Survey, found: &mut Findings) -> String {
     if survey.is_by_backup {
         message += &format!("; the backup needs {}", size(once));
     }
-    let advice =
-        "Add disks or nodes, lower retention at the source, or leave topics out with --exclude.";
+    let advice = "Add disks or nodes, tier topics here, lower retention at the source, or leave topics out with --exclude.";
     if needed > least {
         found.problem(&message, advice);
     } else if needed > least / 100 * TIGHT_PERCENT {

@@ -87,6 +87,7 @@ fn facts(part: &Part, ends: Ends) -> Result<Facts, Hold> {
         source_last: None,
         since: None,
         is_compacted: part.tombstones_ms.is_some(),
+        is_tiered: part.is_tiered,
     })
 }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use chronik_model::mirror::{MirrorChange, TopicChange};
-use chronik_model::{Offset, mutant};
+use chronik_model::{ErrorCode, Offset, mutant};
 use chronik_protocol::own::mirror::{Append, MirrorRequest};
 
 use super::Copier;
@@ -73,6 +73,10 @@ pub(super) async fn run(copier: Rc<Copier>, key: Key, turn: Turn, cut: Cut) {
         .mirror(&Target::Any, &MirrorRequest::Change(change.clone()))
         .await
     {
+        // An upload has passed the cut since the comparison.
+        if failure.code() == Some(ErrorCode::OffsetOutOfRange) {
+            return copier.change(&key, turn, |_| Err(failure.into()));
+        }
         tell(failure.into());
         copier.handle.sleep(PAUSE).await;
     }

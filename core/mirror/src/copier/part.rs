@@ -43,6 +43,7 @@ pub(super) struct Part {
     pub(super) purged_ms: Option<i64>,
     /// The topic's `retention.ms`, if that deletes.
     pub(super) retention_ms: Option<i64>,
+    pub(super) is_tiered: bool,
     /// Until this time the source has compacted nothing away that the log would have to hear of.
     pub(super) whole_ms: Option<i64>,
     /// The source may have removed a tombstone or a marker that belongs to a record in the log.
@@ -99,6 +100,7 @@ impl Part {
             tombstones_ms: None,
             purged_ms: None,
             retention_ms: None,
+            is_tiered: false,
             whole_ms: None,
             is_spoilt: false,
             anew_under_ms: None,
@@ -108,6 +110,7 @@ impl Part {
 
     pub(super) fn configure(&mut self, config: &TopicConfig) {
         self.tombstones_ms = config.cleanup_compact.then_some(config.delete_retention_ms);
+        self.is_tiered = config.tiering.is_some();
         self.retention_ms = config.retention_ms.filter(|_| config.cleanup_delete);
     }
 

@@ -60,6 +60,7 @@ fn check(change: impl FnOnce(&mut Facts), expected: &str) {
         source_last: header(98, 100, &[98, 99], "a"),
         since: None,
         is_compacted: false,
+        is_tiered: false,
     };
     change(&mut facts);
     let found = match facts.verdict() {
@@ -162,6 +163,17 @@ fn a_cut_below_the_clean_end_copies_anew() {
         let change = |it: &mut Facts| {
             parted(it, 5, 80);
             it.ends.clean_end = Offset(clean_end);
+        };
+        check(change, expected);
+    }
+}
+
+#[test]
+fn only_the_operator_has_a_tiered_log_copied_anew() {
+    for (uploaded_end, expected) in [(80, "keep 80..100, cut at 80"), (81, "ask for 80..100")] {
+        let change = |it: &mut Facts| {
+            parted(it, 5, 80);
+            (it.is_tiered, it.ends.clean_end) = (true, Offset(uploaded_end));
         };
         check(change, expected);
     }

@@ -29,6 +29,7 @@ pub(super) struct Facts {
     /// Where a first copy is to begin, if not at the source's log start.
     pub(super) since: Option<Offset>,
     pub(super) is_compacted: bool,
+    pub(super) is_tiered: bool,
 }
 
 /// What the copier does next.
@@ -167,12 +168,17 @@ impl Facts {
             return self.diverged("the source has none of the records here any more");
         }
         let is_anew = parting < self.ends.clean_end && !mutant!(MirrorCutsCompactedLog);
-        Verdict::Cut(Cut {
+        let cut = Cut {
             lost: (parting, self.ends.log_end),
             end: Some(if is_anew { Offset::ZERO } else { parting }),
             remedy: None,
             why: "the source has lost records in an election or a recovery",
-        })
+        };
+        if is_anew && self.is_tiered {
+            let why = "the source has lost records, and this cluster's bucket can not be cut: to go on is to delete all older records here too, and to copy them anew";
+            return Verdict::Loss(State::Stopped, Cut { why, ..cut });
+        }
+        Verdict::Cut(cut)
     }
 
     /// No record of the log is known to be the source's.

@@ -240,6 +240,7 @@ fn plan(
         state.fences.remove(name);
         state.lifted.remove(name);
         state.notes.remove(CUTS);
+        document.decisions.remove(name);
         if !document.topics.has(name) {
             document.topics.included.push(name.to_owned());
         }

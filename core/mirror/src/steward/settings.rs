@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_model::config::{check_topic_update, describe_topic};
+use chronik_model::config::{TopicTiering, check_topic_update, describe_topic};
 use chronik_model::{TopicName, mutant};
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::incremental_alter_configs_request::{
@@ -80,7 +80,10 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
             continue;
         };
         let (wanted, keys) = described.wanted(&defaults);
-        for key in keys {
+        for key in keys
+            .into_iter()
+            .filter(|it| now.configs.get(it) != described.own.get(it))
+        {
             left_out.entry(key).or_default().push(topic.name.as_str());
         }
         let edits = edits(&now.configs, &wanted, described.is_fenced());
@@ -231,6 +234,14 @@ impl Described {
             }
         }
         (wanted, left_out)
+    }
+
+    /// What a new copy needs beside that to be tiered. It begins with the local retention that the source's topic has set.
+    pub(super) fn tiering(&self) -> Settings {
+        let mut settings = self.own.clone();
+        settings.retain(|key, _| key.starts_with("local.retention."));
+        settings.insert(TopicTiering::KEY.to_owned(), "true".to_owned());
+        settings
     }
 
     /// Whether some mirror has set its fence, which hides the topic's real limit.

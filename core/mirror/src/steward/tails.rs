@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::ends::{self, Place};
 use super::state::State;
 use super::{Done, Steward, fetch, promotion};
+use crate::decision::Remedy;
 use crate::{aside, reads};
 
 pub(super) const PERIOD: Duration = Duration::from_millis(250);
@@ -70,6 +71,7 @@ async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -
         ));
     }
     let points = points(steward, [&places, &theirs], tails).await?;
+    let remedy = remedy(steward, topic, &points, &ends)?;
     let (mut changes, mut lines) = (Vec::new(), Vec::new());
     for (index, ((place, ends), point)) in places.iter().zip(&ends).zip(points).enumerate() {
         let cut_at = |end| TopicChange::Cut {
@@ -82,13 +84,21 @@ async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -
             changes.push(cut_at(ends.log_end));
             continue;
         }
-        Box::pin(keep(steward, place, index, point, ends)).await?;
-        // Compaction may have removed older values for records of the tail.
-        let is_anew = point < ends.clean_end || point < ends.log_start;
-        changes.push(cut_at(if is_anew { Offset(0) } else { point }));
+        let fate = match remedy {
+            Remedy::SetAside => {
+                Box::pin(keep(steward, place, index, point, ends)).await?;
+                format!("in {}.aside", topic.name)
+            }
+            Remedy::Discard => "discarded".to_owned(),
+        };
+        changes.push(cut_at(if is_anew(point, ends) {
+            Offset(0)
+        } else {
+            point
+        }));
         lines.push(format!(
-            "{place} is cut at offset {}; its records up to {} are in {}.aside",
-            point.0, ends.log_end.0, topic.name
+            "{place} is cut at offset {point}; its records up to {} are {fate}",
+            ends.log_end
         ));
     }
     changes.push(TopicChange::Unseal(topic.id));
@@ -108,6 +118,35 @@ async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -
             .warn(format!("mirror {}: {it}", steward.name))
     });
     Ok(())
+}
+
+/// Whether a log that parts at `point` is copied anew. Compaction may have removed older values for records of its tail, and a
+/// bucket can not be cut.
+fn is_anew(point: Offset, ends: &Ends) -> bool {
+    point < ends.log_end && (point < ends.clean_end || point < ends.log_start)
+}
+
+/// What becomes of the tails of a topic. Only the operator has a tiered one copied anew; `reverse` has removed older decisions.
+fn remedy(steward: &Steward, topic: &TopicImage, points: &[Offset], ends: &[Ends]) -> Done<Remedy> {
+    let all = || points.iter().copied().zip(ends);
+    let anew = all().filter(|(point, ends)| is_anew(*point, ends));
+    let older: i64 = anew
+        .map(|(point, ends)| point.since(ends.log_start).max(0))
+        .sum();
+    if older == 0 || !steward.handle.view().image.is_tiered(topic) {
+        return Ok(Remedy::SetAside);
+    }
+    let decision = steward
+        .stored()
+        .document
+        .decisions
+        .get(topic.name.as_str())
+        .copied();
+    decision.map(|it| it.remedy).ok_or_else(|| {
+        let tail: i64 = all().map(|(point, ends)| ends.log_end.since(point).max(0)).sum();
+        let command = Remedy::SetAside.command(&steward.name, topic.name.as_str());
+        format!("{command} at the former source sets {tail} offsets aside that only it has. As its bucket can not be cut, that also deletes {older} older ones there, and copies them anew")
+    })
 }
 
 /// Where each log parts from the other cluster's: at the seam, or earlier if this cluster had lost and replaced records that the

@@ -10,6 +10,7 @@ use chronik_protocol::own::mirror::{
 };
 
 use super::{Done, Steward, Stored, settings};
+use crate::document::matches;
 use crate::runtime::{Failure, SeenTopic, Target};
 
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
@@ -202,13 +203,23 @@ async fn creations(
         if own == Some(None) {
             continue;
         }
+        let mut configs = described.wanted(&defaults).0;
+        if steward
+            .stored()
+            .document
+            .tiered
+            .iter()
+            .any(|it| matches(it, topic.name.as_str()))
+        {
+            configs.extend(described.tiering());
+        }
         let epochs = topic.partitions.values().map(|it| it.epoch);
         let creation = TopicChange::Create(NewMirroredTopic {
             name: topic.name.to_string(),
             source_id: topic.id,
             partitions: count(topic),
             replication_factor: -1,
-            configs: described.wanted(&defaults).0.into_iter().collect(),
+            configs: configs.into_iter().collect(),
             first_epoch: above(epochs.max().unwrap_or(LeaderEpoch::NONE)),
             restored_epoch: own.flatten().and_then(|it| it.restored_epoch),
         });

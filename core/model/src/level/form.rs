@@ -47,6 +47,7 @@ impl Form<'_> {
         match self {
             // Level 2, which is open until the next release.
             Self::Field("trim") => Some(Level::TWO),
+            Self::Field("tiered mirror") => Some(Level::TWO),
 
             // Level 1, which is released.
             Self::Record(24 | 32 | 33, 0) => ONE,

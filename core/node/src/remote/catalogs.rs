@@ -199,7 +199,11 @@ fn add_retention_of_node(
 ) {
     let of_cluster = Layers::of_static(view.layers().dynamic_default);
     let recovered = retention(&TopicConfig::resolve(&topic.configs, &of_cluster));
-    let mut present = Vec::from(retention(view.topic_config(topic.id)));
+    // A mirror suspends retention, and a recovery brings the topic back without its mirror.
+    let mut present = Vec::from(match topic.is_mirrored() {
+        true => retention(&TopicConfig::resolve(&topic.configs, &view.layers())),
+        false => retention(view.topic_config(topic.id)),
+    });
     present.retain(|it| !recovered.contains(it));
     configs.extend((present.into_iter()).map(|(key, value)| (key.to_owned(), value)));
 }

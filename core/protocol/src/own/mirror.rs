@@ -51,7 +51,7 @@ pub struct Append {
     /// Unless the log ends here, `start` and `records` are passed over without an error. The answer shows the real end.
     pub at: Offset,
     /// The log is to start here; a lower offset than its start changes nothing. Beyond `at`, the log is emptied and begins
-    /// anew here, or at the first batch if that holds this offset.
+    /// anew here, or at the first batch if that holds this offset. A tiered log first waits for its head: send the append again.
     pub start: Offset,
     /// Whole batches with the source's offsets and epochs; may be none. There may be gaps. Only the first batch of an empty
     /// log may begin before the log end.
@@ -130,7 +130,7 @@ pub struct Ends {
     pub last_stable: Offset,
     /// The leader epoch of the last batch; -1 in an empty log.
     pub last_epoch: LeaderEpoch,
-    /// Some replica may have compacted below this offset, so a [`TopicChange::Cut`] below it has to go to 0.
+    /// Some replica may have compacted or uploaded below this offset, so a [`TopicChange::Cut`] below it has to go to 0.
     pub clean_end: Offset,
     /// Whether the ISR has `min.insync.replicas` members.
     pub has_min_isr: bool,

@@ -3,7 +3,7 @@
 use chronik_controller::{ControllerRequest, TierRequest};
 use chronik_messages::{Asker, Message, PartitionAnswer, QuorumInput};
 use chronik_model::tier::{Commit, Head, HeadChange};
-use chronik_model::{ErrorCode, Mono, Offset, TopicPartition, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::PartitionLog;
 
@@ -18,6 +18,8 @@ const TIMEOUT_MS: i64 = 30_000;
 #[derive(Debug, Default)]
 pub(super) struct StartWish {
     deletions: Vec<Deletion>,
+    /// The log start of a mirror's source. It holds for one leader epoch, as a cut or a promotion begins another.
+    copied: Option<(LeaderEpoch, Offset)>,
     /// What the controller was last asked for, and when that is repeated.
     asked: Option<(Offset, Mono)>,
 }
@@ -125,6 +127,23 @@ impl Shard {
         self.pursue_log_start(now, partition, out);
     }
 
+    /// Has the head of a tiered partition that this node leads follow the log start of its mirror's source.
+    pub(crate) fn copy_tiered_start(
+        &mut self,
+        now: Mono,
+        partition: TopicPartition,
+        start: Offset,
+        out: &mut ShardOutputs,
+    ) {
+        let tiered = self.tiering.replicas.get_mut(&partition);
+        let tiered = tiered.expect("the partition is tiered");
+        tiered.start.copied = tiered
+            .start
+            .copied
+            .max(tiered.led_in.map(|epoch| (epoch, start)));
+        self.pursue_log_start(now, partition, out);
+    }
+
     /// Answers the DeleteRecords that the head has reached, and asks the controller for the others. Before the first head
     /// they wait for it.
     pub(super) fn pursue_log_start(
@@ -153,7 +172,14 @@ impl Shard {
             out.answer(it.asker, answer);
             false
         });
-        let wanted = wish.deletions.iter().map(|it| it.start).chain(own).max();
+        let copied = wish.copied.filter(|it| it.0 == epoch).map(|it| it.1);
+        let wanted = wish
+            .deletions
+            .iter()
+            .map(|it| it.start)
+            .chain(own)
+            .max()
+            .max(copied);
         let wanted = wanted.filter(|wanted| reached.is_some_and(|start| start < *wanted));
         wish.asked
             .take_if(|(asked, again_at)| Some(*asked) != wanted || *again_at <= now);

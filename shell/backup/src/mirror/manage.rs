@@ -39,6 +39,9 @@ pub struct CreateArgs {
     from_config: Option<PathBuf>,
     #[command(flatten)]
     topics: Selection,
+    /// Create these topics with tiered storage in this cluster's bucket, with * for any characters.
+    #[arg(long, value_delimiter = ',', value_name = "TOPIC")]
+    tier: Vec<String>,
     /// Copy the offsets of only these groups, with * for any characters [default: all].
     #[arg(long, value_delimiter = ',', value_name = "GROUP")]
     groups: Vec<String>,
@@ -123,6 +126,7 @@ pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> Result<(), Back
             cluster_id,
         },
         topics: args.topics.names(),
+        tiered: args.tier.clone(),
         groups: Names {
             included: args.groups.clone(),
             excluded: Vec::new(),
