@@ -370,3 +370,18 @@ def test_a_cluster_of_level_0_prints_bytes_without_a_warning(new_broker: BrokerF
     old.write("orders", {"value": framed(1, b"abc")})
     out, err = old.run("consume", "orders", "-b", "-e")
     assert (out[-4:], err) == ("abc\n", "")
+
+
+def test_the_branch_of_a_union_is_shown_found_and_produced_again(node: Node):
+    fields = [{"name": "id", "type": "int"}]
+    events = [{"type": "record", "name": name, "fields": fields} for name in ("Created", "Deleted")]
+    schema_id = node.create("events-value", [*events, "bytes", "string"])
+    payloads = (b"\0\x0e", b"\x02\x0e", b"\x04\x04\xff\0", b"\x06\x08/wA=")
+    node.write("events", *({"value": framed(schema_id, it)} for it in payloads))
+    values = lambda topic, *words: node.run("consume", topic, "-b", "-e", "-f", "value", *words)[0]
+    lines = values("events", "--decode")
+    node.run("produce", "copy", "--schema", f"id:{schema_id}", stdin=lines)
+    assert values("copy") == values("events")
+    assert lines.split() == ['{"id":7}', '{"Deleted":{"id":7}}', '{"@bytes":"/wA="}', '"/wA="']
+    assert [it["value_schema"].get("name") for it in node.records("events")] == ["Created", "Deleted", None, None]
+    assert node.run("search", "events", "Deleted", "--decode", "-f", "value")[0] == '{"Deleted":{"id":7}}\n'

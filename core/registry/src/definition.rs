@@ -36,7 +36,7 @@ pub struct Definition {
 }
 
 /// A version that a schema names.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Reference {
     /// What the schema calls it: a type, a file or a URI.
     pub name: String,

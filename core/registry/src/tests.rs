@@ -6,6 +6,7 @@ mod histories;
 mod limits;
 mod outside;
 mod rights;
+mod spellings;
 
 use std::ops::RangeFrom;
 

@@ -1,6 +1,7 @@
 //! Avro. Where the specification leaves room, Apache Avro's library for Java decides, as it does in Confluent's registry.
 
 pub(crate) mod binary;
+mod choice;
 mod decode;
 mod defaults;
 mod encode;
@@ -12,6 +13,7 @@ mod resolve;
 mod tests;
 
 use crate::json::Json;
+pub use choice::Choice;
 use logical::Logical;
 
 /// A type, with all named types that it can reach.
@@ -21,6 +23,8 @@ pub(crate) struct Schema {
     definitions: Vec<Definition>,
     /// The definitions that are a whole import. The text only names them.
     imported: Vec<usize>,
+    /// See [`crate::Schema::has_choices`].
+    pub(crate) has_choices: bool,
 }
 
 /// A type where it is used.
@@ -102,7 +106,19 @@ type Properties = Vec<(String, Json)>;
 
 impl Schema {
     pub(crate) fn record_name(&self) -> Option<String> {
-        let definition = self.named(&self.root)?;
+        self.name_of_record(&self.root)
+    }
+
+    pub(crate) fn record_name_of(&self, payload: &[u8]) -> Option<String> {
+        let Kind::Union(branches) = &self.root.kind else {
+            return self.record_name();
+        };
+        let index = usize::try_from(binary::Reader(payload).long().ok()?).ok()?;
+        self.name_of_record(branches.get(index)?)
+    }
+
+    fn name_of_record(&self, node: &Node) -> Option<String> {
+        let definition = self.named(node)?;
         matches!(definition.body, Body::Record { .. }).then(|| definition.name.0.clone())
     }
 

@@ -35,6 +35,28 @@ impl<'a> JsonWriter<'a> {
         }
     }
 
+    /// Where the next value begins in the text.
+    pub(crate) fn next_position(&mut self) -> usize {
+        self.begin();
+        self.out.len()
+    }
+
+    /// The text from a position on.
+    pub(crate) fn since(&self, position: usize) -> &[u8] {
+        self.out.split_at(position).1
+    }
+
+    /// Puts the last value, which begins at `position`, into an object under `key`. Returns by how many bytes it has moved.
+    pub(crate) fn wrap(&mut self, position: usize, key: &str) -> Result<usize, PayloadError> {
+        let value = self.out.split_off(position);
+        self.after_value = false;
+        self.begin_object()?;
+        self.key(key)?;
+        let moved_bytes = self.out.len() - position;
+        self.out.extend(value);
+        self.end_object().map(|()| moved_bytes)
+    }
+
     #[inline]
     fn begin(&mut self) {
         if std::mem::take(&mut self.after_value) {

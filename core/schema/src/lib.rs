@@ -21,6 +21,7 @@ mod tests;
 mod time;
 mod walk;
 
+pub use avro::Choice;
 pub use compatibility::{Check, Direction, Finding, Level, Policy};
 pub use error::{PayloadError, SchemaError};
 pub use form::JsonWriter;

@@ -35,6 +35,8 @@ use crate::{Budget, Direction, Finding, Import, PayloadError, Rules, SchemaError
 pub(crate) struct Schema {
     text: String,
     normalized: String,
+    /// `None` if it is the normalized text, or too large.
+    canonical: Option<String>,
     /// A `FileDescriptorProto`.
     descriptor: Vec<u8>,
     types: Types,
@@ -60,8 +62,11 @@ impl Schema {
         let (types, options) = resolve(&mut file, imports, rules, parts)?;
         file.move_map_entries_last();
         file.each_options(&mut |target, scope, bytes| options.interpret(target, scope, bytes));
+        let normalized = print::file(&file, &options, Style::Normalized)?;
+        let canonical = print::file(&file, &options.into_canonical(), Style::Canonical);
         Ok(Self {
-            normalized: print::file(&file, &options, Style::Normalized)?,
+            canonical: canonical.ok().filter(|it| *it != normalized),
+            normalized,
             descriptor: file.encode_to_vec(),
             text,
             types,
@@ -82,6 +87,10 @@ impl Schema {
 
     pub(crate) fn identity(&self) -> Vec<u8> {
         self.normalized.clone().into_bytes()
+    }
+
+    pub(crate) fn canonical(&self) -> String {
+        self.canonical.as_ref().unwrap_or(&self.normalized).clone()
     }
 
     pub(crate) fn serialized(&self) -> String {

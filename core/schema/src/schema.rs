@@ -127,6 +127,17 @@ impl Schema {
         each!(self, it => it.identity())
     }
 
+    /// As [`Self::identity`], without all that this registry or Confluent's normalizes away. In Avro it has the imported
+    /// types, so it is the same whether a text names them or writes them out. Never store it.
+    #[must_use]
+    pub fn canonical(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(it) => it.canonical(),
+            Parsed::Protobuf(it) => it.canonical(),
+            Parsed::Json(it) => it.normalized(),
+        }
+    }
+
     /// The answer to `format=serialized`: a Protobuf descriptor in base64. The other formats have none.
     #[must_use]
     pub fn serialized(&self) -> Option<String> {
@@ -149,11 +160,28 @@ impl Schema {
     }
 
     /// As [`Self::record_name`], for a record. Clients count nested messages in different ways, so the payload can decide.
+    /// It also says which record of an Avro union is meant.
     #[must_use]
     pub fn record_name_of(&self, message: &[u32], payload: &[u8]) -> Option<String> {
         match &self.0 {
             Parsed::Protobuf(it) => it.record_name_of(message, payload),
-            Parsed::Avro(_) | Parsed::Json(_) => self.record_name(message),
+            Parsed::Avro(it) => it.record_name_of(payload),
+            Parsed::Json(it) => it.record_name(),
+        }
+    }
+
+    /// Whether it has a *choice*: an Avro union other than that of `null` and one type.
+    #[must_use]
+    pub fn has_choices(&self) -> bool {
+        matches!(&self.0, Parsed::Avro(it) if it.has_choices)
+    }
+
+    /// The full names of the records that `payload` has as branches of choices, each once. Empty if it does not fit.
+    #[must_use]
+    pub fn chosen_records(&self, payload: &[u8]) -> Vec<&str> {
+        match &self.0 {
+            Parsed::Avro(it) if it.has_choices => it.chosen_records(payload),
+            Parsed::Avro(_) | Parsed::Protobuf(_) | Parsed::Json(_) => Vec::new(),
         }
     }
 
@@ -254,6 +282,22 @@ impl Schema {
             .inspect_err(|_| out.truncate(start))
     }
 
+    /// What [`Self::decode`] gives, with a wrapper around each value that [`Self::encode`] would put into another branch of
+    /// its union. `None` if there is no such value.
+    ///
+    /// # Errors
+    /// As [`Self::walk`], or the text has more than `most_bytes`.
+    pub fn decode_wrapped(
+        &self,
+        payload: &[u8],
+        most_bytes: usize,
+    ) -> Result<Option<String>, PayloadError> {
+        match &self.0 {
+            Parsed::Avro(it) if it.has_choices => it.decode_wrapped(payload, most_bytes),
+            Parsed::Avro(_) | Parsed::Protobuf(_) | Parsed::Json(_) => Ok(None),
+        }
+    }
+
     /// As [`Self::decode`], in the format's own JSON. Avro's wraps unions, has a character for each byte, and no logical types.
     /// Protobuf's has names in camel case, and 64-bit integers in strings.
     ///
@@ -273,7 +317,8 @@ impl Schema {
             .inspect_err(|_| out.truncate(start))
     }
 
-    /// Appends the payload for `json` to `out`, without framing. It takes what [`Self::decode`] gives, and Avro's own JSON.
+    /// Appends the payload for `json` to `out`, without framing. It takes what [`Self::decode`] and
+    /// [`Self::decode_wrapped`] give, and Avro's own JSON.
     ///
     /// # Errors
     /// The text is no JSON, or does not fit the schema. Then `out` is as it was.

@@ -1,5 +1,6 @@
 //! What a walk over a payload hands out, and what it may cost.
 
+use crate::avro::Choice;
 use crate::error::PayloadError;
 use crate::time::Unit;
 
@@ -46,6 +47,12 @@ pub trait Visitor {
     }
     /// The array has no more values.
     fn end_array(&mut self) -> Result<(), PayloadError> {
+        Ok(())
+    }
+    /// The next value is that of a [choice](crate::Schema::has_choices).
+    fn begin_choice(&mut self) {}
+    /// That value has ended.
+    fn end_choice(&mut self, _choice: Choice<'_>) -> Result<(), PayloadError> {
         Ok(())
     }
 }

@@ -20,6 +20,8 @@ pub(crate) use content::{Content, Opened};
 pub(crate) const MAX_HELD_BYTES: usize = 20 << 20;
 /// What a schema counts as beside its text, also one that is missing.
 const ENTRY_BYTES: usize = 4 << 10;
+/// Flipped in the fingerprint of a schema with choices. So a slice that lacks the names of their records is disputed.
+const WITH_RECORD_NAMES: u64 = 2;
 
 /// A schema registry, and the settings of topics. An error is a sentence, and says that no answer can be had.
 pub trait Schemas {
@@ -80,6 +82,8 @@ pub struct Decoded {
     pub schema: Value,
     /// One line of JSON, or why the bytes stay bytes.
     pub json: Result<String, String>,
+    /// If that JSON has wrappers of unions: the same without them, which has the paths that a query names.
+    pub bare: Option<String>,
 }
 
 /// A question to [`Schemas`] with its answer.
@@ -290,7 +294,11 @@ impl Decoding {
     }
 
     fn answer(&self, place: usize) -> u64 {
-        self.at(place).map_or(0, |it| it.fingerprint | 1)
+        self.at(place)
+            .map_or(0, |it| match it.picker.schema().has_choices() {
+                true => (it.fingerprint ^ WITH_RECORD_NAMES) | 1,
+                false => it.fingerprint | 1,
+            })
     }
 }
 
@@ -348,10 +356,14 @@ impl Decoded {
             SchemaId::Id(id) => json!({"id": id}),
             SchemaId::Guid(guid) => json!({"guid": guid.to_string()}),
         };
-        let json = schema.and_then(|it| decode(it, framed, most_bytes, &mut about));
+        let (json, bare) = match schema.and_then(|it| decode(it, framed, most_bytes, &mut about)) {
+            Ok((bare, Some(wrapped))) => (Ok(wrapped), Some(bare)),
+            other => (other.map(|it| it.0), None),
+        };
         Self {
             schema: about,
             json,
+            bare,
         }
     }
 }
@@ -390,12 +402,13 @@ impl Fact {
     }
 }
 
+/// The JSON without wrappers, and that with them if it needs any.
 fn decode(
     schema: &Schema,
     framed: &Framed<'_>,
     most_bytes: usize,
     about: &mut Value,
-) -> Result<String, String> {
+) -> Result<(String, Option<String>), String> {
     let misfit = |error| format!("it does not fit schema {}: {error}", framed.id());
     let mut tell = |key: &str, text: &str| {
         let about = about.as_object_mut().expect("it has the id");
@@ -413,5 +426,7 @@ fn decode(
         return Err(format!("its JSON has more than {most_bytes} bytes"));
     }
     walked.map_err(misfit)?;
-    Ok(String::from_utf8(text).expect("the JSON form is UTF-8"))
+    let bare = String::from_utf8(text).expect("the JSON form is UTF-8");
+    let wrapped = schema.decode_wrapped(body.payload, most_bytes);
+    Ok((bare, wrapped.map_err(|it| it.to_string())?))
 }

@@ -230,7 +230,7 @@ impl Probe {
     }
 
     fn holds(&self, candidate: &Candidate<'_>) -> bool {
-        let Opened { record, key, .. } = candidate.opened;
+        let Opened { record, key, value } = candidate.opened;
         let passes = |bytes: Option<&[u8]>| bytes.is_some_and(|it| self.passes(Leaf::Text(it)));
         let mut headers = record.headers;
         match &self.field {
@@ -238,8 +238,10 @@ impl Probe {
                 self.in_value(candidate, |_| true)
                     || self.in_key(key)
                     || headers.any(|it| passes(it.value))
+                    || self.names_record_in(value)
+                    || self.names_record_in(key)
             }
-            Field::Value => self.in_value(candidate, |_| true),
+            Field::Value => self.in_value(candidate, |_| true) || self.names_record_in(value),
             Field::Path(wanted) => self.in_value(candidate, |path| self.is_at(path, wanted)),
             Field::Keyword(wanted) => self.in_value(candidate, |path| {
                 self.is_at(path, wanted) || path.strip_suffix(".keyword") == Some(wanted.as_str())
@@ -253,6 +255,15 @@ impl Probe {
     fn is_at(&self, path: &str, wanted: &str) -> bool {
         let below = path.strip_prefix(wanted);
         below.is_some_and(|it| it.is_empty() || (self.test == Test::Exists && it.starts_with('.')))
+    }
+
+    /// Whether the phrase names a record that is the branch of a union. A word of the namespace alone would find all events.
+    fn names_record_in(&self, content: &Content<'_>) -> bool {
+        let is_named = |full: &str| {
+            let simple = full.rsplit('.').next().filter(|_| self.phrase.len() == 1);
+            self.passes(Leaf::Text(simple.unwrap_or(full).as_bytes()))
+        };
+        !self.phrase.is_empty() && content.record_names().into_iter().any(is_named)
     }
 
     /// Each leaf of a decoded key counts as a key.

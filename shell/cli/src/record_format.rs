@@ -45,7 +45,7 @@ pub(crate) fn write_record(
             // The decoded text is put in as it is: a `Value` would round its numbers and sort its fields.
             let object = record_json(topic, partition, record, usize::MAX).to_string();
             out.write_all(object.strip_suffix('}').unwrap_or(&object).as_bytes())?;
-            for (part, Decoded { schema, json }) in decoded {
+            for (part, Decoded { schema, json, .. }) in decoded {
                 let part = part.name();
                 write!(out, r#","{part}_schema":{schema}"#)?;
                 match json {

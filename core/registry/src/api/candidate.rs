@@ -1,7 +1,10 @@
 //! The schema in a request: its text as it would be stored, the version that is the same, and why it can not be the next.
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
 use chronik_model::rights::Operation::Describe;
-use chronik_schema::{Rules, Schema, SchemaError};
+use chronik_schema::{Format, Rules, Schema, SchemaError};
 use serde::Deserialize;
 
 use super::Step;
@@ -34,6 +37,8 @@ pub(super) struct Candidate<'a> {
     /// Its text, as it was sent.
     pub(super) sent: String,
     schema: Schema,
+    /// The request or the config has `normalize`.
+    normalizes: bool,
     /// Why it can not become a new version. It may still be an old one.
     pub(super) fault: Option<SchemaError>,
 }
@@ -69,7 +74,8 @@ impl<'a> Candidate<'a> {
                 )
             }
         };
-        let text = match step.request.is_set("normalize") || config.normalize == Some(true) {
+        let normalizes = step.request.is_set("normalize") || config.normalize == Some(true);
+        let text = match normalizes {
             true => schema.normalized(),
             false => schema.text(),
         };
@@ -90,6 +96,7 @@ impl<'a> Candidate<'a> {
             definition,
             sent,
             schema,
+            normalizes,
             fault: fault.or(deleted),
         })
     }
@@ -120,30 +127,41 @@ impl<'a> Candidate<'a> {
         own.rule_set = merged(layers.map(Option::as_ref), RuleSet::merged);
     }
 
-    /// The one of `versions` that is this schema. One with the same text comes first, and needs no parsing.
+    /// The one of `versions` that is this schema. A subject may have it in several spellings, and each has to find its own
+    /// version. So the same text comes first, which needs no parsing, then the same identity, and then the same canonical form.
     pub(super) fn find(&self, versions: &[&'a Version]) -> Option<&'a Version> {
         let own = &self.definition;
-        let alike = || {
-            versions
-                .iter()
-                .copied()
-                .filter(|it| self.has_contract_of(&it.definition))
-        };
+        let alike = versions
+            .iter()
+            .copied()
+            .filter(|it| self.has_contract_of(&it.definition));
         let is_copy = |it: &&Version| {
             it.definition.text == own.text && it.definition.references == own.references
         };
-        alike().find(is_copy).or_else(|| {
-            let (identity, mut bytes) = (self.schema.identity(), 0);
-            let mut affordable = alike().take_while(|it| {
-                bytes += self.image.bytes_to_parse(it);
-                bytes <= MAX_PARSED_BYTES
-            });
-            affordable.find(|it| {
-                self.image
-                    .schema(it)
-                    .is_ok_and(|it| it.identity() == identity)
-            })
-        })
+        if let Some(copy) = alike.clone().find(is_copy) {
+            return Some(copy);
+        }
+        let (identity, canonical) = (
+            self.schema.identity(),
+            LazyCell::new(|| self.schema.canonical()),
+        );
+        let (mut bytes, mut equivalent) = (0, None);
+        let affordable = alike.take_while(|it| {
+            bytes += self.image.bytes_to_parse(it);
+            bytes <= MAX_PARSED_BYTES
+        });
+        for (version, schema) in affordable.filter_map(|it| Some((it, self.image.schema(it).ok()?)))
+        {
+            let has_references = own.references == version.definition.references;
+            if (has_references || own.references.is_empty()) && schema.identity() == identity {
+                return Some(version);
+            }
+            let may_differ = self.normalizes || (own.format == Format::Avro && !has_references);
+            if may_differ && equivalent.is_none() && schema.canonical() == *canonical {
+                equivalent = Some(version);
+            }
+        }
+        equivalent
     }
 
     /// Why it can not follow `earlier`, which has the latest first. Empty if it can.
@@ -198,8 +216,12 @@ impl<'a> Candidate<'a> {
         if own.property(VERSION_PROPERTY).is_none() {
             metadata.properties.remove(VERSION_PROPERTY);
         }
+        let has_references = match self.normalizes {
+            true => BTreeSet::from_iter(&own.references) == BTreeSet::from_iter(&stored.references),
+            false => own.references == stored.references,
+        };
         own.format == stored.format
-            && (own.references.is_empty() || own.references == stored.references)
+            && (own.references.is_empty() || has_references)
             && own.metadata.clone().unwrap_or_default() == metadata
             && own.rule_set.clone().unwrap_or_default()
                 == stored.rule_set.clone().unwrap_or_default()

@@ -3,6 +3,7 @@
 mod pick;
 
 use super::binary::Reader;
+use super::choice::{Choice, is_choice};
 use super::logical::{DURATION_PARTS, Logical};
 use super::{Body, Definition, Field, Kind, Node, Primitive, Schema};
 use crate::error::PayloadError;
@@ -48,19 +49,29 @@ impl<V: Visitor> Walk<'_, V> {
         match &node.kind {
             Kind::Primitive(it) if self.visitor.is_native() => self.primitive(*it, None),
             Kind::Primitive(it) => self.primitive(*it, node.logical),
-            Kind::Union(branches) => {
-                let branch = self.one_of(branches, "the union has no branch")?;
-                if !self.visitor.is_native() || branch.kind == Kind::Primitive(Primitive::Null) {
-                    return self.node(branch, depth);
-                }
-                self.visitor.begin_object()?;
-                self.visitor.key(self.schema.tag(branch))?;
-                self.node(branch, depth)?;
-                self.visitor.end_object()
-            }
+            Kind::Union(branches) => self.union(branches, depth),
             Kind::Named(index) => self.named(self.schema.definition(*index), depth),
             Kind::Array(item) => self.array(item, deeper(depth)?),
             Kind::Map(item) => self.map(item, deeper(depth)?),
+        }
+    }
+
+    #[inline]
+    fn union(&mut self, branches: &[Node], depth: usize) -> Walked {
+        let branch = self.one_of(branches, "the union has no branch")?;
+        if branch.kind == Kind::Primitive(Primitive::Null) {
+            self.visitor.leaf(Leaf::Null)
+        } else if self.visitor.is_native() {
+            self.visitor.begin_object()?;
+            self.visitor.key(self.schema.tag(branch))?;
+            self.node(branch, depth)?;
+            self.visitor.end_object()
+        } else if is_choice(branches) {
+            self.visitor.begin_choice();
+            self.node(branch, depth)?;
+            self.visitor.end_choice(Choice { branches, branch })
+        } else {
+            self.node(branch, depth)
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::binary::{Reader, write_bytes, write_count, write_long};
+use super::choice::{Choice, MARK, is_choice};
 use super::logical::{DURATION_PARTS, Logical};
 use super::{Body, Field, Kind, Node, Primitive, Schema};
 use crate::error::PayloadError;
@@ -19,7 +20,7 @@ type Encoded = Result<(), PayloadError>;
 /// How JSON spells unions and bytes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Dialect {
-    /// The form that decoding gives: bytes in base64, and unions without wrappers.
+    /// The form that decoding gives: bytes in base64, and unions without wrappers, or with `{"@int": 1}`.
     Plain,
     /// Avro's JSON encoding: a character for each byte, and `{"int": 1}`.
     Avro,
@@ -73,6 +74,18 @@ impl Schema {
         out: &mut Vec<u8>,
     ) -> Encoded {
         Encoder::new(self, Dialect::Avro, budget, out).root(&Json::parse(json)?)
+    }
+
+    /// Whether `value`, in the plain form and without a wrapper, goes to no other branch than that of `choice`.
+    pub(super) fn implies(&self, choice: Choice<'_>, value: &Json, budget: &mut Budget) -> bool {
+        let mut out = Vec::new();
+        let mut encoder = Encoder::new(self, Dialect::Plain, budget, &mut out);
+        if encoder.unwrapped(choice.branches, value).is_some() {
+            return false;
+        }
+        let taken = encoder.bare(choice.branches, value, 0);
+        *budget = encoder.budget;
+        taken.is_ok_and(|it| it == Some(choice.branch))
     }
 }
 
@@ -279,14 +292,41 @@ impl<'a> Encoder<'a> {
 
     fn union(&mut self, node: &Node, branches: &[Node], value: &Json, depth: usize) -> Encoded {
         self.budget.spend(branches.len() as u64 / CHEAP_PER_STEP)?;
-        let branches = branches.iter().enumerate();
-        if let (Dialect::Avro, Some([(tag, inner)])) = (self.dialect, value.as_object())
-            && let Some((index, branch)) = branches.clone().find(|it| self.schema.tag(it.1) == tag)
-        {
-            self.saw_avro = true;
+        if let Some((index, branch, inner)) = self.unwrapped(branches, value) {
+            self.saw_avro |= self.dialect == Dialect::Avro;
             write_count(index, self.out);
             return self.node(branch, inner, depth);
         }
+        let taken = self.bare(branches, value, depth)?;
+        taken.map(drop).ok_or_else(|| self.misfit(node, value))
+    }
+
+    /// If `value` is a wrapper: the branch that it names, behind its index, and what it wraps.
+    fn unwrapped<'v>(
+        &self,
+        branches: &'v [Node],
+        value: &'v Json,
+    ) -> Option<(usize, &'v Node, &'v Json)> {
+        let [(key, inner)] = value.as_object()? else {
+            return None;
+        };
+        let tag = match self.dialect {
+            Dialect::Avro => key.as_str(),
+            Dialect::Plain if is_choice(branches) => key.strip_prefix(MARK)?,
+            Dialect::Plain | Dialect::Default => return None,
+        };
+        let index = branches.iter().position(|it| self.schema.tag(it) == tag)?;
+        Some((index, branches.get(index)?, inner))
+    }
+
+    /// Writes a value without a wrapper as the branch that suits it best. `None` if no branch is of its kind.
+    fn bare<'n>(
+        &mut self,
+        branches: &'n [Node],
+        value: &Json,
+        depth: usize,
+    ) -> Result<Option<&'n Node>, PayloadError> {
+        let branches = branches.iter().enumerate();
         let candidates = branches.filter_map(|(index, it)| Some((self.fit(it, value)?, index, it)));
         let mut candidates: Vec<_> = candidates.collect();
         if self.dialect != Dialect::Default {
@@ -297,11 +337,11 @@ impl<'a> Encoder<'a> {
             write_count(index, self.out);
             match self.node(branch, value, depth) {
                 Err(error) if !error.is_over_budget() => first_error = first_error.or(Some(error)),
-                done => return done,
+                done => return done.map(|()| Some(branch)),
             }
             self.out.truncate(start);
         }
-        Err(first_error.unwrap_or_else(|| self.misfit(node, value)))
+        first_error.map_or(Ok(None), Err)
     }
 
     /// `None` if the branch surely does not take the value.

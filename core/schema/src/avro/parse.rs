@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::choice::is_choice;
 use super::logical::Logical;
 use super::{Body, Definition, Field, Kind, Name, Node, Primitive, Properties, Schema};
 use crate::error::{PayloadError, SchemaError, shortened};
@@ -36,6 +37,7 @@ struct Parser {
     /// The definitions that have ended. A name may be used before.
     definitions: BTreeMap<usize, Definition>,
     name_bytes: usize,
+    has_choices: bool,
 }
 
 /// Where a type stands.
@@ -57,6 +59,7 @@ impl Schema {
             indexes: BTreeMap::new(),
             definitions: BTreeMap::new(),
             name_bytes: 0,
+            has_choices: false,
         };
         let mut imported = Vec::new();
         for import in imports {
@@ -75,6 +78,7 @@ impl Schema {
         let root = parser.document(text)?;
         let schema = Self {
             root,
+            has_choices: parser.has_choices,
             definitions: parser.finish()?,
             imported,
         };
@@ -182,6 +186,7 @@ impl Parser {
             }
             nodes.push(node);
         }
+        self.has_choices |= is_choice(&nodes);
         Ok(Node::plain(Kind::Union(nodes)))
     }
 

@@ -19,6 +19,8 @@ struct Printer<'a> {
     schema: &'a Schema,
     /// Properties and aliases are sorted.
     normalize: bool,
+    /// The text is only compared: an `error` is a `record`, and the numbers in defaults have one spelling.
+    is_canonical: bool,
     /// The definitions that need only their name from here on.
     known: BTreeSet<usize>,
 }
@@ -34,6 +36,18 @@ impl Schema {
 
     pub(crate) fn identity(&self) -> Vec<u8> {
         self.text().into_bytes()
+    }
+
+    pub(crate) fn canonical(&self) -> String {
+        let mut printer = Printer {
+            schema: self,
+            normalize: true,
+            is_canonical: true,
+            known: BTreeSet::new(),
+        };
+        // With its imports it may have too many levels. Then nobody can send it written out.
+        let written_out = printer.node(&self.root, "", MAX_DEPTH);
+        written_out.map_or_else(|| self.normalized(), |it| it.to_string())
     }
 
     /// A type is written out where it is first used. So the text can be deeper and longer than what was parsed, and a
@@ -68,6 +82,7 @@ impl Schema {
         let mut printer = Printer {
             schema: self,
             normalize,
+            is_canonical: false,
             known: self.imported.iter().copied().collect(),
         };
         Some(printer.node(&self.root, "", MAX_DEPTH)?.to_string())
@@ -106,7 +121,11 @@ impl Printer<'_> {
 
     fn definition(&mut self, definition: &Definition, space: &str, room: usize) -> Option<Json> {
         let Definition { name, body, .. } = definition;
-        let mut out = vec![member("type", body.word()), member("name", name.simple())];
+        let word = match body.word() {
+            "error" if self.is_canonical => "record",
+            word => word,
+        };
+        let mut out = vec![member("type", word), member("name", name.simple())];
         out.extend((name.space() != space).then(|| member("namespace", name.space())));
         let doc = definition.doc.as_deref();
         let doc = doc.filter(|it| !(self.normalize && it.is_empty()));
@@ -142,10 +161,13 @@ impl Printer<'_> {
         let node = self.node(&field.node, space, room)?;
         let mut out = vec![member("name", &*field.name), member("type", node)];
         out.extend(field.doc.as_deref().map(|it| member("doc", it)));
-        let default = match self.normalize {
+        let mut default = match self.normalize {
             true => field.normalized_default(),
             false => field.default.clone(),
         };
+        if self.is_canonical {
+            default.iter_mut().for_each(respell_whole_numbers);
+        }
         out.extend(default.map(|it| member("default", it)));
         out.extend(field.order.map(|it| member("order", it)));
         out.extend(self.aliases(&field.aliases, |it| it.as_str().into()));
@@ -207,6 +229,22 @@ pub(super) fn respell_numbers(json: &mut Json) {
         Json::Array(items) => items.iter_mut().for_each(respell_numbers),
         Json::Object(members) => members.iter_mut().for_each(|it| respell_numbers(&mut it.1)),
         Json::Null | Json::Bool(_) | Json::Number(_) | Json::Text(_) => {}
+    }
+}
+
+/// Spells `1.0` as `1`. Confluent normalizes the default `[1]` of an array of doubles to `[1.0]`.
+fn respell_whole_numbers(json: &mut Json) {
+    match json {
+        Json::Number(text) => {
+            if let Some(whole) = crate::decimal::integer(text) {
+                *text = whole.to_string();
+            }
+        }
+        Json::Array(items) => items.iter_mut().for_each(respell_whole_numbers),
+        Json::Object(members) => members
+            .iter_mut()
+            .for_each(|it| respell_whole_numbers(&mut it.1)),
+        Json::Null | Json::Bool(_) | Json::Text(_) => {}
     }
 }
 

@@ -284,6 +284,71 @@ fn a_union_takes_the_branch_that_loses_nothing() {
     check(&format!("[{wide},{}]", field("'int'")), "{'f':1}", 1);
 }
 
+/// What `consume` prints. It has to be encoded as the same payload.
+fn printed(schema: &Schema, payload: &[u8]) -> String {
+    let wrapped = schema.decode_wrapped(payload, usize::MAX).unwrap();
+    let text = wrapped.map_or_else(|| decode(schema, payload), |it| it.replace('"', "'"));
+    assert_eq!(encode(schema, &text).as_deref(), Ok(payload), "{text}");
+    text
+}
+
+#[test]
+fn only_a_value_that_would_go_to_another_branch_has_a_wrapper() {
+    let check = |union: &str, payload: &[u8], expected: &str| {
+        assert_eq!(printed(&parse(union), payload), expected);
+    };
+    let twins = |kind| format!("[{},{}]", field(kind), field(kind).replace('R', "a.S"));
+    check(&twins("'int'"), &[0, 14], "{'f':7}");
+    check(&twins("'int'"), &[2, 14], "{'a.S':{'f':7}}");
+    check(
+        &twins("['int','long']"),
+        &[2, 2, 14],
+        "{'a.S':{'f':{'long':7}}}",
+    );
+    check(&twins("'bytes'"), &[2, 2, 255], "{'@a.S':{'f':'/w=='}}");
+    check("['null','int','string']", b"\x04\x02a", "'a'");
+    check("['bytes','string']", &[0, 4, 255, 0], "{'@bytes':'/wA='}");
+    let of_avro = encode(&parse("['bytes','string']"), "{'bytes':'/wA='}");
+    assert_eq!(of_avro.unwrap(), b"\0\x08/wA=");
+    let events = parse(&twins("'int'"));
+    assert_eq!(events.record_name_of(&[], &[2, 14]).unwrap(), "a.S");
+    assert!(events.decode_wrapped(&[2, 14], 10).is_err());
+}
+
+#[test]
+fn each_branch_comes_back_beside_each_other() {
+    let (one, other) = (field("['int','long']"), field("'int'").replace('R', "S"));
+    let values: [(&str, &[u8]); 16] = [
+        ("'null'", b""),
+        ("'int'", b"\x02"),
+        ("'long'", b"\x02"),
+        ("'float'", &0.5_f32.to_le_bytes()),
+        ("'double'", &0.5_f64.to_le_bytes()),
+        ("'double'", &f64::INFINITY.to_le_bytes()),
+        ("'string'", b"\x08AAAA"),
+        ("'bytes'", b"\x06\0\0\0"),
+        (MONEY, b"\x02\x32"),
+        ("{'type':'int','logicalType':'date'}", b"\x02"),
+        ("{'type':'enum','name':'E','symbols':['AAAA']}", b"\0"),
+        ("{'type':'fixed','name':'F','size':3}", b"\0\0\0"),
+        ("{'type':'map','values':'int'}", b"\x02\x02f\x02\0"),
+        ("{'type':'map','values':'int'}", b"\x02\x08@int\x02\0"),
+        (&one, b"\x02\x02"),
+        (&other, b"\x02"),
+    ];
+    let mut unions = 0;
+    for (a, b) in values.iter().flat_map(|a| values.map(|b| (a, b))) {
+        for third in ["", ",{'type':'map','values':'long'}"] {
+            let list = format!("{{'type':'array','items':[{},{}{third}]}}", a.0, b.0);
+            if let Ok(schema) = parse_with(&list, &[], Rules::New) {
+                printed(&schema, &[&[4, 0], a.1, &[2], b.1, &[0]].concat());
+                unions += 1;
+            }
+        }
+    }
+    assert!(unions > 400, "{unions}");
+}
+
 #[test]
 fn avros_own_json_is_known_by_a_wrapper_or_an_unprintable_byte() {
     let schema = parse(&record(

@@ -27,6 +27,8 @@ pub(super) struct Options {
     types: Types,
     names: Names,
     steps: Cell<usize>,
+    /// The spelling is only compared: a symbol is its number, and options that no import declares are sorted.
+    is_canonical: bool,
 }
 
 /// A value in Protobuf's text format.
@@ -44,6 +46,15 @@ impl Options {
             types,
             names,
             steps: Cell::new(0),
+            is_canonical: false,
+        }
+    }
+
+    /// The same for a canonical text, with a budget of its own.
+    pub(super) fn into_canonical(self) -> Self {
+        Self {
+            is_canonical: true,
+            ..Self::new(self.types, self.names)
         }
     }
 
@@ -77,13 +88,19 @@ impl Options {
             );
         }
         let records = Reader(bytes).map_while(Result::ok);
-        for (_, wire) in records.filter(|it| it.0 == UNINTERPRETED) {
-            lines.extend(
-                UninterpretedOption::decode(wire.bytes())
-                    .ok()
-                    .map(as_spelled),
-            );
+        let spelled = records.filter(|it| it.0 == UNINTERPRETED);
+        let mut unsorted = Vec::new();
+        for option in spelled.filter_map(|it| UninterpretedOption::decode(it.1.bytes()).ok()) {
+            match self
+                .is_canonical
+                .then(|| self::members(option.clone()))
+                .flatten()
+            {
+                Some(members) => unsorted.extend(members),
+                None => lines.push(as_spelled(option)),
+            }
         }
+        lines.extend(sorted(unsorted));
         let too_much = || SchemaError("the options of the schema are too large".to_owned());
         self.spend(0).map(|()| lines).ok_or_else(too_much)
     }
@@ -212,6 +229,7 @@ impl Options {
                 };
                 self.types[id]
                     .symbol(number)
+                    .filter(|_| !self.is_canonical)
                     .map_or_else(|| number.to_string(), str::to_owned)
             }
             Kind::Scalar(scalar) => scalar_text(scalar, wire),
@@ -253,6 +271,17 @@ fn as_spelled(option: UninterpretedOption) -> String {
         (None, None) => format!("{{ {} }}", option.aggregate_value.unwrap_or_default()),
     };
     format!("{name} = {}", signed(&value))
+}
+
+/// Each member as `name: value`, by name. The items of a list keep their order.
+fn sorted(mut members: Vec<(String, Value)>) -> Vec<String> {
+    members.sort_by(|a, b| a.0.cmp(&b.0));
+    let spell = |(name, value): (String, Value)| match value {
+        Value::Word(word) => format!("{name}: {}", word.strip_suffix(".0").unwrap_or(&word)),
+        Value::Bytes(bytes) => format!("{name}: \"{}\"", escape(&bytes)),
+        Value::Message(inner) => format!("{name}: {{{}}}", sorted(inner).join(", ")),
+    };
+    members.into_iter().map(spell).collect()
 }
 
 fn word(option: &UninterpretedOption) -> Option<String> {

@@ -19,6 +19,9 @@ pub(super) enum Style {
     AsDeclared,
     /// One text for all spellings of a schema: imports by name, fields by number, and every map as `map<K, V>`.
     Normalized,
+    /// The same with each import once, and with symbols by number and name. It is only compared: the first symbol is the default
+    /// in proto2 and must be 0 in proto3, so a text that is stored keeps their order.
+    Canonical,
 }
 
 pub(super) fn file(file: &File, options: &Options, style: Style) -> Result<String, SchemaError> {
@@ -40,7 +43,11 @@ pub(super) fn file(file: &File, options: &Options, style: Style) -> Result<Strin
     out.gap();
     let public: BTreeSet<_> = file.public_imports.iter().collect();
     let weak: BTreeSet<_> = file.weak_imports.iter().collect();
-    for (name, index) in out.ordered(file.imports.iter().zip(0..), |it| it.0) {
+    let mut imports = out.ordered(file.imports.iter().zip(0..), |it| it.0);
+    if style == Style::Canonical {
+        imports.dedup_by_key(|it| it.0);
+    }
+    for (name, index) in imports {
         let marks = [("public ", &public), ("weak ", &weak)];
         let mark = marks
             .iter()
@@ -107,7 +114,7 @@ impl Printer<'_> {
         for message in messages.iter().rev() {
             let name = full(&message.name);
             // A declared message would get another index if an entry before it became a `map<K, V>`.
-            let may_go = self.style == Style::Normalized || scope.declared.is_empty();
+            let may_go = self.style != Style::AsDeclared || scope.declared.is_empty();
             if groups.contains(&name) || (may_go && maps.contains(&name) && message.is_map_entry())
             {
                 scope.inline.insert(name, message);
@@ -230,7 +237,11 @@ impl Printer<'_> {
         self.options("EnumOptions", &it.options)?;
         self.ranges("reserved", &it.reserved, true)?;
         self.reserved_names(&it.reserved_names)?;
-        for symbol in &it.symbols {
+        let mut symbols = Vec::from_iter(&it.symbols);
+        if self.style == Style::Canonical {
+            symbols.sort_by_key(|it| (it.number, &it.name));
+        }
+        for symbol in symbols {
             let options = bracketed(&self.options.spell("EnumValueOptions", &symbol.options)?);
             self.line(&format!("{} = {}{options};", symbol.name, symbol.number))?;
         }
@@ -299,7 +310,7 @@ impl Printer<'_> {
         key: impl Fn(&T) -> K,
     ) -> Vec<T> {
         let mut items: Vec<_> = items.into_iter().collect();
-        if self.style == Style::Normalized {
+        if self.style != Style::AsDeclared {
             items.sort_by_key(key);
         }
         items

@@ -1,6 +1,7 @@
 //! A key or value as the matcher and the index read it.
 //!
-//! The index holds the words of decoded text. Any change of that text needs another `SEARCH_INDEX_FORMAT_VERSION`.
+//! The index holds the words of decoded text. Any change of that text needs another `SEARCH_INDEX_FORMAT_VERSION`, or
+//! another answer in the facts of the schemas concerned.
 
 use std::cell::OnceCell;
 
@@ -72,6 +73,15 @@ impl<'a> Content<'a> {
         let (picker, body) = self.coded.as_ref()?;
         let text = self.text.get_or_init(|| decode(picker, body));
         text.as_deref().map(Json::trusted)
+    }
+
+    /// See [`chronik_schema::Schema::chosen_records`]. They count as words of the content.
+    #[inline]
+    pub(crate) fn record_names(&self) -> Vec<&'a str> {
+        let coded = self.coded.as_ref();
+        coded.map_or_else(Vec::new, |(picker, body)| {
+            picker.schema().chosen_records(body.payload)
+        })
     }
 
     /// The text of that JSON, or else its bytes. `None` for a null.

@@ -17,7 +17,10 @@ const MAX_HEADERS: usize = 1_024;
 /// A hit as a JSON object. A value that is a JSON object is its `_source`, byte for byte.
 pub(super) fn hit(hit: &Hit, decoded: &[(Part, Decoded)], has_source: bool) -> String {
     let record = hit.record.view();
-    let json_of = |part| decoded.iter().find(|it| it.0 == part).map(|it| &it.1.json);
+    let json_of = |part| {
+        let (_, Decoded { json, bare, .. }) = decoded.iter().find(|it| it.0 == part)?;
+        Some(json.as_deref().map(|it| bare.as_deref().unwrap_or(it)))
+    };
     let time = json!([calendar::format(record.timestamp)]);
     let mut fields = Map::from_iter([("@timestamp".to_owned(), time)]);
     let id = format!("{}:{}", hit.partition.0, record.offset);
@@ -50,8 +53,8 @@ pub(super) fn hit(hit: &Hit, decoded: &[(Part, Decoded)], has_source: bool) -> S
 }
 
 /// An object behind a frame, or one that was decoded, has its fields beside the whole value.
-fn source(value: Option<&[u8]>, decoded: Option<&Result<String, String>>) -> String {
-    let text = decoded.and_then(|it| it.as_deref().ok()).map(Json::trusted);
+fn source(value: Option<&[u8]>, decoded: Option<Result<&str, &String>>) -> String {
+    let text = decoded.and_then(Result::ok).map(Json::trusted);
     let plain = value.and_then(Json::parse).map(Json::text);
     // With its schema in a header, a small number of Avro can look like one of JSON.
     let is_itself =

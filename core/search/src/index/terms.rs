@@ -37,6 +37,12 @@ pub(super) fn of_record(opened: &Opened<'_>, each: &mut impl FnMut(u64)) {
         .met_in(opened, false)
         .terms()
         .for_each(&mut *each);
+    for name in [&opened.key, &opened.value]
+        .iter()
+        .flat_map(|it| it.record_names())
+    {
+        of_words(name.as_bytes(), each);
+    }
     let decoded_key = opened.key.decoded();
     if let Some(json) = decoded_key {
         of_key_leaves(json, each);

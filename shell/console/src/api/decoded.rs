@@ -29,7 +29,7 @@ const SCHEMA: &[Field] = fields! {
 /// The fields of [`DECODED`], but for those that [`text`] adds. The schemas are read with the caller's rights.
 pub(super) fn fields(walk: &mut Walk, hit: &Hit, logs: &mut dyn Logs) -> Value {
     let mut fields = Map::new();
-    for (part, Decoded { schema, json }) in walk.decoded(hit, logs, DECODED_BYTES) {
+    for (part, Decoded { schema, json, .. }) in walk.decoded(hit, logs, DECODED_BYTES) {
         let (part, kind) = (part.name(), if json.is_ok() { "json" } else { "error" });
         let (Ok(text) | Err(text)) = json;
         fields.insert(format!("{part}_schema"), schema);

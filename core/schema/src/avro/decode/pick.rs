@@ -37,7 +37,7 @@ impl Schema {
     }
 
     #[inline]
-    fn fields(&self, node: &Node) -> Option<&[Field]> {
+    pub(in crate::avro) fn fields(&self, node: &Node) -> Option<&[Field]> {
         fields_of(&self.named(node)?.body)
     }
 }

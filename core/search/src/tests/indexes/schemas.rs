@@ -417,6 +417,34 @@ fn the_source_of_a_hit_has_the_decoded_fields_beside_the_bytes() {
     );
 }
 
+#[test]
+fn an_event_is_found_by_its_name_and_by_its_fields() {
+    const EVENTS: &str = r#"[
+        {"type": "record", "name": "shop.Created", "fields": [{"name": "id", "type": "int"}]},
+        {"type": "record", "name": "shop.Deleted", "fields": [{"name": "id", "type": "int"}]}]"#;
+    let mut log = log_of([2, 0, 0].map(|branch| vec![0, 0, 0, 0, 1, branch, 14]));
+    log.registry.schemas.insert(IDS[0], (Format::Avro, EVENTS));
+    for _indexed in 0..2 {
+        let queries = ["Deleted", "shop.Deleted", "_value:creat*", "id:7", "shop"];
+        assert_eq!(queries.map(|it| searched(&log, it).0), [1, 1, 2, 3, 0]);
+        while log.tend(&mut builder(1 << 20)) {}
+    }
+    let answer = ask_slowly(&mut stored(&log), "t/_search?q=Deleted", "", 0);
+    let answer: Value = serde_json::from_str(&answer.body).unwrap();
+    assert_eq!(answer["hits"]["hits"][0]["_source"]["id"], 7);
+    // A slice of version 0.2.0 lacks the names, and has the plain fingerprint.
+    let mut fact = log
+        .index()
+        .shelf
+        .facts()
+        .into_iter()
+        .find(|it| it.answer > 1)
+        .unwrap();
+    fact.answer = (u64::from(crc32c::crc32c(EVENTS.as_bytes())) << 1) | 1;
+    let mut decoding = Decoding::new(TopicName::new("t").unwrap());
+    assert_eq!(decoding.confirms(&fact, &mut log.registry), Ok(false));
+}
+
 /// Slices hold the words of this text. Another text needs another format version.
 #[test]
 fn the_decoded_text_is_that_of_the_format() {
