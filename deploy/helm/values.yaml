@@ -43,9 +43,16 @@ tls:
   # A Secret with tls.crt, tls.key and ca.crt. It turns on TLS for all ports. A new certificate needs no restart.
   secretName: ""
   # The subject of that certificate, as Java writes it. Empty for CN= and the name of the StatefulSet.
+  # It has all rights, so put the namespace into it, such as CN=chronik,OU=prod.
   subject: ""
-  # With an issuer of cert-manager, such as {name: my-ca, kind: ClusterIssuer}, the chart asks for that Secret.
+  # Further subjects that count as nodes, while you change from one to another.
+  otherSubjects: []
+  # With an issuer of cert-manager, such as {name: my-ca, kind: Issuer}, the chart asks for that Secret, and gives the nodes a CA of
+  # their own. Beware of a ClusterIssuer: every namespace can get a certificate with this cluster's names from it.
   issuerRef: {}
+  # A release without that CA (0) gets it in three rollouts. With `auto`, each `helm upgrade` takes the next step.
+  # `helm template` and Argo CD see no running release: there, set 1, 2 and 3 in turn.
+  nodeCaStep: auto
 
 auth:
   # A Secret whose keys are user names, and whose values are their passwords. It turns on SCRAM and ACLs, and needs TLS.

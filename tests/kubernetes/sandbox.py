@@ -34,6 +34,11 @@ def content(api: Api, pod: Object, volume: Object) -> dict[str, bytes] | None:
             return {item["path"]: field(pod, item["fieldRef"]).encode() for item in items}
         case {"configMap": source}:
             files = {key: text.encode() for key, text in _data(api, "configmaps", source["name"]).items()}
+        case {"projected": {"sources": sources}}:
+            parts = ({"secret": it["secret"] | {"secretName": it["secret"]["name"]}} for it in sources)
+            return {path: data for part in parts for path, data in content(api, pod, part).items()}
+        case {"secret": {"optional": True, "secretName": name}} if not api.get("secrets", name):
+            return {}
         case {"secret": source}:
             files = {key: base64.b64decode(text) for key, text in _data(api, "secrets", source["secretName"]).items()}
         case _:

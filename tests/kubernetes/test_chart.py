@@ -65,6 +65,7 @@ def test_each_file_of_values_passes_lint_and_a_scale_changes_no_pod(helm: Helm, 
         ("tls.issuerRef.name=ca", "tls.secretName is missing"),
         ("tls.secretName=a,tls.issuerRef.kind=Issuer", "tls.issuerRef.name is missing"),
         ("tls.secretName=a,tls.issuerRef.name=ca,tls.subject=CN=a", "remove it, or tls.issuerRef"),
+        ("tls.secretName=a,tls.nodeCaStep=1", "or set tls.issuerRef"),
         ("auth.secretName=users", "set tls.secretName"),
         ("auth.superUsers={admin}", "set auth.secretName"),
         ("external.host=a", "external.type is missing"),
@@ -143,6 +144,28 @@ def test_the_certificate_names_every_host_that_a_client_dials(helm: Helm):
     assert set(spec["dnsNames"]) >= {*inside, "kafka.example.com"}
     assert spec["ipAddresses"] == ["192.0.2.1", "2001:db8::1"]
     assert objects["ConfigMap/chronik-external"]["data"]["2"] == "[2001:db8::1]:9094"
+
+
+@pytest.mark.parametrize(
+    ("options", "users"),
+    [
+        (["--set=tls.issuerRef.name=ca"], "User:CN=chronik,OU=shop"),
+        (["--set=tls.issuerRef.name=ca", "--is-upgrade"], "User:CN=chronik;User:CN=chronik,OU=shop"),
+        (["--set=tls.otherSubjects={CN=next}"], "User:CN=chronik;User:CN=next"),
+    ],
+)
+def test_the_subjects_that_act_as_a_node(helm: Helm, options: list[str], users: str):
+    pod = helm.render("--set=tls.secretName=tls,auth.secretName=users", *options)[STATEFUL_SET]["spec"]["template"]
+    assert f"super.users={users}" in pod["metadata"]["annotations"]["chronik/server.properties"].splitlines()
+
+
+def test_the_nodes_certificate_has_the_namespace_and_a_ca_of_its_own(helm: Helm):
+    objects = helm.render("--set=tls.secretName=tls,tls.issuerRef.name=ca,tls.issuerRef.kind=ClusterIssuer")
+    issuer_of = lambda spec: objects["{kind}/{name}".format(**spec["issuerRef"])]["spec"]
+    nodes, authority = (objects[f"Certificate/chronik-{name}"]["spec"] for name in ("nodes", "nodes-ca"))
+    assert (nodes["secretName"], nodes["subject"]) == ("chronik-nodes-tls", {"organizationalUnits": ["shop"]})
+    assert issuer_of(nodes) == {"ca": {"secretName": authority["secretName"]}}
+    assert issuer_of(authority) == {"selfSigned": {}}
 
 
 def test_a_release_alerts_on_its_own_cluster_only(helm: Helm, tmp_path):

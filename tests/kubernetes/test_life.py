@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.alone]
 
 CUSTOM_KINDS = {
     "Certificate": "cert-manager.io",
+    "Issuer": "cert-manager.io",
     "ServiceMonitor": "monitoring.coreos.com",
     "PrometheusRule": "monitoring.coreos.com",
 }
@@ -112,6 +113,44 @@ def test_tls_and_users_from_secrets_with_a_client_outside(release: Release, tmp_
             release.upgrade(*WAIT, "--set=replicas=3,image.tag=2")
     off = release.upgrading("--set=tls.secretName=,auth.secretName=,auth.superUsers=null,external.allowAnonymous=true")
     assert "run helm uninstall, which keeps the volumes" in release.helm.refusal(*off)
+
+
+def test_a_running_release_gives_its_nodes_their_own_ca(release: Release, plane: ControlPlane, tmp_path):
+    """The test writes the Secrets in place of cert-manager."""
+    define_custom_kinds(plane)
+    shared, own = Authority(tmp_path / "shared"), Authority(tmp_path / "own", "/CN=chronik-nodes-ca")
+    domain = f"{release.api.namespace}.svc.cluster.local"
+    subject, names = f"/OU={release.api.namespace}/CN=chronik", f"DNS:*.chronik-nodes.{domain}"
+
+    def issue(secret: str, authority: Authority, subject: str, names: str) -> None:
+        made = authority.server(subject, names)
+        files = {"tls.crt": made.certificate, "tls.key": made.key, "ca.crt": authority.root.certificate}
+        release.put_secret(secret, {key: path.read_text() for key, path in files.items()})
+
+    def acts_as_node(authority: Authority, subject: str) -> bool:
+        settings = own.librdkafka(authority.issue(subject))
+        client = Client(release.kubelet.inside, f"chronik-0.chronik-nodes.{domain}:9291", settings)
+        return TOPIC in client.kcat("-L", "-m", "10").stdout
+
+    issue("tls", shared, "/CN=chronik", f"{names},DNS:chronik.{domain}")
+    release.put_secret("users", {"admin": "secret"})
+    tls = "--set=tls.secretName=tls,tls.issuerRef.name=ca,tls.issuerRef.kind=ClusterIssuer,tls.nodeCaStep=0"
+    notes = release.install(*WAIT, tls, "--set=auth.secretName=users,auth.superUsers={admin}")
+    assert "may ask a ClusterIssuer" in notes and "step 0 of 3" in notes
+    assert "tls.nodeCaStep=1 first" in release.helm.refusal(*release.upgrading("--set=tls.nodeCaStep=2"))
+    login = {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "admin", "sasl.password": "secret"}
+    settings = shared.librdkafka() | {"security.protocol": "SASL_SSL"} | login
+    with release.load(Client(release.kubelet.inside, release.bootstrap, settings)):
+        with release.restarting(0, 1, 2):
+            # The rollout waits for the Secret, and an upgrade meanwhile takes no further step.
+            for _ in range(2):
+                assert "step 1 of 3" in release.helm.run(*release.upgrading("--set=tls.nodeCaStep=auto"))
+            issue("chronik-nodes-tls", own, subject, names)
+        for is_last in (False, True):
+            with release.restarting(0, 1, 2):
+                release.upgrade(*WAIT)
+            assert acts_as_node(shared, "/CN=chronik") != is_last
+    assert acts_as_node(own, subject) and not acts_as_node(shared, subject)
 
 
 def test_node_ports_evictions_and_a_larger_volume(release: Release):

@@ -5,6 +5,7 @@
 {{- include "chronik.checkSecurity" . -}}
 {{- include "chronik.checkExternal" . -}}
 {{- include "chronik.checkChange" . -}}
+{{- include "chronik.checkStep" . -}}
 {{- end -}}
 
 {{- define "chronik.checkNodes" -}}
@@ -76,6 +77,8 @@
   {{- fail "tls.issuerRef.name is missing: name an issuer of cert-manager" -}}
 {{- else if and .tls.issuerRef .tls.subject -}}
   {{- fail "tls.subject has no effect on the certificate that the chart asks for: remove it, or tls.issuerRef" -}}
+{{- else if and (int .tls.nodeCaStep) (not .tls.issuerRef) -}}
+  {{- fail "tls.nodeCaStep needs cert-manager: remove it, or set tls.issuerRef" -}}
 {{- else if and .auth.secretName (not .tls.secretName) -}}
   {{- fail "auth needs TLS, because the nodes know each other by their certificate: set tls.secretName" -}}
 {{- else if and .auth.superUsers (not .auth.secretName) -}}
@@ -141,5 +144,15 @@
 {{- else if ne (dig "spec" "storageClassName" "" $claim) $.Values.storage.className -}}
   {{- fail (printf "a StatefulSet can not change storage.className: run kubectl delete statefulset %s --cascade=orphan, upgrade again, and replace one volume at a time" $name) -}}
 {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "chronik.checkStep" -}}
+{{- $step := include "chronik.step" . | int -}}
+{{- with and .Release.IsUpgrade (include "chronik.runningStep" .) -}}
+  {{- $next := $step | min (add1 .) | max (sub . 1) -}}
+  {{- if ne $step (int $next) -}}
+    {{- fail (printf "pods at step %s of the nodes' own CA can not reach those at step %d: upgrade with tls.issuerRef and tls.nodeCaStep=%d first, and wait for the rollout" . $step $next) -}}
+  {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -13,11 +13,6 @@
 {{ include "chronik.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
-{{/* The subject of the nodes' certificate. */}}
-{{- define "chronik.subject" -}}
-{{ .Values.tls.subject | default (printf "CN=%s" (include "chronik.name" .)) }}
-{{- end -}}
-
 {{/* The job in Prometheus. The dashboard and the alert rules take each job that begins with "chronik" for one cluster. */}}
 {{- define "chronik.job" -}}
 chronik/{{ .Release.Namespace }}/{{ include "chronik.name" . }}

@@ -40,6 +40,10 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- if .Values.tls.secretName }}
 - {name: tls, mountPath: /etc/chronik/tls, readOnly: true}
 {{- end }}
+{{- if ne (include "chronik.step" .) "0" }}
+- {name: node-tls, mountPath: /etc/chronik/node-tls, readOnly: true}
+- {name: node-trust, mountPath: /etc/chronik/node-trust, readOnly: true}
+{{- end }}
 {{- end -}}
 
 {{/*
@@ -69,6 +73,23 @@ rollout would also reach each other container that restarts.
     items:
       {{- range list "tls.crt" "tls.key" "ca.crt" }}
       - {key: {{ . }}, path: {{ . }}}
+      {{- end }}
+{{- end }}
+{{- if ne (include "chronik.step" (first .)) "0" }}
+{{- $isHook := not (has "server.properties" .) }}
+- name: node-tls
+  secret:
+    secretName: {{ include "chronik.name" (first .) }}-nodes-tls
+    defaultMode: 0440
+    optional: {{ $isHook }}
+- name: node-trust
+  projected:
+    sources:
+      {{- range $file, $secret := include "chronik.nodeTrust" (first .) | fromYaml }}
+      - secret:
+          name: {{ quote $secret }}
+          items: [{key: ca.crt, path: {{ $file }}}]
+          optional: {{ $isHook }}
       {{- end }}
 {{- end }}
 {{- end -}}

@@ -31,9 +31,18 @@ ssl.truststore.location: /etc/chronik/tls/ca.crt
 # The kubelet has no certificate.
 listener.name.metrics.ssl.client.auth: none
 {{- end }}
+{{- if ne (include "chronik.step" .) "0" }}
+{{- range list "broker" "controller" }}
+listener.name.{{ . }}.ssl.keystore.key: ${dir:{{ include "chronik.nodeKeys" $ }}:tls.key}
+listener.name.{{ . }}.ssl.keystore.certificate.chain: ${dir:{{ include "chronik.nodeKeys" $ }}:tls.crt}
+listener.name.{{ . }}.ssl.truststore.location: ""
+listener.name.{{ . }}.ssl.truststore.certificates:
+  {{- range $file, $_ := include "chronik.nodeTrust" $ | fromYaml }} ${dir:/etc/chronik/node-trust:{{ $file }}}{{ end }}
+{{- end }}
+{{- end }}
 {{- if .Values.auth.secretName }}
 authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
-super.users: {{ printf "User:%s" (join ";User:" (prepend .Values.auth.superUsers (include "chronik.subject" .))) | quote }}
+super.users: {{ printf "User:%s" (join ";User:" (concat (include "chronik.subjects" . | splitList ";") .Values.auth.superUsers)) | quote }}
 {{- end }}
 {{- end -}}
 
@@ -110,9 +119,9 @@ within maps. These come last, so that they win over the same key with dots.
 {{- define "chronik.clientProperties" -}}
 {{- if .Values.tls.secretName -}}
 security.protocol=SSL
-ssl.ca.location=/etc/chronik/tls/ca.crt
-ssl.certificate.location=/etc/chronik/tls/tls.crt
-ssl.key.location=/etc/chronik/tls/tls.key
+ssl.ca.location=/etc/chronik/{{ ternary "tls/ca.crt" "node-trust" (eq (include "chronik.step" .) "0") }}
+ssl.certificate.location={{ include "chronik.nodeKeys" . }}/tls.crt
+ssl.key.location={{ include "chronik.nodeKeys" . }}/tls.key
 {{- else -}}
 security.protocol=PLAINTEXT
 {{- end -}}

@@ -27,6 +27,6 @@ spec:
   {{- with $addresses }}
   ipAddresses: {{- uniq . | toYaml | nindent 4 }}
   {{- end }}
-  # A node is also the client of the others.
+  # Until the nodes have their own certificate, they show this one to each other.
   usages: [digital signature, key encipherment, server auth, client auth]
 {{- end }}

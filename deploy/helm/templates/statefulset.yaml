@@ -23,6 +23,9 @@ spec:
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
         chronik/server.properties: | {{- include "chronik.serverProperties" . | trim | nindent 10 }}
         chronik/client.properties: | {{- include "chronik.clientProperties" . | nindent 10 }}
+        {{- with include "chronik.step" . | int }}
+        chronik/node-ca-step: {{ quote . }}
+        {{- end }}
         {{- if .Values.external.type }}
         # New addresses restart the pods. Those of further nodes are left out, so that a scale does not.
         chronik/external: "{{ range $id := until 3 }}{{ if $id }},{{ end }}{{ include "chronik.externalAddress" (list $ $id) }}{{ end }}"
