@@ -91,6 +91,8 @@ pub struct Settings {
     pub is_leaving: bool,
     /// Records that fill no object wait at most so long, in ms.
     pub upload_ms: i64,
+    /// `segment.ms`. A small object takes no more records if its timestamps would then span more than this.
+    pub segment_ms: i64,
     /// `file.delete.delay.ms`, which spares readers a second try.
     pub delete_delay: Duration,
     /// The time between two sweeps that nothing has called for.
@@ -378,6 +380,7 @@ impl Default for Settings {
             copies: true,
             is_leaving: false,
             upload_ms: 3_600_000,
+            segment_ms: i64::MAX,
             delete_delay: Duration::from_secs(60),
             sweep_interval: Duration::from_secs(86_400),
             limits: Limits::default(),

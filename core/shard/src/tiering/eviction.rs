@@ -56,7 +56,7 @@ impl Shard {
         let (eviction, _) = self.eviction(now, partition, out);
         let wall_ms = eviction.wall_ms;
         let end = self.replicas.settled_end(slot);
-        // This only dates the segments without timestamps.
+        // This only dates the segments without timestamps, and those with one in the future.
         self.replicas
             .store
             .retain(slot, Now { wall_ms, ..now }, end);
@@ -93,7 +93,7 @@ impl Shard {
             local_bytes: log.local_bytes(),
             ..*eviction
         };
-        let closed = closed_pieces(log, eviction.wall_ms);
+        let closed = local_pieces(log, eviction.wall_ms);
         let start = eviction.local_start(heads, &outline(log, end), closed);
         let start = if mutant!(EvictsWithoutHead) {
             end
@@ -144,10 +144,19 @@ pub(super) fn closed_pieces(log: &PartitionLog, wall_ms: i64) -> impl Iterator<I
     })
 }
 
+/// The same with the ages that local retention goes by.
+pub(super) fn local_pieces(log: &PartitionLog, wall_ms: i64) -> impl Iterator<Item = Piece> {
+    log.closed_segments(wall_ms).map(|it| Piece {
+        end: it.end,
+        bytes: it.bytes,
+        newest_ms: it.locally_newest_ms,
+    })
+}
+
 /// Whether a closed segment would be evicted if the bucket had it. The bucket ends at `uploaded_end`.
 pub(super) fn is_urgent(eviction: &Eviction, log: &PartitionLog, uploaded_end: Offset) -> bool {
     let mut bytes = log.local_bytes();
-    let mut due = closed_pieces(log, eviction.wall_ms).take_while(|piece| {
+    let mut due = local_pieces(log, eviction.wall_ms).take_while(|piece| {
         let is_due = piece.end <= log.local_start || eviction.wants_to_drop(*piece, bytes);
         bytes = bytes.saturating_sub(piece.bytes);
         is_due
@@ -165,7 +174,9 @@ fn closes_active(eviction: &Eviction, log: &PartitionLog) -> bool {
     let piece = Piece {
         end: log.log_end,
         bytes: active.bytes,
-        newest_ms: active.newest_ms(eviction.wall_ms).unwrap_or(i64::MIN),
+        newest_ms: active
+            .locally_newest_ms(eviction.wall_ms)
+            .unwrap_or(i64::MIN),
     };
     let mut retention = eviction.retention;
     let is_next = active.base_offset <= log.local_start;

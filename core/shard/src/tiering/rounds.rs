@@ -164,6 +164,7 @@ fn settings(config: &TopicConfig, tiering: &TopicTiering) -> Settings {
             min_lag_ms: config.min_compaction_lag_ms,
             max_lag_ms: config.max_compaction_lag_ms,
         }),
+        segment_ms: config.segment_ms,
         copies: tiering.copies,
         delete_delay: tiering.delete_delay,
         ..Settings::default()

@@ -9,7 +9,7 @@ use chronik_storage::log::PartitionLog;
 use chronik_tier::replica::{Eviction, Space};
 use chronik_tier::round::Limits;
 
-use super::eviction::closed_pieces;
+use super::eviction::local_pieces;
 use super::log_start::start_of;
 use super::{Taking, outline};
 use crate::{Shard, ShardOutputs};
@@ -74,7 +74,7 @@ impl Shard {
         let log = self.replicas.held_log(slot);
         let safe_end = eviction.safe_end(heads, &outline(log, self.replicas.settled_end(slot)));
         let mut newest_ms = i64::MIN;
-        for piece in closed_pieces(log, eviction.wall_ms).take_while(|it| it.end <= safe_end) {
+        for piece in local_pieces(log, eviction.wall_ms).take_while(|it| it.end <= safe_end) {
             newest_ms = newest_ms.max(piece.newest_ms);
             stock.evictable.push((newest_ms, piece.bytes));
         }

@@ -71,6 +71,33 @@ fn local_retention_says_when_a_segment_goes() {
 }
 
 #[test]
+fn a_record_from_the_future_leaves_the_disk_and_stays_in_the_bucket() {
+    let mut bench = Bench::new(
+        &[1],
+        &[("local.retention.ms", "5000"), ("retention.ms", "5000")],
+    );
+    bench.produce_at(&[3_000_000, 20]);
+    bench.tier();
+    assert_eq!(bench.starts(LEADER), (0, 0));
+    for _ in 0..2 {
+        bench.pass(6_000);
+        bench.tier();
+        assert_eq!(bench.starts(LEADER), (0, 2));
+    }
+}
+
+#[test]
+fn a_small_object_takes_more_records_only_within_segment_ms() {
+    let mut bench = Bench::new(&[1], &[("segment.ms", "2000")]);
+    bench.upload_ms = 0;
+    for time_ms in [10, 2_010, 2_011, 2_012] {
+        bench.produce_at(&[time_ms]);
+        bench.tier();
+    }
+    assert_eq!((bench.head().oldest.end.0, bench.head().all.end.0), (2, 4));
+}
+
+#[test]
 fn retention_moves_the_log_start_by_the_head_only() {
     let mut bench = Bench::new(&[1, 2], &[("retention.ms", "5000")]);
     bench.produce_at(&[10, 20]);

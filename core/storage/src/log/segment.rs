@@ -79,7 +79,7 @@ pub struct Segment {
     pub max_timestamp_ms: i64,
     /// First offset of the batch that has it; -1 if that batch was cut off.
     pub max_timestamp_offset: Offset,
-    /// When retention first saw it as it is, in ms: its age where no batch has a timestamp. Not stored: a start
+    /// When retention first saw it as it is, in ms: its age where the timestamps do not tell it. Not stored: a start
     /// begins anew.
     pub seen_ms: Option<i64>,
     /// Timestamp of its first batch, in ms, which starts the clock of `segment.ms`.
@@ -167,10 +167,18 @@ impl Segment {
         }
     }
 
-    /// Retention looks at it. One without timestamps ages from the first look.
+    /// As [`Self::newest_ms`], for local retention. Its records stay in the other tier, so a timestamp in the future does not count.
+    #[must_use]
+    pub fn locally_newest_ms(&self, now_ms: i64) -> Option<i64> {
+        Some(self.newest_ms(now_ms)?.min(self.seen_ms.unwrap_or(now_ms)))
+    }
+
+    /// Retention looks at it. One without timestamps, or with one in the future, is dated by the first look after its last write.
     pub(crate) fn note_seen(&mut self, now_ms: i64) {
-        if self.max_timestamp_ms < 0 {
-            self.seen_ms = self.newest_ms(now_ms);
+        if !(0..=now_ms).contains(&self.max_timestamp_ms) {
+            self.seen_ms = self
+                .newest_ms(now_ms)
+                .map(|_| self.seen_ms.unwrap_or(now_ms));
         }
     }
 

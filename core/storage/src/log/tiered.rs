@@ -46,6 +46,8 @@ pub struct ClosedSegment {
     pub bytes: u64,
     /// Its age counts from this time, in ms since the Unix epoch; `i64::MIN` if it has no record.
     pub newest_ms: i64,
+    /// The same for local retention: see [`Segment::locally_newest_ms`].
+    pub locally_newest_ms: i64,
 }
 
 impl PartitionLog {
@@ -67,6 +69,7 @@ impl PartitionLog {
             end: next.base_offset,
             bytes: segment.bytes,
             newest_ms: segment.newest_ms(now_ms).unwrap_or(i64::MIN),
+            locally_newest_ms: segment.locally_newest_ms(now_ms).unwrap_or(i64::MIN),
         })
     }
 

@@ -110,8 +110,10 @@ impl Turn<'_> {
             if writes.done().any(|it| it.entry.is_err()) {
                 return Ok(true);
             }
-            if survey.span.end <= head.all.end {
-                // The next batch does not fit beside the small object, which therefore stays.
+            let spanned_ms = survey.span.newest_ms.saturating_sub(survey.span.oldest_ms);
+            let is_too_long = from < head.all.end && spanned_ms > self.facts.settings.segment_ms;
+            if survey.span.end <= head.all.end || is_too_long {
+                // The small object stays: the next batch does not fit beside it, or would keep its records from expiring.
                 from = head.all.end;
                 continue;
             }
