@@ -17,7 +17,7 @@ __all__ = ["cluster"]
 
 @pytest.fixture(autouse=True)
 def _no_settings_of_this_machine(monkeypatch):
-    for name in [name for name in os.environ if name.startswith("AWS_")]:
+    for name in [name for name in os.environ if name.startswith(("AWS_", "CHRONIK_REMOTE_"))]:
         monkeypatch.delenv(name)
     monkeypatch.setenv("NO_PROXY", "*")
 

@@ -3,7 +3,8 @@
 import contextlib
 import http.server
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from email.message import Message
 from typing import NamedTuple
 from urllib.parse import parse_qs, unquote, urlsplit
 
@@ -18,6 +19,7 @@ class Request(NamedTuple):
     name: str
     user: str
     body: bytes
+    headers: Message
 
     @property
     def is_of_records(self) -> bool:
@@ -65,6 +67,8 @@ class FakeS3(http.server.ThreadingHTTPServer):
         super().__init__((HOST, 0), Handler)
         self.objects: dict[str, bytes] = {}
         self.fault: Fault = sound
+        # Of each body; `None` for no limit.
+        self.bytes_per_second: int | None = None
         # All that were made, without their bodies.
         self.requests: list[Request] = []
         self.lock, self.has_ended = threading.Lock(), threading.Event()
@@ -113,7 +117,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.query = {key: values[0] for key, values in parse_qs(url.query).items()}
         user = self.headers.get("Authorization", "").partition("Credential=")[2].partition("/")[0]
         name = self.query.get("prefix", "") if self.query else unquote(url.path).split("/", 2)[2]
-        request = Request("LIST" if self.query else self.command, name, user, self.rfile.read(length))
+        body = b"".join(self.rfile.read(end - start) for start, end in self.pieces(length))
+        request = Request("LIST" if self.query else self.command, name, user, body, self.headers)
         self.server.requests.append(request._replace(body=b""))
         answer = self.server.fault(request, self.serve) if len(request.body) == length else None
         if answer is None:
@@ -123,7 +128,16 @@ class Handler(http.server.BaseHTTPRequestHandler):
         for header in (*answer.headers, ("Content-Length", str(len(answer.body)))):
             self.send_header(*header)
         self.end_headers()
-        self.wfile.write(answer.body)
+        for start, end in self.pieces(len(answer.body)):
+            self.wfile.write(answer.body[start:end])
+
+    def pieces(self, length: int) -> Iterator[tuple[int, int]]:
+        """The ranges of a body, each when the server's rate allows it."""
+        start = 0
+        while (rate := self.server.bytes_per_second) and length - start > rate // 10:
+            yield start, (start := start + rate // 10)
+            self.server.has_ended.wait(0.1)
+        yield start, length
 
     do_GET = do_PUT = do_DELETE = answer
 

@@ -104,3 +104,11 @@ def test_the_platform_is_asked_for_keys_only_where_the_settings_allow_it(new_bro
     produce(broker.bootstrap, "orders", orders(0, 100))
     wait_uploaded(broker.bootstrap, "orders")
     assert [path.rsplit("/", 1)[1] for path in asked] == ["token", "", "role"]
+
+    assert "CHRONIK_REMOTE_CREDENTIALS=platform" in refusal(2, "verify", url)
+    monkeypatch.setenv("CHRONIK_REMOTE_CREDENTIALS", "platform")
+    assert remote("verify", url)["faults"] == []
+    broker.kill9()
+    new = started(url)
+    remote("recover", url, brokers=new.bootstrap)
+    assert len(read_partitions(new.bootstrap, "orders", 1)[0]) == 100

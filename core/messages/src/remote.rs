@@ -18,6 +18,8 @@ pub enum RemoteInput {
     News(TierNews),
     /// The store has answered.
     Object(ObjectDone),
+    /// Bytes of this request to the store are moving.
+    Moving(Token),
     /// The controller has answered, on its image with this offset.
     Controller(Token, ControllerReply, Offset),
     /// How full the disk is.

@@ -250,6 +250,7 @@ impl Parts {
             RemoteInput::View(_) => self.see_view(cx),
             RemoteInput::News(news) => self.hear(news, cx),
             RemoteInput::Object(done) => self.object_done(done, cx),
+            RemoteInput::Moving(token) => self.moving(token, cx),
             RemoteInput::Controller(token, reply, offset) => match refusal(reply) {
                 Some(refusal) => self.answer(token, refusal, cx),
                 None => self.granted.push((token, offset)),
@@ -299,6 +300,14 @@ impl Parts {
             Some(owner) => self.step_owner(owner, Input::Object(done), cx),
             // The cache knows its own tokens.
             None => self.reading.step(Some(done), cx),
+        }
+    }
+
+    fn moving(&mut self, token: Token, cx: &mut Context<'_>) {
+        cx.shared.note_moving(cx.now.mono);
+        match cx.shared.owners.get(&token).copied() {
+            Some(owner) => self.step_owner(owner, Input::Moving(token), cx),
+            None => self.reading.moving(cx.now.mono, token),
         }
     }
 

@@ -47,6 +47,9 @@ pub struct RemoteStatus {
     pub is_disk_short: bool,
     /// Less than 5 % are free, so it refuses records for tiered topics.
     pub refuses_records: bool,
+    /// The answers of its bucket show that a deleted object stays, as an old version.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_versions: bool,
     /// Bytes of the cache of reads.
     pub cache_bytes: u64,
     /// Since its start.

@@ -30,6 +30,8 @@ pub enum Input {
     Time,
     /// The store has answered.
     Object(ObjectDone),
+    /// Bytes of this request to the store are moving, so its time begins anew.
+    Moving(Token),
     /// The host has answered.
     Reply(Token, Reply),
 }
@@ -96,6 +98,7 @@ struct Board {
 }
 
 struct Wait {
+    time: Duration,
     until: Mono,
     /// Until the end of the step, which gives it its token.
     call: Option<Call>,
@@ -188,7 +191,7 @@ impl Io {
         result
     }
 
-    /// The answer to `call`, or `None` after `time`.
+    /// The answer to `call`, or `None` after `time` in which nothing of it has moved.
     pub(crate) async fn wait(&self, call: Option<Call>, time: Duration) -> Option<Input> {
         let number = self.board.borrow_mut().begin_wait(call, time);
         poll_fn(|_| {
@@ -252,15 +255,19 @@ impl Board {
         let token = match &input {
             Input::Time => return,
             Input::Object(done) => done.token,
-            Input::Reply(token, _) => *token,
+            Input::Moving(token) | Input::Reply(token, _) => *token,
         };
         if let Some(wait) = self.waits.values_mut().find(|it| it.token == Some(token)) {
-            wait.arrived = Some(input);
+            match input {
+                Input::Moving(_) => wait.until = now.mono + wait.time,
+                Input::Time | Input::Object(_) | Input::Reply(..) => wait.arrived = Some(input),
+            }
         }
     }
 
     fn begin_wait(&mut self, call: Option<Call>, time: Duration) -> u64 {
         let wait = Wait {
+            time,
             until: self.now.mono + time,
             call,
             token: None,

@@ -16,7 +16,7 @@ pub struct ObjectRequest {
     pub token: Token,
     /// What to do.
     pub op: ObjectOp,
-    /// After this time nobody waits for the answer.
+    /// After this time nobody waits for the answer. It begins anew whenever the host says that bytes are moving.
     pub timeout: Duration,
 }
 
@@ -109,7 +109,7 @@ pub enum ObjectError {
 /// How long and how often a machine tries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Patience {
-    /// The time for one request to the store or the controller.
+    /// The time for one request to the controller, and for one to the store while none of its bytes moves.
     pub timeout: Duration,
     /// Tries of one operation, the first included.
     pub tries: u32,

@@ -21,7 +21,7 @@ use self::loads::{Loaded, Loads, Part};
 use self::walk::{Next, Walk};
 use crate::job::{Failure, Outbox};
 use crate::manifest::Aborted;
-use crate::object::{ObjectDone, Patience};
+use crate::object::{ObjectDone, Patience, Token};
 
 /// How often readers that stay away, and what nobody uses, are looked for.
 const TIDY_INTERVAL: Duration = Duration::from_secs(1);
@@ -203,6 +203,11 @@ impl Reads {
             self.tidy(now);
         }
         self.serve_queue(now, out);
+    }
+
+    /// Bytes of this request are moving, so its time begins anew.
+    pub fn moving(&mut self, now: Mono, token: Token) {
+        self.loads.moving(now, token);
     }
 
     /// A client is gone, so its blocks need not wait for it. Its loads go on.

@@ -22,7 +22,9 @@ impl Io {
         let (name, timeout) = (op.name().to_owned(), self.patience.timeout);
         let result = match self.wait(Some(Call::Object(op, timeout)), timeout).await {
             Some(Input::Object(done)) => done.result,
-            Some(Input::Time | Input::Reply(..)) | None => Err(ObjectError::timed_out()),
+            Some(Input::Time | Input::Moving(_) | Input::Reply(..)) | None => {
+                Err(ObjectError::timed_out())
+            }
         };
         result.map_err(|error| Failure::Store(name, error))
     }
@@ -121,7 +123,7 @@ impl Io {
             Some(Input::Reply(_, Reply::Refused(refusal))) => Err(refusal.into()),
             Some(Input::Reply(_, Reply::Failed(why))) => Err(Failure::Host(why)),
             Some(Input::Reply(_, reply)) => Ok(reply),
-            Some(Input::Time | Input::Object(_)) | None => {
+            Some(Input::Time | Input::Moving(_) | Input::Object(_)) | None => {
                 Err(Failure::Host(format!("{who} has not answered in time")))
             }
         }

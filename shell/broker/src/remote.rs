@@ -222,6 +222,7 @@ impl Host {
             room_bytes = Some(i128::from(usable) - i128::from(Space::reserve_bytes(total)));
         }
         let mut status = self.machine.status(self.hub.clock.now());
+        status.keeps_versions = self.objects.keeps_versions();
         if let Some(room_bytes) = room_bytes {
             status.forecast(room_bytes);
         }

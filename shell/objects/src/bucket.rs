@@ -9,6 +9,7 @@ mod given;
 mod google;
 mod keys;
 mod once;
+mod progress;
 mod s3;
 #[cfg(test)]
 mod tests;
@@ -58,6 +59,8 @@ struct Cloud {
     transport: Transport,
     names: Names,
     has_session_token: bool,
+    /// Of the objects of tiered storage; `None` leaves it to the bucket.
+    storage_class: Option<String>,
 }
 
 /// What the library has for each cloud.
@@ -177,7 +180,16 @@ impl Bucket {
 
 impl Store for Bucket {
     fn once(&self, op: &ObjectOp, time: Duration) -> Result<ObjectData, ObjectError> {
-        self.try_within(op, time)
+        self.try_within(op, time, &|| {})
+    }
+
+    fn once_watched(
+        &self,
+        op: &ObjectOp,
+        time: Duration,
+        moving: &dyn Fn(),
+    ) -> Result<ObjectData, ObjectError> {
+        self.try_within(op, time, moving)
     }
 
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_tier::{ObjectDone, ObjectError, ObjectRequest};
+use chronik_tier::{ObjectDone, ObjectError, ObjectRequest, Token};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{Settings, Store, of_tier};
@@ -20,18 +20,21 @@ const NICENESS: i32 = 10;
 pub struct Objects {
     store: Arc<dyn Store>,
     done: Arc<dyn Fn(ObjectDone) + Send + Sync>,
+    moving: Arc<dyn Fn(Token) + Send + Sync>,
     /// Only its pool of blocking threads is used. `None` while it is dropped.
     threads: Option<Runtime>,
 }
 
 impl Objects {
-    /// Nothing is sent or touched yet. `done` gets each answer, on a thread of the pool.
+    /// Nothing is sent or touched yet. `done` gets each answer, on a thread of the pool. `moving` hears about once a second
+    /// of each request whose bytes are moving.
     ///
     /// # Errors
     /// One line that says which setting is wrong or missing.
     pub fn start(
         settings: &Settings,
         done: impl Fn(ObjectDone) + Send + Sync + 'static,
+        moving: impl Fn(Token) + Send + Sync + 'static,
     ) -> Result<Self, String> {
         let store = of_tier(settings)?.into();
         let threads = Builder::new_current_thread()
@@ -43,17 +46,25 @@ impl Objects {
         Ok(Self {
             store,
             done: Arc::new(done),
+            moving: Arc::new(moving),
             threads: Some(threads.map_err(|error| format!("no threads for the store: {error}"))?),
         })
+    }
+
+    /// See [`Store::keeps_versions`].
+    #[must_use]
+    pub fn keeps_versions(&self) -> bool {
+        self.store.keeps_versions()
     }
 
     /// Returns at once. The request is tried once, and answered once. A directory that hangs may answer after the request's timeout.
     pub fn submit(&self, request: ObjectRequest) {
         let (store, done) = (Arc::clone(&self.store), Arc::clone(&self.done));
         let (ObjectRequest { token, op, timeout }, began) = (request, Instant::now());
+        let moving = Arc::clone(&self.moving);
         let work = move || {
             let result = match timeout.checked_sub(began.elapsed()) {
-                Some(time) => store.once(&op, time),
+                Some(time) => store.once_watched(&op, time, &|| moving(token)),
                 None => Err(ObjectError::Failed(
                     "the store has not answered earlier requests in time".to_owned(),
                 )),

@@ -1,7 +1,7 @@
 //! Where a store is, and as whom to ask it.
 
 use std::collections::BTreeMap;
-use std::fmt;
+use std::{env, fmt};
 
 /// The settings of a store. The variables of its cloud give what is left out here.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -23,6 +23,8 @@ impl Settings {
     pub fn at(url: &str) -> Self {
         Self {
             url: url.to_owned(),
+            may_ask_platform: env::var("CHRONIK_REMOTE_CREDENTIALS")
+                .is_ok_and(|it| it == "platform"),
             ..Self::default()
         }
     }

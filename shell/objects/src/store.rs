@@ -18,8 +18,18 @@ pub const MAX_FILE_BYTES: u64 = 1 << 30;
 ///
 /// A backup's bucket repeats each call but [`Self::once`] while time may help. An error is one line for the operator.
 pub trait Store: fmt::Debug + Send + Sync {
-    /// One try of an operation of tiered storage. A bucket gives up after `time`.
+    /// One try of an operation of tiered storage. A bucket gives up when no byte has moved for `time`.
     fn once(&self, op: &ObjectOp, time: Duration) -> Result<ObjectData, ObjectError>;
+
+    /// The same. A bucket calls `moving` about once a second while bytes move.
+    fn once_watched(
+        &self,
+        op: &ObjectOp,
+        time: Duration,
+        _moving: &dyn Fn(),
+    ) -> Result<ObjectData, ObjectError> {
+        self.once(op, time)
+    }
 
     /// `None` if there is no such file.
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>>;

@@ -118,7 +118,7 @@ fn each_request_is_answered_with_its_token() {
     let root = tempfile::tempdir().unwrap();
     let (done, answers) = mpsc::channel();
     let settings = Settings::at(root.path().to_str().unwrap());
-    let objects = Objects::start(&settings, move |it| done.send(it).unwrap()).unwrap();
+    let objects = Objects::start(&settings, move |it| done.send(it).unwrap(), drop).unwrap();
     for (token, timeout) in (0..20).map(Token).zip([TIME; 20]) {
         let op = put_new("one", "bytes");
         objects.submit(ObjectRequest { token, op, timeout });

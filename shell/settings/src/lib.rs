@@ -268,6 +268,8 @@ impl Given<'_> {
         all.extend(access::warnings(config));
         all.extend(routing::warning(self));
         all.extend(self.remote.warning.clone());
+        let buckets = config.bucket.iter().chain(&config.attachable);
+        all.extend(remote::unread_keys(self.settings, buckets));
         all.extend(self.sizing.warning(&config.limits));
         all
     }

@@ -4,11 +4,13 @@
 //! node warns, and has none.
 
 mod attach;
+mod unread;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 pub(super) use self::attach::attachable;
+pub(super) use self::unread::unread_keys;
 use crate::settings::Settings;
 use crate::{ConfigFailure, ServerConfig, parsed};
 

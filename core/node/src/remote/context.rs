@@ -95,6 +95,11 @@ impl Shared {
         self.unserved = None;
     }
 
+    /// A store that moves bytes is slow, and not silent.
+    pub(super) const fn note_moving(&mut self, now: Mono) {
+        self.unserved = Some((now, now));
+    }
+
     /// The counts of a partition's topic.
     pub(super) fn counts(&mut self, partition: TopicPartition) -> &mut RemoteTopic {
         self.topics.entry(partition.topic_id).or_default()

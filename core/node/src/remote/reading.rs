@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_messages::{BucketReads, ShardId, TierInput};
 use chronik_model::{Mono, TopicPartition};
-use chronik_tier::ObjectDone;
 use chronik_tier::reads::{Limits, Outcome, Reads, Seat, Wanted};
+use chronik_tier::{ObjectDone, Token};
 
 use super::attached::name_at_source;
 use super::context::Context;
@@ -85,6 +85,10 @@ impl Reading {
     pub(super) fn step(&mut self, done: Option<ObjectDone>, cx: &mut Context<'_>) {
         self.reads.step(cx.now.mono, done, &mut cx.shared.outbox);
         cx.send_requests();
+    }
+
+    pub(super) fn moving(&mut self, now: Mono, token: Token) {
+        self.reads.moving(now, token);
     }
 
     pub(super) fn forget(&mut self, client: u64, cx: &mut Context<'_>) {

@@ -45,7 +45,15 @@ fn of_reports(reports: &[(Node, &RemoteStatus)]) -> Vec<Finding> {
             )
         }));
     }
+    findings.extend(of_versions(reports));
     findings
+}
+
+/// Only a note: a node has no right to read the bucket's rules.
+fn of_versions(reports: &[(Node, &RemoteStatus)]) -> Option<Finding> {
+    const NOTE: &str = "the bucket keeps versions, so a deletion frees no space and erases no record until a lifecycle rule expires noncurrent versions and delete markers";
+    let keeps_versions = reports.iter().any(|it| it.1.keeps_versions);
+    keeps_versions.then(|| Finding::ok(CHECK, NOTE))
 }
 
 fn summary(reports: &[(Node, &RemoteStatus)]) -> Finding {

@@ -119,6 +119,13 @@ impl Loads {
         }
     }
 
+    pub(super) fn moving(&mut self, now: Mono, token: Token) {
+        let mut loads = self.under_way.iter_mut();
+        if let Some(load) = loads.find(|it| it.sent.iter().any(|sent| sent.0 == token)) {
+            load.until = now + self.patience.timeout;
+        }
+    }
+
     /// Does what is due, and returns the loads that have run out of time.
     pub(super) fn tick(&mut self, now: Mono, out: &mut Outbox) -> Vec<Loaded> {
         let due = self.under_way.extract_if(.., |load| load.deadline() <= now);

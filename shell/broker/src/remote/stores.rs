@@ -37,6 +37,11 @@ impl Stores {
         Ok(())
     }
 
+    /// Whether the node's own bucket has shown that it keeps old versions.
+    pub(super) fn keeps_versions(&self) -> bool {
+        self.own.as_ref().is_some_and(Objects::keeps_versions)
+    }
+
     /// Takes the requests out of `out`.
     pub(super) fn submit(&self, out: &mut RemoteOutput) {
         for request in out.objects.drain(..) {
@@ -61,6 +66,8 @@ impl Stores {
     fn open(&self, settings: &Settings) -> Result<Objects, String> {
         let answers = self.answers.clone();
         let answer = move |done| drop(answers.send(Mail::Input(RemoteInput::Object(done))));
-        Objects::start(settings, answer)
+        let news = self.answers.clone();
+        let moving = move |token| drop(news.send(Mail::Input(RemoteInput::Moving(token))));
+        Objects::start(settings, answer, moving)
     }
 }

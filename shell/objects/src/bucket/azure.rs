@@ -75,6 +75,7 @@ pub(super) fn open(container: &str, given: &Given<'_>) -> Result<Cloud, String> 
             keys: name_of_keys,
         },
         has_session_token: false,
+        storage_class: None,
     })
 }
 

@@ -61,7 +61,7 @@ impl Given<'_> {
         match self.user {
             User::Tier if self.settings.may_ask_platform => Ok(()),
             User::Tier => Err(format!(
-                "{needs}. A node also takes the role of its instance or pod, with chronik.remote.credentials=platform"
+                "{needs}. To take the role of the instance or pod, give a command the variable CHRONIK_REMOTE_CREDENTIALS=platform, and a node the setting chronik.remote.credentials=platform"
             )),
             User::Backup(_) => Err(needs.to_owned()),
         }
@@ -85,6 +85,12 @@ impl Value {
             let name = &self.name;
             format!("{name} must be a name of letters, digits, dots and hyphens")
         })
+    }
+
+    /// A value that is `true` or `false`.
+    pub(super) fn flag(&self) -> Result<bool, String> {
+        let flag = self.text.to_ascii_lowercase().parse().ok();
+        flag.ok_or_else(|| format!("{} must be true or false", self.name))
     }
 
     fn checked(self) -> Result<Self, String> {

@@ -40,6 +40,7 @@ pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
             keys: name_of_keys,
         },
         has_session_token: false,
+        storage_class: None,
     })
 }
 

@@ -8,9 +8,10 @@ use chronik_tier::{Listed, ObjectData, ObjectError, ObjectOp};
 use http::StatusCode;
 use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
-use object_store::{ObjectStoreExt, PutMode};
+use object_store::{Attribute, ObjectStoreExt, PutMode, PutOptions};
 
 use super::failure::Failure;
+use super::progress::Progress;
 use super::{Bucket, PIECE_BYTES};
 
 /// The most names that S3 and Google give in one answer.
@@ -21,13 +22,14 @@ impl Bucket {
         &self,
         op: &ObjectOp,
         time: Duration,
+        moving: &dyn Fn(),
     ) -> Result<ObjectData, ObjectError> {
         let work = async {
             let outcome = self.carry_out(op).await;
             outcome.or_else(|failure| self.judge(op, &failure))
         };
-        let limited = async { tokio::time::timeout(time, Box::pin(work)).await };
-        self.runtime.block_on(limited).unwrap_or_else(|_elapsed| {
+        let limited = Progress::current().watch(Box::pin(work), time, moving);
+        self.runtime.block_on(limited).unwrap_or_else(|| {
             let (host, seconds) = (self.cloud.transport.host(), time.as_secs_f64());
             let said = format!("{host} has not answered within {seconds:.1} s");
             Err(ObjectError::Failed(said))
@@ -78,7 +80,13 @@ impl Bucket {
 
     async fn upload(&self, path: &Path, bytes: &Bytes, mode: PutMode) -> Result<(), Failure> {
         let pieces = bytes.chunks(PIECE_BYTES).map(|it| bytes.slice_ref(it));
-        let put = self.objects().put_opts(path, pieces.collect(), mode.into());
+        let mut options = PutOptions::from(mode);
+        if let Some(class) = self.cloud.storage_class.clone() {
+            options
+                .attributes
+                .insert(Attribute::StorageClass, class.into());
+        }
+        let put = self.objects().put_opts(path, pieces.collect(), options);
         Ok(put.await.map(drop)?)
     }
 

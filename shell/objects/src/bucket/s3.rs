@@ -1,5 +1,7 @@
 //! S3, and servers that speak its API: where a bucket is, as whom to ask, and whom to trust.
 
+mod key_file;
+
 use std::sync::Arc;
 
 use object_store::StaticCredentialProvider;
@@ -9,11 +11,13 @@ use object_store::aws::{
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
+use self::key_file::KeyFile;
 use super::failure::Names;
 use super::given::{Given, Value, is_address};
 use super::keys::{Asker, checked};
 use super::transport::Transport;
 use super::{Cloud, no_retries};
+use crate::store::User;
 
 const NEEDS: &str = "S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL for a server that is not AWS's";
 const TOKEN_FILE: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
@@ -46,17 +50,28 @@ pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
         name: "AWS_REGION".to_owned(),
         text: "us-east-1".to_owned(),
     });
-    let (name_of_keys, keys) = keys(given)?;
-    let has_session_token = keys.as_ref().is_some_and(|it| it.token.is_some());
-    let keys: AwsCredentialProvider = match keys {
-        Some(keys) => Arc::new(StaticCredentialProvider::new(keys)),
-        None => of_platform(bucket, &region, given)?,
-    };
     let variables = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"];
     let endpoint = given.either("s3.endpoint.url", &variables)?;
-    let url = address(bucket, &region, endpoint.as_ref())?;
+    // A backup needs no order, but the endpoint of the bucket's zone.
+    if bucket.ends_with("--x-s3") && (given.user == User::Tier || endpoint.is_none()) {
+        return Err(format!(
+            "{bucket} is a directory bucket, which does not list its objects in order: use a general purpose bucket"
+        ));
+    }
+    let (name_of_keys, keys) = keys(given)?;
+    let has_session_token = keys.as_ref().is_some_and(|it| it.token.is_some());
+    let file = given.setting("aws.credentials.file")?;
+    let file = file.filter(|_| given.raw_setting("aws.access.key.id").is_none());
+    let (name_of_keys, keys): (_, AwsCredentialProvider) = match (file, keys) {
+        (Some(file), _) => (file.name.clone(), Arc::new(KeyFile::open(file)?)),
+        (None, Some(keys)) => (name_of_keys, Arc::new(StaticCredentialProvider::new(keys))),
+        (None, None) => (name_of_keys, of_platform(bucket, &region, given)?),
+    };
+    let path_style = given.either("s3.path.style.access.enabled", &["AWS_S3_FORCE_PATH_STYLE"])?;
+    let path_style = path_style.as_ref().map(Value::flag).transpose()?;
+    let url = address(bucket, &region, endpoint.as_ref(), path_style)?;
     let transport = Transport::to(&url, given.user, || authorities(given))?;
-    let library = AmazonS3Builder::new()
+    let mut library = AmazonS3Builder::new()
         .with_bucket_name(bucket)
         .with_region(region.text)
         // The library adds no name of a bucket to such an endpoint.
@@ -65,10 +80,11 @@ pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
         .with_credentials(keys)
         .with_http_connector(transport.clone())
         .with_retry(no_retries())
-        // A bucket with Object Lock takes no object without it.
-        .with_checksum_algorithm(Checksum::SHA256)
         // Not every server has the request that deletes many.
         .with_disable_bulk_delete(true);
+    if sends_checksum(given)? {
+        library = library.with_checksum_algorithm(Checksum::SHA256);
+    }
     Ok(Cloud {
         library: Box::new(library.build().map_err(|error| error.to_string())?),
         transport,
@@ -77,6 +93,7 @@ pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
             keys: name_of_keys,
         },
         has_session_token,
+        storage_class: storage_class(given)?,
     })
 }
 
@@ -87,7 +104,7 @@ fn keys(given: &Given<'_>) -> Result<(String, Option<AwsCredential>), String> {
             format!("{} and .secret.access.key", id.name),
             Some(id),
             given.setting("aws.secret.access.key")?,
-            None,
+            given.setting("aws.session.token")?,
         ),
         None => (
             "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN".to_owned(),
@@ -111,11 +128,12 @@ fn of_platform(
     given: &Given<'_>,
 ) -> Result<AwsCredentialProvider, String> {
     given.allows_platform(NEEDS)?;
-    let service = format!("https://sts.{}.amazonaws.com", region.word()?);
+    let service = service("sts", region.word()?);
     let role = (given.variable(&[TOKEN_FILE])?).and(given.variable(&["AWS_ROLE_ARN"])?);
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(bucket)
         .with_region(&region.text)
+        .with_config(Key::StsEndpoint, &service)
         .with_retry(no_retries())
         .with_http_connector(Asker::new(role.and(Some(&service)))?);
     for (name, key) in PLATFORM {
@@ -129,16 +147,59 @@ fn of_platform(
     }))
 }
 
-fn address(bucket: &str, region: &Value, endpoint: Option<&Value>) -> Result<String, String> {
-    let Value { name, text: region } = region;
-    let url = match endpoint {
-        Some(endpoint) => return Ok(format!("{}/{bucket}", endpoint.endpoint()?)),
+/// `path_style` says whether the bucket is named in the path or in the host, if the operator has chosen.
+fn address(
+    bucket: &str,
+    region: &Value,
+    endpoint: Option<&Value>,
+    path_style: Option<bool>,
+) -> Result<String, String> {
+    let of_aws = service("s3", &region.text);
+    let (server, is_in_path) = match endpoint {
+        Some(endpoint) => (endpoint.endpoint()?, path_style != Some(false)),
         // AWS's certificate does not cover a name with dots.
-        None if bucket.contains('.') => format!("https://s3.{region}.amazonaws.com/{bucket}"),
-        None => format!("https://{bucket}.s3.{region}.amazonaws.com"),
+        None => (
+            of_aws.as_str(),
+            path_style == Some(true) || bucket.contains('.'),
+        ),
     };
+    // An IP address has no names below it.
+    let has_name = reqwest::Url::parse(server).is_ok_and(|it| it.domain().is_some());
+    let url = match is_in_path || !has_name {
+        true => format!("{server}/{bucket}"),
+        false => server.replacen("://", &format!("://{bucket}."), 1),
+    };
+    let Value { name, text: region } = region;
     let url = Some(url).filter(|it| is_address(it));
     url.ok_or_else(|| format!("{region:?} is no region: check {name}"))
+}
+
+/// The address of a service of AWS.
+fn service(name: &str, region: &str) -> String {
+    let country = if region.starts_with("cn-") { ".cn" } else { "" };
+    format!("https://{name}.{region}.amazonaws.com{country}")
+}
+
+/// A bucket with Object Lock takes no object without `x-amz-checksum-sha256`, and some servers take none with it.
+fn sends_checksum(given: &Given<'_>) -> Result<bool, String> {
+    if let Some(setting) = given.setting("aws.checksum.check.enabled")? {
+        return setting.flag();
+    }
+    let when = given.variable(&["AWS_REQUEST_CHECKSUM_CALCULATION"])?;
+    Ok(when.is_none_or(|it| !it.text.eq_ignore_ascii_case("when_required")))
+}
+
+fn storage_class(given: &Given<'_>) -> Result<Option<String>, String> {
+    let Some(setting) = given.setting("s3.storage.class")? else {
+        return Ok(None);
+    };
+    match setting.word()? {
+        class @ ("GLACIER" | "DEEP_ARCHIVE") => Err(format!(
+            "{} is {class}, whose objects can not be read without a restore: choose another class, such as GLACIER_IR",
+            setting.name
+        )),
+        class => Ok(Some(class.to_owned())),
+    }
 }
 
 /// Those that are trusted beside the system's.
@@ -161,12 +222,36 @@ mod tests {
             text: text.to_owned(),
         };
         let check = |bucket, region, endpoint: Option<&str>, expected: Option<&str>| {
-            let found = address(bucket, &value(region), endpoint.map(value).as_ref()).ok();
+            let found = address(bucket, &value(region), endpoint.map(value).as_ref(), None).ok();
             assert_eq!(found.as_deref(), expected, "{endpoint:?}");
         };
         check("b", "r", None, Some("https://b.s3.r.amazonaws.com"));
         check("a.b", "r", None, Some("https://s3.r.amazonaws.com/a.b"));
         check("b", "r", Some("http://h:1/x/"), Some("http://h:1/x/b"));
+        check(
+            "b",
+            "cn-north-1",
+            None,
+            Some("https://b.s3.cn-north-1.amazonaws.com.cn"),
+        );
+        assert_eq!(
+            service("sts", "cn-north-1"),
+            "https://sts.cn-north-1.amazonaws.com.cn"
+        );
+        for (endpoint, path_style, expected) in [
+            (None, true, "https://s3.r.amazonaws.com/b"),
+            (Some("https://h:1/x"), false, "https://b.h:1/x"),
+            (Some("http://127.0.0.1:1"), false, "http://127.0.0.1:1/b"),
+            (Some("http://[::1]"), false, "http://[::1]/b"),
+        ] {
+            let found = address(
+                "b",
+                &value("r"),
+                endpoint.map(value).as_ref(),
+                Some(path_style),
+            );
+            assert_eq!(found.as_deref(), Ok(expected));
+        }
         check("b", "eu west", None, None);
         for endpoint in [
             "h:1",

@@ -48,6 +48,25 @@ fn without_keys_a_bucket_is_refused() {
 }
 
 #[test]
+fn the_settings_of_s3_are_followed_or_refused_by_name() {
+    let usual = "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=s s3.endpoint.url=http://localhost:1";
+    for (text, expected) in [
+        ("s3.path.style.access.enabled=False", "b.localhost:1 by"),
+        ("AWS_S3_FORCE_PATH_STYLE=false", "b.localhost:1 by"),
+        ("s3.path.style.access.enabled=no", "must be true or false"),
+        ("s3.storage.class=GLACIER", "s3.storage.class is GLACIER"),
+        (
+            "aws.credentials.file=/no/file",
+            "credentials.file, /no/file",
+        ),
+        ("aws.credentials.file=/dev/null", "lacks aws.access.key.id"),
+    ] {
+        let found = opened("s3", &format!("{usual} {text}"), User::Tier);
+        assert!(found.contains(expected), "{text}: {found}");
+    }
+}
+
+#[test]
 fn azures_account_comes_from_the_settings_before_the_environment() {
     let connection = "AZURE_STORAGE_CONNECTION_STRING=AccountName=c;AccountKey=AA==";
     let variables = "AZURE_STORAGE_ACCOUNT=v AZURE_STORAGE_KEY=AA==";

@@ -1,7 +1,7 @@
 //! Carries the library's requests. The library gets whole answers of a bounded size, and only successful ones.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -14,13 +14,16 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use rustls::pki_types::CertificateDer;
-use tokio::time::{timeout, timeout_at};
+use tokio::time::timeout;
 
 use super::failure::{Content, Failure};
+use super::progress::Progress;
 use crate::store::{MAX_FILE_BYTES, User};
 
 /// Time for the bytes of one request and its answer. A data file takes that long at 28 kB/s.
 const TRANSFER_TIME: Duration = Duration::from_secs(300);
+/// The same for tiered storage. An object takes that long at 5 kB/s.
+const TIER_TRANSFER_TIME: Duration = Duration::from_secs(3_600);
 /// Tiered storage gives each request a time of its own, which is shorter.
 const TIER_SILENCE: Duration = Duration::from_secs(300);
 /// For tiered storage, the size of any answer but the bytes that were asked for. A listing has up to 1 MB.
@@ -48,12 +51,12 @@ impl Transport {
         user: User,
         also_trusted: impl FnOnce() -> Result<Vec<CertificateDer<'static>>, String>,
     ) -> Result<Self, String> {
-        let silence = match user {
-            User::Backup(timeout) => timeout,
-            User::Tier => TIER_SILENCE,
+        let (silence, transfer_time) = match user {
+            User::Backup(timeout) => (timeout, TRANSFER_TIME),
+            User::Tier => (TIER_SILENCE, TIER_TRANSFER_TIME),
         };
         let http = Http::to(url, || Ok([system_roots(), also_trusted()?].concat()))?;
-        let client = http.client(TRANSFER_TIME + silence);
+        let client = http.client(transfer_time + silence);
         // Tests speak with their own server, whatever proxy the machine names.
         #[cfg(test)]
         let client = client.no_proxy();
@@ -124,27 +127,18 @@ impl Transport {
 
     /// The head of the answer. A body that still leaves is no silence.
     async fn send(&self, request: HttpRequest) -> Result<reqwest::Response, Failure> {
-        let (began, sending_ms) = (Instant::now(), Arc::new(AtomicU64::new(0)));
-        let noted = Arc::clone(&sending_ms);
+        let (began, progress) = (Instant::now(), Progress::current());
+        let noted = progress.clone();
         let request = request.map(|body| {
             reqwest::Body::wrap(body.map_frame(move |piece| {
-                let elapsed_ms = began.elapsed().as_millis();
-                noted.store(elapsed_ms.try_into().unwrap_or(0), Relaxed);
+                noted.sent(began);
                 piece
             }))
         });
         let request = request.try_into().map_err(|it| self.broken(&it))?;
-        let mut answer = std::pin::pin!(self.client.execute(request));
-        // Pieces wait in buffers after they have left, and the longer the slower the line is. So their time counts twice.
-        let deadline =
-            || began + self.silence + 2 * Duration::from_millis(sending_ms.load(Relaxed));
-        loop {
-            match timeout_at(deadline().into(), &mut answer).await {
-                Ok(answer) => return answer.map_err(|it| self.broken(&it)),
-                Err(_) if deadline() <= Instant::now() => return Err(self.silent()),
-                Err(_has_moved) => {}
-            }
-        }
+        let answer = progress.watch(self.client.execute(request), self.silence, || {});
+        let answer = answer.await.ok_or_else(|| self.silent())?;
+        answer.map_err(|it| self.broken(&it))
     }
 
     /// `part` is the size of the range that was asked for, if the answer is one.
@@ -170,6 +164,7 @@ impl Transport {
                 let said = format!("{} sends more than {bound}", self.host);
                 return Err(Failure::new(said, false));
             }
+            Progress::current().received();
             body.extend_from_slice(&piece);
         }
     }
