@@ -15,6 +15,8 @@ from clients.harness import ChronikBroker, server_binary
 # Exit status of a question whose answer is no.
 NO = 3
 WAIT = f"--wait={PATIENCE_S:.0f}s"
+# The highest level of `chronik.version` that the server under test knows.
+NEWEST_LEVEL = 2
 
 
 def command(brokers: str, *arguments: str | int) -> subprocess.CompletedProcess:

@@ -11,7 +11,7 @@ import stock
 from confluent_kafka import Consumer, KafkaException, Message, Producer, ShareConsumer, TopicPartition
 from remotes import remote, wait_uploaded
 from sharing import ACCEPT, Line, Member, Queue, commit, take
-from statuses import command
+from statuses import NEWEST_LEVEL, command
 from stock_cluster import BROKERS, LEDGER, PATIENCE_S, TRANSACTIONS, facts, ledger, run, running, transact
 from test_stored_cluster import VERSIONS as CLUSTERS
 from test_stored_cluster import own_network, root
@@ -51,8 +51,14 @@ def unpack(broker: Broker, version: Path, ended: str) -> dict:
 def upgrade(brokers: str, *flags: str) -> tuple[int, bool]:
     """The level after `cluster upgrade`, and whether the command has raised it."""
     report = json.loads(run("cluster", "upgrade", *flags, brokers=brokers))
-    assert (report["newest_level"], report["dormant_settings"]) == (1, [])
+    assert (report["newest_level"], report["dormant_settings"]) == (NEWEST_LEVEL, [])
     return report["level"], report["raised"]
+
+
+def stored_level(node: Broker) -> int:
+    """The level that its data directory names."""
+    named = re.search(r"incompatible=level-(\d+)", (node.data_dir / "meta.properties").read_text())
+    return int(named[1]) if named else 0
 
 
 def assert_refused(nodes: Sequence[Broker]) -> None:
@@ -77,9 +83,9 @@ def finalize(brokers: str, nodes: Sequence[Broker]) -> None:
     dry_run = lambda: command(brokers, "cluster", "upgrade", "--finalize", "--dry-run").returncode == 0
     wait_until("a dry run to pass", PATIENCE_S, dry_run)
     assert_refused(nodes)
-    assert upgrade(brokers, "--finalize") == (1, True)
-    is_marked = lambda node: re.search("incompatible=.*level-1", (node.data_dir / "meta.properties").read_text())
-    wait_until("every directory to name level 1", PATIENCE_S, lambda: all(map(is_marked, nodes)))
+    assert upgrade(brokers, "--finalize") == (NEWEST_LEVEL, True)
+    is_marked = lambda node: stored_level(node) == NEWEST_LEVEL
+    wait_until("every directory to name the level", PATIENCE_S, lambda: all(map(is_marked, nodes)))
 
 
 def keep_cut(brokers: str, state: dict) -> None:
@@ -166,7 +172,7 @@ def test_the_directory_of_a_release_is_raised_and_has_queues_and_tiers(new_broke
     assert stock.state(brokers) == expected
     broker.kill9()
     broker.start()
-    assert upgrade(brokers) == (1, False)
+    assert upgrade(brokers) == (NEWEST_LEVEL, False)
     assert stock.state(brokers) == expected
 
     keep_cut(brokers, expected)
@@ -186,7 +192,7 @@ def test_a_directory_from_before_transactions_has_them_at_both_transaction_versi
     broker = new_broker(properties=stock.LATER)
     (cut,) = unpack(broker, OLDEST, "killed")["topics"][CUT]
     broker.start()
-    assert upgrade(broker.bootstrap, "--finalize") == (1, True)
+    assert upgrade(broker.bootstrap, "--finalize") == (NEWEST_LEVEL, True)
     features = lambda *words: kafka_tools.run_tool(FEATURES, "--bootstrap-server", broker.bootstrap, *words)
 
     def transact_at(level: int) -> None:
@@ -220,7 +226,7 @@ def test_the_cluster_of_a_release_is_raised_and_has_queues_and_tiers(version: Pa
         finalize(BROKERS, nodes)
         assert facts() == expected
     with running(root):
-        assert upgrade(BROKERS) == (1, False)
+        assert upgrade(BROKERS) == (NEWEST_LEVEL, False)
         assert facts() == expected
         keep_cut(BROKERS, state)
     add_properties(root, EVICTING)

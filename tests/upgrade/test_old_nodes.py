@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 from clusters import Cluster, partitions_of
 from members import quorum
-from statuses import command
+from statuses import NEWEST_LEVEL, command
 from versions import (
     LATER_KEY,
+    NEWEST_MARK,
     install,
     level,
     mark,
@@ -37,11 +38,11 @@ def test_a_standalone_server_goes_back_until_its_level_is_raised(new_broker, old
     report(broker.bootstrap, "--finalize")
     broker.kill9()
     install(broker, old)
-    assert "level-1" in refused_start(broker)
+    assert NEWEST_MARK in refused_start(broker)
     install(broker, server_binary())
     broker.start()
     topics = command(broker.bootstrap, "topic", "list").stdout
-    assert level(broker.bootstrap) == 1 and all(f"t{number}" in topics for number in range(4))
+    assert level(broker.bootstrap) == NEWEST_LEVEL and all(f"t{number}" in topics for number in range(4))
 
 
 def test_a_setting_that_the_release_did_not_check_is_listed_and_may_block_the_raise(new_broker, old: Path):
@@ -61,7 +62,7 @@ def test_a_setting_that_the_release_did_not_check_is_listed_and_may_block_the_ra
     broker.stop()
     store("false")
     assert report(broker.bootstrap, "--finalize", "--dry-run")["dormant_settings"] == [f"{LATER_KEY} of all brokers"]
-    assert report(broker.bootstrap, "--finalize")["level"] == 1
+    assert report(broker.bootstrap, "--finalize")["level"] == NEWEST_LEVEL
 
 
 @pytest.mark.parametrize("place", [0, 2])
@@ -84,7 +85,7 @@ def test_an_old_node_that_comes_later_is_not_admitted(cluster: Cluster, add_node
     assert [set(members) for members in quorum(known)] == [{1, 2, 3}, set()]
     install(late, server_binary())
     late.restart()
-    assert mark(late) == "level-1"
+    assert mark(late) == NEWEST_MARK
 
 
 def test_a_node_that_goes_back_between_its_claim_and_the_commit_leads_nothing(cluster: Cluster, old: Path):
@@ -109,4 +110,4 @@ def test_a_node_that_goes_back_between_its_claim_and_the_commit_leads_nothing(cl
     install(late, server_binary())
     late.start()
     cluster.wait_in_sync("t")
-    assert mark(late) == "level-1" and partitions_of(late, "t")
+    assert mark(late) == NEWEST_MARK and partitions_of(late, "t")

@@ -2,8 +2,8 @@
 
 import pytest
 from clusters import Cluster
-from statuses import ask, command, wait_status
-from versions import FEATURES, LATER_KEY, level, mark, report, wait_marked, wait_raisable, wait_refusal
+from statuses import NEWEST_LEVEL, ask, command, wait_status
+from versions import FEATURES, LATER_KEY, NEWEST_MARK, level, mark, report, wait_marked, wait_raisable, wait_refusal
 
 from clients import kafka_tools
 
@@ -28,10 +28,9 @@ def test_the_level_rises_when_the_operator_asks_and_every_node_is_there(cluster:
     wait_marked(cluster.nodes)
     cluster.kill9()
     cluster.start()
-    wait_status(
-        first, "level 1 everywhere", lambda it: [(node["report"] or {}).get("level") for node in it["nodes"]] == [1] * 3
-    )
-    assert "chronik.version is 1; running: " in ask(first.bootstrap)
+    levels = lambda status: [(node["report"] or {}).get("level") for node in status["nodes"]]
+    wait_status(first, "the newest level everywhere", lambda it: levels(it) == [NEWEST_LEVEL] * 3)
+    assert f"chronik.version is {NEWEST_LEVEL}; running: " in ask(first.bootstrap)
     assert not report(first.bootstrap, "--finalize")["raised"]
     first.run("config", "set", "--broker-default", f"{LATER_KEY}=false")
 
@@ -40,8 +39,8 @@ def test_a_new_cluster_has_the_newest_level_and_an_empty_node_takes_that_of_its_
     cluster.start()
     add_node(4, cluster.nodes[0]).properties |= LOW
     cluster.start()
-    assert [mark(node) for node in cluster.nodes] == ["level-1"] * 4
-    assert "chronik.version is 1" in command(cluster.bootstrap, "doctor").stdout
+    assert [mark(node) for node in cluster.nodes] == [NEWEST_MARK] * 4
+    assert f"chronik.version is {NEWEST_LEVEL}" in command(cluster.bootstrap, "doctor").stdout
 
 
 @pytest.mark.kafka_tools
@@ -57,3 +56,5 @@ def test_kafka_features_raises_the_level_and_does_not_lower_it(new_broker):
     assert "FinalizedVersionLevel: 1" in line
     lowered = kafka_tools.try_tool(FEATURES, *at, "downgrade", "--feature", "chronik.version=0", "--unsafe")
     assert lowered.returncode != 0 and "never falls" in lowered.stdout, lowered
+    assert report(broker.bootstrap, "--finalize")["level"] == NEWEST_LEVEL
+    wait_marked([broker])

@@ -12,8 +12,8 @@ from indexing import INDEXED, find, wait_indexed, write
 from nodes import HOST, PATIENCE_S, Node
 from reader import Reader
 from routes import add_forwarding_listener, call
-from statuses import WAIT, ask
-from versions import install, level, mark, refused_start, report, runs, wait_marked, wait_raisable, wait_refusal
+from statuses import NEWEST_LEVEL, WAIT, ask
+from versions import NEWEST_MARK, install, level, mark, refused_start, report, runs, wait_marked, wait_raisable, wait_refusal
 from writer import Writer
 
 from clients import kafka_tools
@@ -156,7 +156,7 @@ def test_a_cluster_is_upgraded_taken_back_upgraded_and_raised_under_load(cluster
                 last = cluster.nodes[-1]
                 last.kill9()
                 install(last, old)
-                assert "level-1" in refused_start(last)
+                assert NEWEST_MARK in refused_start(last)
                 install(last, server_binary())
                 last.start()
                 ask(last.bootstrap, "--healed", WAIT)
@@ -166,7 +166,7 @@ def test_a_cluster_is_upgraded_taken_back_upgraded_and_raised_under_load(cluster
         for reader in readers:
             reader.wait_for(len(writer.sent))
     walk.chores.check()
-    assert level(cluster.bootstrap) == 1
+    assert level(cluster.bootstrap) == NEWEST_LEVEL
     read = lambda topic: sorted(last.run("consume", topic, *TO_THE_END))
     assert read("out") == sorted(one.decode() for one in source.written)
     assert read("forwarded") == sorted(walk.forwarded)

@@ -8,7 +8,7 @@ from backups import orders, produce
 from clusters import Cluster
 from nodes import PATIENCE_S
 from statuses import command
-from versions import install, refused_start, report, wait_marked, wait_raisable
+from versions import NEWEST_MARK, install, refused_start, report, wait_marked, wait_raisable
 
 from clients.deadline import wait_until
 from clients.harness import server_binary
@@ -49,6 +49,6 @@ def test_a_topic_of_the_release_is_tiered_after_the_raise_and_the_release_stays_
     wait_until("the eviction", PATIENCE_S, lambda: [it["partitions"][0]["local_start"] for it in status()] == [RECORDS])
     last.kill9()
     install(last, old)
-    assert "level-1" in refused_start(last)
+    assert NEWEST_MARK in refused_start(last)
     (entries,) = cluster.read("t", RECORDS)
     assert [entry.value.decode() for entry in entries] == [value for _key, value in records]

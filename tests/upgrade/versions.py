@@ -7,14 +7,15 @@ from pathlib import Path
 from typing import Any
 
 from nodes import PATIENCE_S
-from statuses import command
+from statuses import NEWEST_LEVEL, command
 
 from clients.deadline import wait_until
 from clients.harness import ChronikBroker
 
 FEATURES = "org.apache.kafka.tools.FeatureCommand"
-# A key of level 1. The release takes it for that of a plug-in.
+# A key of level 1. The release of level 0 takes it for that of a plug-in.
 LATER_KEY = "chronik.slow.node.detection.enable"
+NEWEST_MARK = f"level-{NEWEST_LEVEL}"
 
 
 def install(node: ChronikBroker, program: Path) -> None:
@@ -60,8 +61,12 @@ def mark(node: ChronikBroker) -> str:
     return re.search("chronik.format.incompatible=(.*)", (node.data_dir / "meta.properties").read_text())[1]
 
 
+def mark_of(level: int) -> str:
+    return f"level-{level}" if level else ""
+
+
 def wait_marked(nodes: list[ChronikBroker]) -> None:
-    wait_until("every directory to name level 1", PATIENCE_S, lambda: all(mark(node) == "level-1" for node in nodes))
+    wait_until(f"{NEWEST_MARK} in every directory", PATIENCE_S, lambda: all(mark(node) == NEWEST_MARK for node in nodes))
 
 
 def refused_start(node: ChronikBroker) -> str:

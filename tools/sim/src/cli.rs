@@ -89,7 +89,7 @@ struct DrawArgs {
     /// Which seeds of clusters have lasting faults
     #[arg(long, value_enum, default_value = "sometimes")]
     sickness: Share,
-    /// Which seeds begin at level 0 of chronik.version, and are raised
+    /// Which seeds begin below the newest level of chronik.version, and are raised
     #[arg(long, value_enum, default_value = "sometimes")]
     upgrade: Share,
     /// Which seeds have a bucket and tiered topics

@@ -16,7 +16,7 @@
 //!
 //! Only `seed` and `operations` have to be there. `idle` are the clients that do nothing. There is one
 //! broker where `brokers` does not say otherwise, and no transactional client without `transactions`. `access` adds logins, ACLs,
-//! quotas, forwarding and a restore, and `sickness` lasting faults. With `upgrade` the run begins at level 0, and is raised.
+//! quotas, forwarding and a restore, and `sickness` lasting faults. With `upgrade` the run begins below the newest level, and is raised.
 //! `tiering` adds a bucket, and `queues` share groups and streams groups. A file without
 //! `fault` lines and without `faults none` has the faults that its seed draws;
 //! `faults crash,torn` has those of some kinds drawn. Each `test` names a test that fails without the fix;
@@ -50,7 +50,7 @@ pub struct Scenario {
     pub has_access: bool,
     /// Whether it is set up for lasting faults.
     pub has_sickness: bool,
-    /// Whether it begins at level 0 of `chronik.version`.
+    /// Whether it begins below the newest level of `chronik.version`.
     pub has_upgrade: bool,
     /// Whether it has a bucket and tiered topics.
     pub has_tiering: bool,

@@ -18,8 +18,8 @@ use crate::world::Stage;
 /// What one life knows of its `meta.properties`.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Marks {
-    /// The run began at level 0.
-    pub(super) began_low: bool,
+    /// The level at which the run began. Only a raise leads above it.
+    pub(super) initial: Level,
     /// What the file says.
     pub(super) durable: Level,
     /// What is on its way there.
@@ -71,7 +71,7 @@ impl Node {
             self.marks.durable = level;
             stage
                 .counters
-                .add("levels-raised", self.marks.began_low.into());
+                .add("levels-raised", (level > self.marks.initial).into());
         } else {
             stage.count("marks-failed");
         }
@@ -80,7 +80,7 @@ impl Node {
 
     /// Judges a message that a machine has just made.
     pub(super) fn check_level(&self, stage: &mut Stage, moment: &Moment, message: &Message) {
-        let is_frozen = self.marks.began_low && !stage.is_raise_asked;
+        let is_frozen = self.marks.initial < Level::NEWEST && !stage.is_raise_asked;
         if self.marks.durable == Level::NEWEST && !is_frozen {
             return;
         }
@@ -111,7 +111,7 @@ impl Node {
         } else if let Message::Process(Order::Mark(level)) = message
             && is_frozen
         {
-            check("a data directory", *level, Level::ZERO);
+            check("a data directory", *level, self.marks.initial);
         }
     }
 }

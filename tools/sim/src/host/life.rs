@@ -237,7 +237,7 @@ impl Host {
             if let Some(write) = &node.writing {
                 process::tear(write, &mut self.disk, rng);
             }
-            if node.marks.writing.is_some() && node.marks.began_low {
+            if node.marks.writing > Some(node.marks.initial) {
                 stage.count("crashes-between-raise-and-mark");
             }
             if node.journal.die(&mut self.disk, rng) {

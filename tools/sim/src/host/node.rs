@@ -131,7 +131,7 @@ impl Node {
             ending: Ending::No,
             writing: None,
             marks: Marks {
-                began_low: setup.raise_at.is_some(),
+                initial: setup.initial_level,
                 ..Marks::default()
             },
             to_shard: Mail::new(shards, senders),

@@ -27,7 +27,7 @@ pub struct Options {
     pub access: Share,
     /// Which seeds of clusters have lasting faults, if `kinds` has any.
     pub sickness: Share,
-    /// Which seeds begin at level 0 of `chronik.version`, and are raised.
+    /// Which seeds begin below the newest level of `chronik.version`, and are raised.
     pub upgrade: Share,
     /// Which seeds have a bucket and tiered topics. They begin at the newest level.
     pub tiering: Share,
@@ -173,7 +173,8 @@ impl Script {
             plan.faults.extend(sickness::draw(&mut rng, &odds));
             plan.faults.sort_by_key(|fault| (fault.at, fault.seed));
         }
-        if setup.tiering.is_none() && options.upgrade.has(seed.stream(Purpose::Upgrade, 0)) {
+        let may_upgrade = setup.tiering.is_none() || options.upgrade == Share::Always;
+        if may_upgrade && options.upgrade.has(seed.stream(Purpose::Upgrade, 0)) {
             super::upgrade::draw(seed, &odds, &mut setup, &mut plan);
         }
         if chronik_model::mutant!(InputRepeated) {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chronik_model::Mono;
 use chronik_model::rng::Rng;
+use chronik_model::{Level, Mono};
 use chronik_node::SnapshotPolicy;
 use chronik_security::authorizer::AUTHORIZER_CLASSES;
 
@@ -61,7 +61,9 @@ pub struct Setup {
     pub has_access: bool,
     /// Whether it has lasting faults.
     pub has_sickness: bool,
-    /// Set if it begins at level 0 of `chronik.version`: when the operator first asks for the raise.
+    /// The level of `chronik.version` at which the cluster forms.
+    pub initial_level: Level,
+    /// Set if that is not the newest: when the operator first asks for the raise.
     pub raise_at: Option<Mono>,
     /// `None` in a run without a bucket.
     pub tiering: Option<TierSetup>,
@@ -136,6 +138,7 @@ impl Setup {
             transactions: None,
             has_access: false,
             has_sickness: false,
+            initial_level: Level::NEWEST,
             raise_at: None,
             tiering: None,
             queues: None,
@@ -255,6 +258,12 @@ impl Setup {
     /// Adds a setting of all brokers.
     pub(super) fn set(&mut self, name: &str, value: impl std::fmt::Display) {
         self.settings.push((name.to_owned(), value.to_string()));
+    }
+
+    /// The cluster forms at an earlier level, and stays there until the operator asks for the raise.
+    pub(super) fn begin_at(&mut self, level: Level) {
+        self.set("chronik.version.initial", level);
+        (self.initial_level, self.raise_at) = (level, Some(Mono::MAX));
     }
 
     /// Whether the promises hold under this fault. A replica that leads without a second one trusts its own disk.

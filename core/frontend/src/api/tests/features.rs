@@ -92,6 +92,8 @@ fn chronik_version_rises_with_the_rest_of_its_request_and_never_falls() {
     check(both(), ErrorCode::None, (1, 1));
     check(request(2, &[(LEVEL, 1, UP)]), ErrorCode::None, (1, 1));
     check(request(2, &[(LEVEL, 0, DOWN)]), REFUSED, (1, 1));
+    check(request(2, &[(LEVEL, 2, UP)]), ErrorCode::None, (2, 1));
+    check(request(2, &[(LEVEL, 1, DOWN)]), REFUSED, (2, 1));
 }
 
 #[test]

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use chronik_model::Mono;
 use chronik_model::rng::Rng;
+use chronik_model::{Level, Mono};
 use chronik_security::authorizer::AUTHORIZER_CLASSES;
 use clap::ValueEnum;
 
@@ -164,8 +164,7 @@ impl Terms {
             setup.set(name, value);
         }
         if [self.is_kafka, self.shares_ids][site as usize] {
-            setup.set("chronik.version.initial", 0);
-            setup.raise_at = Some(Mono::MAX);
+            setup.begin_at(Level::ZERO);
         }
         let rights = match (self.case, site) {
             (MirrorCase::Late, _) => ("super.users", "User:ANONYMOUS"),

@@ -46,7 +46,7 @@ fn raise(world: &mut Cluster, id: i32, validate_only: bool) -> Result<(), String
         part: 0,
     };
     let request = ControllerRequest::RaiseLevel(RaiseLevel {
-        level: Level::ONE,
+        level: Level::NEWEST,
         transaction_version: None,
         validate_only,
     });
@@ -94,7 +94,7 @@ fn the_level_rises_only_when_every_member_is_connected_and_knows_it() {
         restart(&mut world, id, false);
         assert_eq!(level(&world), Level::ZERO);
         assert_eq!(raise(&mut world, other, false), Ok(()));
-        assert!((1..=4).all(|id| world.quorum(id).unwrap().level() == Level::ONE));
+        assert!((1..=4).all(|id| world.quorum(id).unwrap().level() == Level::NEWEST));
     }
 }
 killed_by!(
