@@ -77,6 +77,12 @@ pub trait Coordinator {
 
     /// What a request may append.
     fn appends(request: &Self::Request) -> Appends;
+
+    /// For a read whose answer must not be out of date: a record that changes nothing. If the partition has followers, the
+    /// host appends it, and answers when it is committed. A leader that has a successor commits nothing (rule L8).
+    fn barrier(_request: &Self::Request) -> Option<Record> {
+        None
+    }
 }
 
 /// How much a request may append.

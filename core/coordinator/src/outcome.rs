@@ -45,7 +45,7 @@ impl<R> Default for Outcome<R> {
 
 impl<R> Outcome<R> {
     /// Emits a record of `subject`.
-    pub(crate) fn emit(&mut self, subject: &Arc<str>, record: Record) {
+    pub fn emit(&mut self, subject: &Arc<str>, record: Record) {
         self.records.push(record);
         if self.subjects.last() != Some(subject) {
             self.subjects.push(Arc::clone(subject));

@@ -186,6 +186,7 @@ mod chosen {
         WaitingFetchCounts: "a Fetch that has waited through a pause shows that its follower is still there",
         OneFollowerKeepsLeader: "a leader without a lease goes on while any follower fetches",
         FetchingIsrIgnored: "a leader without a lease resigns although its whole ISR fetches",
+        StableOffsetsUnconfirmed: "a coordinator that may have a successor answers OffsetFetch with `require_stable` from its memory",
         RefusedClientKept: "a leader that has resigned names itself to the clients that it refuses",
         JavaClientKept: "a leader that has resigned repeats its guess to Java's client, which then asks no other node",
         PredecessorGetsWholeSession: "the silence of a controller counts only from the election of the next one",

@@ -218,6 +218,20 @@ impl Coordinator for GroupCoordinator {
     fn appends(request: &GroupRequest) -> Appends {
         request.appends()
     }
+
+    /// A consumer that is given an old stable offset applies its input twice. The record removes an offset that can not exist.
+    fn barrier(request: &GroupRequest) -> Option<Record> {
+        let is_stable = matches!(request, GroupRequest::FetchOffsets(it) if it.require_stable);
+        (is_stable && !mutant!(StableOffsetsUnconfirmed)).then(|| {
+            let tombstone = CoordinatorRecord::OffsetCommit {
+                group_id: Arc::default(),
+                topic: Arc::default(),
+                partition: 0,
+                value: None,
+            };
+            tombstone.encode()
+        })
+    }
 }
 
 impl Groups {

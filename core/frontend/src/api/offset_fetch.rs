@@ -8,6 +8,8 @@
 //! - A coordinator whose log failed is COORDINATOR_LOAD_IN_PROGRESS here, as it has to be loaded anew
 //!   before anybody learns more. librdkafka asks again for that one error only: with any other it
 //!   never reads the partitions of its assignment, while its heartbeats go on.
+//! - With `require_stable` a coordinator that has followers first proves that it still leads (rule L8). While it can not
+//!   commit, the answer is COORDINATOR_LOAD_IN_PROGRESS too.
 //! - The empty group id is a group like others here.
 
 use std::collections::BTreeSet;

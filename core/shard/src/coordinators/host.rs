@@ -91,16 +91,30 @@ impl<C: Kind> Host<C> {
         cx: &mut Context<'_>,
     ) {
         let (asker, request) = (asked.asker, *asked.request);
-        match self.coordinator_for(cx.replicas, asked.partition, &request) {
+        let has_followers = |slot| cx.replicas.led(slot).replica.has_followers();
+        let barrier = C::barrier(&request).filter(|_| {
+            cx.replicas
+                .led_slot(asked.partition)
+                .is_some_and(has_followers)
+        });
+        let appends = match barrier {
+            Some(_) => Appends::Records,
+            None => C::appends(&request),
+        };
+        match self.coordinator_for(cx.replicas, asked.partition, &request, appends) {
             Ok(slot) => {
-                let subject = C::subject(&request);
+                // A reply without a subject waits for the whole log. The subject's other replies do not wait for a barrier.
+                let subject = C::subject(&request).filter(|_| barrier.is_none());
                 let waiter = self.wait(Asked {
                     slot,
                     asker,
                     subject,
                 });
-                let handle = |machine: &mut C, topics: &dyn Topics, outcome: &mut _| {
+                let handle = |machine: &mut C, topics: &dyn Topics, outcome: &mut Outcome<_>| {
                     machine.handle(now, topics, waiter, request, outcome);
+                    if let Some(barrier) = barrier {
+                        outcome.emit(&Arc::default(), barrier);
+                    }
                 };
                 self.step(now, slot, &asked.permissions, handle, cx);
             }
@@ -114,6 +128,7 @@ impl<C: Kind> Host<C> {
         replicas: &Replicas,
         partition: TopicPartition,
         request: &C::Request,
+        appends: Appends,
     ) -> Result<LogSlot, ErrorCode> {
         let slot = replicas
             .led_slot(partition)
@@ -130,9 +145,7 @@ impl<C: Kind> Host<C> {
             {
                 Err(ErrorCode::NotCoordinator)
             }
-            State::Ready | State::Loading { .. } if takes(replicas, slot, C::appends(request)) => {
-                Ok(slot)
-            }
+            State::Ready | State::Loading { .. } if takes(replicas, slot, appends) => Ok(slot),
             State::Ready | State::Loading { .. } | State::Failed => {
                 Err(ErrorCode::CoordinatorNotAvailable)
             }

@@ -1,9 +1,9 @@
 //! What follows when the records of a coordinator are refused, or not replicated.
 
-use chronik_controller::PartitionNews;
+use chronik_controller::{BrokerWish, Cause, PartitionNews};
 use chronik_coordinator::{
-    CommitOffsets, CommittedPartition, Coordinator, GroupRequest, GroupResponse, ListGroups,
-    OffsetsFence,
+    CommitOffsets, CommittedPartition, Coordinator, FetchOffsets, GroupRequest, GroupResponse,
+    ListGroups, OffsetsFence,
 };
 use chronik_messages::error_code::of_coordinator;
 use chronik_messages::{
@@ -117,6 +117,16 @@ impl Bench {
         }))
     }
 
+    fn fetch_offsets(&mut self, require_stable: bool) -> Option<PartitionAnswer> {
+        self.ask(GroupRequest::FetchOffsets(FetchOffsets {
+            group_id: "g".to_owned(),
+            fence: None,
+            topics: None,
+            require_stable,
+            api_version: 9,
+        }))
+    }
+
     fn list(&mut self) -> Option<PartitionAnswer> {
         self.ask(GroupRequest::List(ListGroups {
             states: Vec::new(),
@@ -192,6 +202,43 @@ fn below_min_isr_nothing_is_committed_and_nobody_waits() {
     check(bench.commit("g"));
     check(bench.list());
     assert_eq!(bench.shard.replicas.held_log(LogSlot(0)).log_end, Offset(1));
+}
+
+fn no_offsets() -> Option<PartitionAnswer> {
+    Some(GroupResponse::FetchOffsets(ErrorCode::None, Vec::new()).into())
+}
+
+#[test]
+fn a_coordinator_that_has_not_heard_of_its_successor_tells_no_stable_offset() {
+    let mut bench = Bench::new(&[1, 2]);
+    bench.cluster.wish(1, BrokerWish::Fence(Cause::Shutdown));
+    assert_eq!(bench.fetch_offsets(true), None);
+    assert_eq!(bench.fetch_offsets(false), no_offsets());
+    for frame in bench.shard.seal() {
+        assert_eq!(bench.answer_to(committed(1, frame)), None);
+    }
+    let Some(PartitionAnswer::Failed(error)) = bench.show_view() else {
+        panic!("the request is not refused");
+    };
+    assert_eq!(of_coordinator(error), ErrorCode::NotCoordinator);
+}
+
+chronik_model::killed_by!(
+    StableOffsetsUnconfirmed,
+    a_coordinator_that_has_not_heard_of_its_successor_tells_no_stable_offset
+);
+
+#[test]
+fn stable_offsets_cost_no_record_without_followers_or_below_min_isr() {
+    let refused = PartitionAnswer::Failed(ErrorCode::CoordinatorNotAvailable);
+    for (replicas, expected) in [(&[1][..], no_offsets()), (&[1, 2], Some(refused))] {
+        let mut bench = Bench::new(replicas);
+        bench.cluster.stop_broker_2();
+        bench.show_view();
+        assert_eq!(bench.fetch_offsets(true), expected);
+        assert_eq!(bench.fetch_offsets(false), no_offsets());
+        assert_eq!(bench.shard.replicas.held_log(LogSlot(0)).log_end, Offset(0));
+    }
 }
 
 /// A log that goes past the journal has an offset of the topic "t", which does not exist.

@@ -61,11 +61,9 @@ excuses! {
     SilentVoter "silent-voter":
         "A voter may win the quorum without a committed entry that a `rollback` has taken, after 100 ms without a refusal or 5 s after one. Nothing is promised from then on, so the run ends.",
     DeposedLeader "deposed-leader":
-        "A leader or coordinator that has not heard of its successor answers with what was true when the successor began.",
+        "A leader or coordinator that has not heard of its successor answers with what was true when the successor began. OffsetFetch with `require_stable` may not.",
     MisledMember "misled-member":
         "A member that a deposed coordinator still answers may keep a partition that another member is given.",
-    RepeatedInput "repeated-input":
-        "A transformer that got an old offset from a deposed coordinator applies the inputs from that offset on again.",
     StableAtLogStart "stable-at-log-start":
         "The last stable offset is never below the log start, also where a transaction begins before it.",
     StableAtBucketEnd "stable-at-bucket-end":

@@ -360,7 +360,7 @@ impl Checker {
             })?,
             Fact::Transactional(fact) => {
                 let answerer = self.answerer(fact);
-                self.transactions.take((at, actor), fact, answerer)?;
+                self.transactions.take(at, fact, answerer)?;
             }
             Fact::Access(fact) => {
                 let tunnelled = |since| self.records.leaders.tunnelled(since).collect();
@@ -398,9 +398,6 @@ impl Checker {
     /// What may excuse the broker that a transactional client has this fact from.
     fn answerer(&self, fact: &TxnFact) -> Answerer {
         let mut answerer = Answerer::default();
-        if let TxnFact::OffsetRead { asked, .. } = fact {
-            answerer.deposed_at = Some(self.binding_of_groups(*asked)).filter(|it| it < asked);
-        }
         if let TxnFact::Read(read) = fact {
             answerer.forgotten = self.records.leaders.forgotten(read.place);
             let uploaded = self.records.ever_uploaded.get(&read.place);

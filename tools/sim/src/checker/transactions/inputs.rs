@@ -6,15 +6,12 @@ use std::collections::BTreeMap;
 use chronik_model::Mono;
 
 use super::Verdict;
-use crate::actor::ActorId;
-use crate::checker::{Excuse, Excuses, Rule};
+use crate::checker::Rule;
 use crate::history::{Bookmark, TxnId};
 
 /// What one transaction does to an offset.
 #[derive(Debug, Clone, Copy)]
 struct Advance {
-    /// When it set out to commit the offset.
-    at: Mono,
     bookmark: Bookmark,
     /// Where its input began, if it has one.
     from: Option<i64>,
@@ -24,83 +21,45 @@ struct Advance {
 /// What OffsetFetch has answered.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Answer {
-    pub(super) actor: ActorId,
-    pub(super) at: Mono,
     /// It has to know of the commits that were known before this time. `None` without `require_stable`.
     pub(super) binding: Option<Mono>,
-    /// Whether it came from a deposed coordinator. As in Kafka its offset may then be old.
-    pub(super) is_deposed: bool,
     /// The offset, and the transaction that has committed it.
     pub(super) found: Option<(i64, TxnId)>,
-}
-
-#[derive(Debug, Default)]
-struct Progress {
-    /// The committed transactions, with the time since which that is known.
-    committed: Vec<(Mono, TxnId, Advance)>,
-    /// The answers of deposed coordinators.
-    doubtful: Vec<Answer>,
-}
-
-impl Progress {
-    /// Whether `later` is part of a repetition of `earlier`: between the two, a transformer was given an offset before the end
-    /// of `earlier`, and has committed a transaction from there. The repetition has nothing before that offset.
-    fn repeats(&self, earlier: &Advance, later: &Advance) -> bool {
-        self.doubtful.iter().any(|answer| {
-            let offset = answer.found.map_or(0, |(offset, _)| offset);
-            let is_followed = self.committed.iter().any(|(_, txn, it)| {
-                txn.actor == answer.actor && it.at >= answer.at && it.from == Some(offset)
-            });
-            (earlier.at..=later.at).contains(&answer.at)
-                && offset < earlier.to
-                && later.from >= Some(offset)
-                && is_followed
-        })
-    }
 }
 
 /// Checks that the committed inputs of each group have no gap and no overlap.
 #[derive(Debug, Default)]
 pub(super) struct Inputs {
     advances: BTreeMap<TxnId, Advance>,
-    bookmarks: BTreeMap<Bookmark, Progress>,
+    /// The committed transactions, with the time since which that is known.
+    bookmarks: BTreeMap<Bookmark, Vec<(Mono, TxnId, Advance)>>,
 }
 
 impl Inputs {
     /// A transaction sets out to commit an offset, with the inputs `from..to`.
     pub(super) fn advances(
         &mut self,
-        at: Mono,
         txn: TxnId,
         bookmark: Bookmark,
         (from, to): (Option<i64>, i64),
     ) {
-        let advance = Advance {
-            at,
-            bookmark,
-            from,
-            to,
-        };
+        let advance = Advance { bookmark, from, to };
         self.advances.insert(txn, advance);
     }
 
     /// From now on it is known that the transaction is committed.
-    pub(super) fn committed(&mut self, now: Mono, txn: TxnId, excuses: &Excuses) -> Verdict {
+    pub(super) fn committed(&mut self, now: Mono, txn: TxnId) -> Verdict {
         let Some(&new) = self.advances.get(&txn) else {
             return Ok(());
         };
-        let progress = self.bookmarks.entry(new.bookmark).or_default();
-        progress.committed.push((now, txn, new));
+        let committed = self.bookmarks.entry(new.bookmark).or_default();
+        committed.push((now, txn, new));
         let overlaps = |old: &Advance| {
             let starts = old.from.zip(new.from);
             starts.is_some_and(|(one, other)| one.max(other) < old.to.min(new.to))
         };
-        let is_excused = |old: &Advance| {
-            let repeats = progress.repeats(old, &new) || progress.repeats(&new, old);
-            excuses.grant(Excuse::RepeatedInput, repeats)
-        };
-        let mut others = progress.committed.iter().filter(|it| it.1 != txn);
-        let twin = others.find(|(.., old)| overlaps(old) && !is_excused(old));
+        let mut others = committed.iter().filter(|it| it.1 != txn);
+        let twin = others.find(|(.., old)| overlaps(old));
         twin.map_or(Ok(()), |(_, other, old)| {
             let what = format!("{other} has committed {old:?}, and {txn} {new:?}");
             Err((Rule::ExactlyOnce, what))
@@ -108,12 +67,7 @@ impl Inputs {
     }
 
     /// OffsetFetch has answered.
-    pub(super) fn read(
-        &mut self,
-        bookmark: Bookmark,
-        answer: &Answer,
-        excuses: &Excuses,
-    ) -> Verdict {
+    pub(super) fn read(&mut self, bookmark: Bookmark, answer: &Answer) -> Verdict {
         let source = answer.found.and_then(|(_, txn)| self.advances.get(&txn));
         if let Some((offset, txn)) = answer.found
             && source.is_none_or(|it| (it.bookmark, it.to) != (bookmark, offset))
@@ -125,29 +79,22 @@ impl Inputs {
             return Ok(());
         };
         let offset = answer.found.map_or(-1, |(offset, _)| offset);
-        let progress = self.bookmarks.entry(bookmark).or_default();
-        let is_excused = |ahead: &Advance| {
-            let repeats = source.is_some_and(|source| progress.repeats(ahead, source));
-            excuses.grant(Excuse::RepeatedInput, repeats)
-        };
-        let mut known = progress.committed.iter().filter(|it| it.0 < binding);
-        if let Some((_, txn, ahead)) = known.find(|(.., it)| it.to > offset && !is_excused(it)) {
+        let committed = self.bookmarks.entry(bookmark).or_default();
+        let mut known = committed.iter().filter(|it| it.0 < binding);
+        if let Some((_, txn, ahead)) = known.find(|(.., it)| it.to > offset) {
             let what = format!(
                 "{bookmark} is {offset}, but {txn} has committed {}",
                 ahead.to
             );
             return Err((Rule::PartialTransaction, what));
         }
-        progress
-            .doubtful
-            .extend(answer.is_deposed.then_some(*answer));
         Ok(())
     }
 
     /// No input was left out.
     pub(super) fn finish(&self) -> Verdict {
-        for (bookmark, progress) in &self.bookmarks {
-            let advances = progress.committed.iter();
+        for (bookmark, committed) in &self.bookmarks {
+            let advances = committed.iter();
             let mut spans: Vec<_> = advances
                 .filter_map(|(.., it)| Some((it.from?, it.to)))
                 .collect();
@@ -166,7 +113,7 @@ impl Inputs {
 
     /// Committed transactions that had an input.
     pub(super) fn applied(&self) -> u64 {
-        let committed = self.bookmarks.values().flat_map(|it| &it.committed);
+        let committed = self.bookmarks.values().flatten();
         committed.filter(|(.., it)| it.from.is_some()).count() as u64
     }
 }

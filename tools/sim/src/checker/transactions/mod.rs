@@ -16,7 +16,6 @@ use self::inputs::{Answer, Inputs};
 use self::stable::Stability;
 use super::excuse::Excuses;
 use super::rule::{Rule, Violation};
-use crate::actor::ActorId;
 use crate::history::{Acquired, Bookmark, CommittedRead, Deed, Part, TxnFact, TxnId, Written};
 
 /// A broken rule and what was seen.
@@ -25,8 +24,6 @@ type Verdict = Result<(), (Rule, String)>;
 /// What the world knows of the broker that has answered.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Answerer {
-    /// When the successor of this group coordinator began, if that was before the question.
-    pub(super) deposed_at: Option<Mono>,
     /// The high watermark of this compacted partition when the broker died last, or 0.
     pub(super) forgotten: i64,
     /// The highest end that the partition has had in the bucket.
@@ -92,12 +89,12 @@ impl Transactions {
     /// Takes the next fact, with its time and its witness.
     pub(super) fn take(
         &mut self,
-        (at, actor): (Mono, ActorId),
+        at: Mono,
         fact: &TxnFact,
         answerer: Answerer,
     ) -> Result<(), Violation> {
         self.now = at;
-        let verdict = self.fact(actor, fact, answerer);
+        let verdict = self.fact(fact, answerer);
         verdict.map_err(|(rule, what)| Violation::new(rule, at, what))
     }
 
@@ -138,7 +135,7 @@ impl Transactions {
         counts
     }
 
-    fn fact(&mut self, actor: ActorId, fact: &TxnFact, answerer: Answerer) -> Verdict {
+    fn fact(&mut self, fact: &TxnFact, answerer: Answerer) -> Verdict {
         match fact {
             TxnFact::Begins { txn, .. } => {
                 self.txns.entry(*txn).or_default();
@@ -153,9 +150,7 @@ impl Transactions {
                 bookmark,
                 from,
                 to,
-            } => self
-                .inputs
-                .advances(self.now, *txn, *bookmark, (*from, *to)),
+            } => self.inputs.advances(*txn, *bookmark, (*from, *to)),
             TxnFact::Commits(txn) => self.txns.entry(*txn).or_default().wants_commit = true,
             TxnFact::Ended { txn, committed } => self.sign(*txn, Sign::Told(*committed))?,
             TxnFact::Read(read) => self.read(read, &answerer)?,
@@ -169,13 +164,10 @@ impl Transactions {
                     self.sign(*txn, Sign::Offset(*bookmark))?;
                 }
                 let answer = Answer {
-                    actor,
-                    at: self.now,
-                    binding: is_stable.then_some(answerer.deposed_at.unwrap_or(*asked)),
-                    is_deposed: answerer.deposed_at.is_some(),
+                    binding: is_stable.then_some(*asked),
                     found: *found,
                 };
-                self.inputs.read(*bookmark, &answer, &self.excuses)?;
+                self.inputs.read(*bookmark, &answer)?;
             }
             TxnFact::Scanned { part, end, visible } => self.scanned(*part, *end, visible)?,
             TxnFact::Hangs(what) => return Err((Rule::Hanging, what.clone())),
@@ -207,7 +199,7 @@ impl Transactions {
         let Some(first) = txn.end else {
             txn.end = Some(sign);
             if sign.is_commit() {
-                return self.inputs.committed(self.now, id, &self.excuses);
+                return self.inputs.committed(self.now, id);
             }
             return Ok(());
         };

@@ -112,9 +112,7 @@ fn check_with(first: Answerer, beginning: &[TxnFact], endings: &[(&[TxnFact], Op
         let late = ending.iter().map(|fact| (fact, Answerer::default()));
         let verdict = (1..)
             .zip(early.chain(late))
-            .try_for_each(|(at, (fact, answerer))| {
-                checker.take((Mono(at), ActorId(1)), fact, answerer)
-            });
+            .try_for_each(|(at, (fact, answerer))| checker.take(Mono(at), fact, answerer));
         let verdict = verdict.and_then(|()| checker.finish());
         let broken = verdict.as_ref().err().map(|violation| violation.rule);
         assert_eq!(broken, *expected, "{ending:?}: {verdict:?}");
@@ -177,35 +175,6 @@ fn the_last_stable_offset_waits_for_the_high_watermark_to_pass_a_marker() {
         let shown = [wrote(1, part, 9), marked(part, marker, log_start)];
         check_with(answerer, &shown, &[(&[scanned(part, &[])], expected)]);
     }
-}
-
-#[test]
-fn a_deposed_coordinator_excuses_only_the_inputs_that_its_answer_repeats() {
-    let deposed = Answerer {
-        deposed_at: Some(Mono(0)),
-        ..Answerer::default()
-    };
-    let applied = |spans: &[(u32, i64, i64)]| -> Vec<TxnFact> {
-        let facts = |&(it, from, to): &_| [applies(it, from, to), commits(it), ended(it, true)];
-        spans.iter().flat_map(facts).collect()
-    };
-    let answered = |found| [applied(&[(1, 0, 5), (2, 5, 9)]), vec![offset(found, true)]].concat();
-    let set_back = |found| [applied(&[(3, 5, 7)]), vec![offset(found, true)]].concat();
-    let (twice, partial) = (Some(Rule::ExactlyOnce), Some(Rule::PartialTransaction));
-    check_with(
-        deposed,
-        &answered(Some((5, 1))),
-        &[
-            (&applied(&[(3, 5, 7), (4, 7, 12)]), None),
-            (&applied(&[(3, 7, 12)]), twice),
-            (&applied(&[(3, 5, 7), (4, 4, 5)]), twice),
-            (&applied(&[(3, 5, 7), (4, 5, 7)]), twice),
-            (&set_back(Some((7, 3))), None),
-            (&set_back(Some((5, 1))), partial),
-        ],
-    );
-    let right = answered(Some((9, 2)));
-    check_with(deposed, &right, &[(&applied(&[(3, 5, 7)]), twice)]);
 }
 
 #[test]
