@@ -294,6 +294,7 @@ mod chosen {
         AcknowledgedBeforeCommit: "an acknowledgement of a share group is answered before its write is committed",
         ReadWithoutFence: "a new leader reads the state of a share-partition without its leader epoch",
         ShareStateNotCut: "a new leader keeps the state of offsets that other records have taken",
+        ResetStaysWithoutEpoch: "a leader does not store its epoch with a share-partition whose offsets were reset",
         ShareCutAtHighWatermark: "a new leader cuts the state of a share-partition at its high watermark",
         StartOffsetNotWritten: "the first start offset of a share-partition stays in memory",
         NoWakeAfterRelease: "no waiting member is woken once a record was released",

@@ -156,6 +156,10 @@ impl Shard {
                 );
             }
         }
+        // A reset or a restore names no epoch, and the first acknowledgement may be far off.
+        if stored.written_epoch == LeaderEpoch::NONE && !mutant!(ResetStaysWithoutEpoch) {
+            machine.store_epoch(self.replicas.held_log(slot).log_end);
+        }
         // A back-off that began at this leader ends when the state is dropped. Else members that stay briefly got nothing.
         if (LeaderEpoch(0)..replica.leader_epoch()).contains(&stored.written_epoch) {
             machine.back_off(now.mono);

@@ -47,6 +47,14 @@ impl SharePartition {
         }
     }
 
+    /// Asks for a write, which stores the leader epoch, if the state is about records of a log that ends at `log_end`.
+    /// A later leader needs that epoch to know where to [cut](Self::cut).
+    pub fn store_epoch(&mut self, log_end: Offset) {
+        if (Offset(1)..=log_end).contains(&self.ranges.end()) {
+            self.next_change();
+        }
+    }
+
     /// Begins the back-off of all loaded records that were delivered before.
     pub fn back_off(&mut self, now: Mono) {
         let config = &self.config;

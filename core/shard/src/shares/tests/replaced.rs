@@ -90,6 +90,23 @@ fn a_group_gets_the_records_that_a_mirror_copies_behind_a_cut() {
     }
 }
 
+#[test]
+fn a_group_that_has_only_fetched_since_its_reset_gets_the_records_behind_a_cut() {
+    let mut bench = Bench::mirrored();
+    bench.copy(0, 5);
+    bench.copy(2, 5);
+    bench.initialize(2, Some(4));
+    assert_eq!(bench.take("a", 9), []);
+    bench.cut(2);
+    bench.copy(2, 6);
+    assert_eq!(bench.take("a", 9), [(2, 3, 1)]);
+}
+
+chronik_model::killed_by!(
+    ResetStaysWithoutEpoch,
+    a_group_that_has_only_fetched_since_its_reset_gets_the_records_behind_a_cut
+);
+
 /// Node 1 writes six records alone. Node 2 leads without them, and then node 1 again.
 #[test]
 fn a_leader_warns_if_an_unclean_election_may_have_brought_other_records_back() {
