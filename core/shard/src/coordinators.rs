@@ -38,7 +38,7 @@ use super::transactions::Deliveries;
 use super::wall_clock::WallClock;
 use super::{Shard, ShardConfig, ShardOutputs};
 pub(crate) use groups::Look;
-pub use groups::{Ahead, GroupCursor, ShareCursor, ShareStatus};
+pub use groups::{GroupCursor, ShareCursor, ShareStatus};
 use load::Reading;
 use written::Written;
 

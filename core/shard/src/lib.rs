@@ -53,8 +53,8 @@ use chronik_storage::request::DiskRequest;
 use chronik_storage::store::{Keep, StoreLimits, TrimProgress};
 
 use calls::Calls;
-pub use coordinators::{Ahead, GroupCursor, ShareCursor, ShareStatus};
 use coordinators::{CoordinatorRequest, Coordinators};
+pub use coordinators::{GroupCursor, ShareCursor, ShareStatus};
 use disk::Controls;
 use following::Following;
 pub use gauges::ShardGauges;

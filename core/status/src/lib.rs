@@ -10,6 +10,7 @@ mod doctor;
 mod evidence;
 mod freeze;
 mod hanging;
+pub mod lag;
 mod layout;
 mod mirrors;
 mod remote;

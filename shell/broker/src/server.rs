@@ -4,6 +4,7 @@ mod cluster;
 mod directory;
 mod groups;
 mod health;
+mod lags;
 mod listeners;
 mod logins;
 mod obstacles;

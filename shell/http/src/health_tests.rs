@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use chronik_metrics::{
-    GroupSample, GroupStats, JournalCounters, MetricsView, PartitionSample, PartitionStats,
+    GroupSample, GroupStats, JournalCounters, MetricsView, PartitionSample, PartitionStats, Reach,
     Sources, StoreSample,
 };
 use chronik_model::{Mono, Now};
@@ -23,7 +23,7 @@ impl PartitionStats for Nothing {
 }
 
 impl GroupStats for Nothing {
-    fn groups(&self) -> Vec<GroupSample> {
+    fn groups(&self, _reach: Reach) -> Vec<GroupSample> {
         Vec::new()
     }
 }

@@ -20,6 +20,7 @@ mod status;
 mod transport;
 
 pub use admission::{Lane, LaneLimits, QUERY_BYTES, Visit, Work};
+pub use chronik_metrics::Reach;
 pub use chronik_status::{MOST_MIRRORS, MirrorStatus};
 pub use guard::Guard;
 pub use health::{Health, Statuses};

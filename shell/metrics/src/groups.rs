@@ -31,7 +31,7 @@ pub struct GroupOffset {
     pub partition: i32,
     /// Next offset to consume; the start offset of a share group.
     pub offset: i64,
-    /// `None` if this node has no replica of the partition.
+    /// `None` if this node has no replica of the partition, and no leader has told it.
     pub lag: Option<GroupLag>,
 }
 
@@ -46,11 +46,20 @@ pub struct GroupLag {
     pub since_ms: Option<i64>,
 }
 
+/// Where lags are looked up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// In this node's replicas.
+    Node,
+    /// Also at the leaders of other partitions. That takes up to a second if one of them is silent.
+    Cluster,
+}
+
 /// Where groups are counted. Asked by the HTTP thread, once per scrape; it may take locks that the
 /// event loops hold only briefly, and must not make them wait.
 pub trait GroupStats: Send + Sync + 'static {
     /// All groups that this node coordinates or keeps a state of, in no order.
-    fn groups(&self) -> Vec<GroupSample>;
+    fn groups(&self, reach: Reach) -> Vec<GroupSample>;
 }
 
 /// Groups of one scrape with their sums.

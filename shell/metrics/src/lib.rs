@@ -31,7 +31,7 @@ pub use cluster::{
     Replicas,
 };
 pub use counters::{AcksLabel, JournalCounters, LoopCounters};
-pub use groups::{GroupLag, GroupOffset, GroupSample, GroupStats};
+pub use groups::{GroupLag, GroupOffset, GroupSample, GroupStats, Reach};
 pub use page::manual_page;
 pub use raft::RaftSample;
 use scrape::Scrape;

@@ -9,7 +9,7 @@ use chronik_node::Traffic;
 use super::averages::{Average, Averages, Counted};
 use super::counters::{AcksLabel, JournalCounters, LoopCounters};
 use super::family::labels;
-use super::groups::Groups;
+use super::groups::{Groups, Reach};
 use super::histogram::{Counter, Histogram, HistogramSnapshot, LATENCY_NANOS};
 use super::process::ProcessSample;
 use super::requests::{OTHER, api_name};
@@ -63,7 +63,7 @@ impl Scrape {
             listeners: sources.listeners.clone(),
             journal: Arc::clone(&sources.journal),
             partitions: sources.partitions.partitions(),
-            groups: Groups::new(sources.groups.groups()),
+            groups: Groups::new(sources.groups.groups(Reach::Cluster)),
             average: averages.take(counted, sources.loops.len()),
             store,
             process: ProcessSample::take(),

@@ -35,7 +35,7 @@ impl PartitionStats for TwoPartitions {
 struct TwoGroups;
 
 impl GroupStats for TwoGroups {
-    fn groups(&self) -> Vec<GroupSample> {
+    fn groups(&self, _reach: Reach) -> Vec<GroupSample> {
         let offset = |topic: &str, partition, offset, lag_records, lag_ms| GroupOffset {
             topic: topic.into(),
             partition,

@@ -48,6 +48,7 @@ impl Form<'_> {
             // Level 2, which is open until the next release.
             Self::Field("trim") => Some(Level::TWO),
             Self::Field("tiered mirror") => Some(Level::TWO),
+            Self::Field("lag") => Some(Level::TWO),
 
             // Level 1, which is released.
             Self::Record(24 | 32 | 33, 0) => ONE,
@@ -159,7 +160,7 @@ mod tests {
         "journal",
         "snapshot",
     ];
-    const FIELDS: [&str; 2] = ["readings", "subscription"];
+    const FIELDS: [&str; 3] = ["lag", "readings", "subscription"];
     const TOPICS: [&str; 3] = [
         "__consumer_offsets",
         "__share_group_state",

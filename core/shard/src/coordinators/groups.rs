@@ -16,7 +16,7 @@ use chronik_storage::LogSlot;
 
 use super::{Context, Coordinating, CoordinatorRequest, Host, Kind, State};
 pub(crate) use shares::Look;
-pub use status::{Ahead, GroupCursor, ShareCursor, ShareStatus};
+pub use status::{GroupCursor, ShareCursor, ShareStatus};
 
 impl Kind for GroupCoordinator {
     const TOPIC: &'static str = OFFSETS_TOPIC;

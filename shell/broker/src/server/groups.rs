@@ -1,16 +1,17 @@
-//! What metrics say of groups: the coordinator of a group is on one shard, the partitions that it consumes are on others.
+//! What metrics say of groups: the coordinator of a group is on one shard, the partitions that it consumes are on any shard of any node.
 //! The state of a share group is spread over all shards and nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_metrics::{GroupLag, GroupOffset, GroupSample, GroupStats};
-use chronik_model::{Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_metrics::{GroupLag, GroupOffset, GroupSample, GroupStats, Reach};
+use chronik_model::{PartitionIndex, TopicId, TopicPartition};
 use chronik_node::{
-    Ahead, ClusterView, CommittedOffset, GroupCursor, GroupStatus, Shard, ShardId, ShareCursor,
-    ShareStatus,
+    ClusterView, CommittedOffset, GroupCursor, GroupStatus, Shard, ShareCursor, ShareStatus,
 };
+use chronik_status::lag::{Ahead, Position};
 
+use super::lags::Lags;
 use crate::hub::Hub;
 
 /// Groups, offsets and members that are looked at before a shard's lock is given back.
@@ -20,34 +21,36 @@ const SHARE: &str = "share";
 
 /// Groups of all shards.
 #[derive(Debug)]
-pub(super) struct Groups(pub(super) Arc<Hub>);
+pub(super) struct Groups {
+    pub(super) hub: Arc<Hub>,
+    pub(super) lags: Arc<Lags>,
+}
 
-/// A committed offset, and where it goes.
-#[derive(Debug, Clone, Copy)]
-struct LagQuestion {
-    partition: TopicPartition,
-    offset: Offset,
-    group: usize,
-    index: usize,
+/// What one scrape knows of the logs.
+struct Logs<'a> {
+    view: &'a ClusterView,
+    ahead: BTreeMap<Position, Ahead>,
+    now_ms: i64,
 }
 
 impl GroupStats for Groups {
-    fn groups(&self) -> Vec<GroupSample> {
-        let Some(view) = self.0.view() else {
+    fn groups(&self, reach: Reach) -> Vec<GroupSample> {
+        let Some(view) = self.hub.view() else {
             return Vec::new();
         };
         let groups = self.gather(|shard, at: &mut GroupCursor| shard.group_status(at, STEP));
-        let mut answers: Vec<Vec<Option<Ahead>>> = groups
-            .iter()
-            .map(|group| vec![None; group.offsets.len()])
-            .collect();
-        for (shard, questions) in self.questions(&view, &groups) {
-            self.ask(shard, &questions, &mut answers);
-        }
-        let now_ms = self.0.clock.now().wall_ms;
-        let both = groups.into_iter().zip(answers);
-        let samples = both.map(|(group, answers)| sample(&view, group, &answers, now_ms));
-        self.with_shares(&view, samples.collect(), now_ms)
+        let shares = self.gather(|shard, at: &mut ShareCursor| shard.share_status(at, STEP));
+        let committed = groups.iter().flat_map(|it| &it.offsets);
+        let committed = committed.filter_map(|it| Some((partition_of(&view, it)?, it.offset)));
+        let starts = (shares.iter()).filter_map(|it| Some((it.partition, it.start_offset?)));
+        let positions = committed.chain(starts).collect();
+        let logs = Logs {
+            view: &view,
+            ahead: self.lags.ahead_of(&view, &positions, reach),
+            now_ms: self.hub.clock.now().wall_ms,
+        };
+        let samples = groups.into_iter().map(|group| logs.sample(group));
+        logs.with_shares(samples.collect(), shares)
     }
 }
 
@@ -55,9 +58,9 @@ impl Groups {
     /// All that the shards give, a step at a time.
     fn gather<C: Default, T>(&self, next: impl Fn(&Shard, &mut C) -> Vec<T>) -> Vec<T> {
         let mut all = Vec::new();
-        for index in 0..self.0.shard_count() {
+        for index in 0..self.hub.shard_count() {
             let mut cursor = C::default();
-            while let Some(shard) = self.0.shard(index) {
+            while let Some(shard) = self.hub.shard(index) {
                 let more = next(&shard, &mut cursor);
                 drop(shard);
                 if more.is_empty() {
@@ -68,15 +71,33 @@ impl Groups {
         }
         all
     }
+}
+
+impl Logs<'_> {
+    fn sample(&self, group: GroupStatus) -> GroupSample {
+        let offsets = group.offsets.into_iter().filter_map(|committed| {
+            Some(GroupOffset {
+                lag: self.lag((partition_of(self.view, &committed)?, committed.offset), 0),
+                topic: committed.topic,
+                partition: committed.partition,
+                offset: committed.offset.0,
+            })
+        });
+        GroupSample {
+            offsets: offsets.collect(),
+            group: group.group_id,
+            state: Some(group.state),
+            group_type: group.group_type,
+            members: u64::try_from(group.members).unwrap_or(u64::MAX),
+        }
+    }
 
     /// Adds the share-partitions whose state this node keeps.
     fn with_shares(
         &self,
-        view: &ClusterView,
         groups: Vec<GroupSample>,
-        now_ms: i64,
+        mut shares: Vec<ShareStatus>,
     ) -> Vec<GroupSample> {
-        let mut shares = self.gather(|shard, at: &mut ShareCursor| shard.share_status(at, STEP));
         if shares.is_empty() {
             return groups;
         }
@@ -84,7 +105,7 @@ impl Groups {
         let by_id = groups.into_iter().map(|it| (Arc::clone(&it.group), it));
         let mut by_id: BTreeMap<Arc<str>, GroupSample> = by_id.collect();
         for share in shares {
-            let Some(offset) = self.share_offset(view, &share, now_ms) else {
+            let Some(offset) = self.share_offset(&share) else {
                 continue;
             };
             let group = by_id
@@ -104,77 +125,28 @@ impl Groups {
         by_id.into_values().collect()
     }
 
-    fn share_offset(
-        &self,
-        view: &ClusterView,
-        share: &ShareStatus,
-        now_ms: i64,
-    ) -> Option<GroupOffset> {
+    fn share_offset(&self, share: &ShareStatus) -> Option<GroupOffset> {
         let (partition, start) = (share.partition, share.start_offset?);
-        let topic = view.image.topic(partition.topic_id)?;
-        let shards = u16::try_from(self.0.shard_count()).unwrap_or(u16::MAX);
-        let index = usize::from(ShardId::of(partition, shards).0);
-        let ahead = self
-            .0
-            .shard(index)?
-            .ahead_of(partition, start)
-            .map(|ahead| {
-                let records = ahead.records.saturating_sub(share.finished);
-                let since_ms = ahead.since_ms.filter(|_| records > 0);
-                Ahead { records, since_ms }
-            });
+        let topic = self.view.image.topic(partition.topic_id)?;
         Some(GroupOffset {
             topic: topic.name.as_str().into(),
             partition: partition.partition.0,
             offset: start.0,
-            lag: ahead.map(|ahead| lag(ahead, now_ms)),
+            lag: self.lag((partition, start), share.finished),
         })
     }
 
-    /// By the shard that knows.
-    fn questions(
-        &self,
-        view: &ClusterView,
-        groups: &[GroupStatus],
-    ) -> BTreeMap<ShardId, Vec<LagQuestion>> {
-        let shards = u16::try_from(self.0.shard_count()).unwrap_or(u16::MAX);
-        let mut questions: BTreeMap<ShardId, Vec<LagQuestion>> = BTreeMap::new();
-        for (group, status) in groups.iter().enumerate() {
-            for (index, committed) in status.offsets.iter().enumerate() {
-                let Some(partition) = partition_of(view, committed) else {
-                    continue;
-                };
-                let of_shard = questions.entry(ShardId::of(partition, shards)).or_default();
-                of_shard.push(LagQuestion {
-                    partition,
-                    offset: committed.offset,
-                    group,
-                    index,
-                });
-            }
-        }
-        questions
-    }
-
-    fn ask(&self, shard: ShardId, questions: &[LagQuestion], answers: &mut [Vec<Option<Ahead>>]) {
-        for step in questions.chunks(STEP) {
-            let Some(shard) = self.0.shard(usize::from(shard.0)) else {
-                return;
-            };
-            let answered = step
-                .iter()
-                .map(|it| shard.ahead_of(it.partition, it.offset));
-            let answered: Vec<_> = answered.collect();
-            drop(shard);
-            for (question, answer) in step.iter().zip(answered) {
-                let place = answers
-                    .get_mut(question.group)
-                    .and_then(|group| group.get_mut(question.index));
-                if let Some(place) = place {
-                    *place = answer;
-                }
-            }
-        }
+    /// The group has `finished` so many of the records that are ahead.
+    fn lag(&self, position: Position, finished: u64) -> Option<GroupLag> {
+        let ahead = self.ahead.get(&position)?;
+        let records = ahead.records.saturating_sub(finished);
+        let since_ms = ahead.since_ms.filter(|_| records > 0);
+        let ms = since_ms.map_or(0, |since| self.now_ms.saturating_sub(since));
+        Some(GroupLag {
+            records,
+            ms: u64::try_from(ms).unwrap_or(0),
+            since_ms,
+        })
     }
 }
 
@@ -187,38 +159,4 @@ fn partition_of(view: &ClusterView, committed: &CommittedOffset) -> Option<Topic
         topic_id: topic.id,
         partition,
     })
-}
-
-fn sample(
-    view: &ClusterView,
-    group: GroupStatus,
-    answers: &[Option<Ahead>],
-    now_ms: i64,
-) -> GroupSample {
-    let offsets = group.offsets.into_iter().zip(answers);
-    let offsets = offsets.filter_map(|(committed, ahead)| {
-        partition_of(view, &committed)?;
-        Some(GroupOffset {
-            topic: committed.topic,
-            partition: committed.partition,
-            offset: committed.offset.0,
-            lag: ahead.map(|ahead| lag(ahead, now_ms)),
-        })
-    });
-    GroupSample {
-        offsets: offsets.collect(),
-        group: group.group_id,
-        state: Some(group.state),
-        group_type: group.group_type,
-        members: u64::try_from(group.members).unwrap_or(u64::MAX),
-    }
-}
-
-fn lag(Ahead { records, since_ms }: Ahead, now_ms: i64) -> GroupLag {
-    let ms = since_ms.map_or(0, |since| now_ms.saturating_sub(since));
-    GroupLag {
-        records,
-        ms: u64::try_from(ms).unwrap_or(0),
-        since_ms,
-    }
 }

@@ -3,20 +3,26 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use chronik_http::{Node, Port};
+use chronik_http::{Node, Port, Service};
 use chronik_metrics::{JournalCounters, LoopCounters, Sources};
 use chronik_model::NodeId;
 use chronik_node::Identity;
 use chronik_settings::{Place, ServerConfig};
 use chronik_storage::meta_properties::MetaProperties;
 
+use super::lags::Lags;
 use super::{Failure, Program, groups, health};
 use crate::hub::Hub;
 use crate::report::Reporter;
 use crate::seat::OwnNode;
 
 /// Where metrics are counted and sampled.
-pub(super) fn sources(hub: &Arc<Hub>, config: &ServerConfig, meta: &MetaProperties) -> Sources {
+pub(super) fn sources(
+    hub: &Arc<Hub>,
+    lags: &Arc<Lags>,
+    config: &ServerConfig,
+    meta: &MetaProperties,
+) -> Sources {
     let (clock, listeners) = (hub.clock, &config.listeners);
     let of_loop = |_| Arc::new(LoopCounters::new(listeners.len()));
     Sources {
@@ -24,18 +30,21 @@ pub(super) fn sources(hub: &Arc<Hub>, config: &ServerConfig, meta: &MetaProperti
         listeners: listeners.iter().map(|it| it.name.clone()).collect(),
         journal: Arc::new(JournalCounters::default()),
         partitions: Arc::new(health::Partitions(Arc::clone(hub))),
-        groups: Arc::new(groups::Groups(Arc::clone(hub))),
+        groups: Arc::new(groups::Groups {
+            hub: Arc::clone(hub),
+            lags: Arc::clone(lags),
+        }),
         store: health::store_sampler(hub, config, meta),
         clock: Arc::new(move || clock.mono()),
     }
 }
 
-/// Has the program make its services, and seats them. `seed` is another number with every start.
+/// Has the program make its services, and seats them with the broker's own. `seed` is another number with every start.
 pub(super) fn seat(
     hub: &Arc<Hub>,
     config: &ServerConfig,
     program: &Program,
-    sources: Sources,
+    (sources, lags): (Sources, Arc<dyn Service>),
     id: NodeId,
     seed: u64,
 ) -> Vec<Port> {
@@ -58,7 +67,7 @@ pub(super) fn seat(
     });
     let ports = (program.ports)(&node, config);
     let services = ports.iter().flat_map(|it| it.services.clone());
-    hub.services.seat(services.collect());
+    hub.services.seat(services.chain([lags]).collect());
     ports
 }
 

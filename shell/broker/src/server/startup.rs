@@ -26,6 +26,7 @@ use chronik_storage::journal::ring::RING_DIRECTORY;
 use chronik_storage::store::StoreLimits;
 
 use super::directory::{DataDirectory, adopt_cluster_id};
+use super::lags::Lags;
 use super::listeners::{self, Sockets};
 use super::open_files::OpenFiles;
 use super::ports::own_files;
@@ -76,7 +77,9 @@ impl Startup<'_> {
         start_tls(&hub, self.stores)?;
         let pool = start_pool(&hub, config, open_files.segments);
         hub.set_pool(pool.map_err(|error| disk_failure(&error))?);
-        let sources = ports::sources(&hub, config, &data.meta);
+        let seed = seed(data.incarnation);
+        let lags = Arc::new(Lags::new(&hub, seed));
+        let sources = ports::sources(&hub, &lags, config, &data.meta);
         let counters = sources.loops.clone();
         let journal = Journal::new(
             Arc::clone(&hub),
@@ -86,14 +89,14 @@ impl Startup<'_> {
             config.data_dir.clone(),
             spare,
         );
-        let seed = seed(data.incarnation);
         start_remote(&hub, self.bucket, config, &identity, seed)?;
         let (disk, lock) = data.into_parts();
         let directory = (started.directory, disk);
         let (events, timeout) = (self.events, config.shutdown_timeout);
         let mut process = Process::start(Arc::clone(&hub), directory, journal, events, timeout)?;
         process.set_retirement(Retirement::of(config, identity.node_id.0, &self.sockets));
-        let all = ports::seat(&hub, config, program, sources, identity.node_id, seed);
+        let own = (sources, lags as _);
+        let all = ports::seat(&hub, config, program, own, identity.node_id, seed);
         let (early, late) = all.into_iter().partition(|it| it.is_early);
         start_freeze_detector(Arc::clone(&hub))?;
         let mut bound = ports::open(&hub, early, &identity)?;

@@ -48,7 +48,7 @@ pub(crate) struct GroupSample {
     pub(crate) oldest_ms: Option<i64>,
     /// Its members.
     pub(crate) members: u64,
-    /// Partitions of which this node has no replica.
+    /// Partitions whose lag this node does not know.
     pub(crate) not_counted: u64,
 }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use chronik_http::Node;
+use chronik_http::{Node, Reach};
 use chronik_model::{Mono, NodeId};
 use chronik_node::ShardGauges;
 use chronik_runtime::sync::lock;
@@ -21,6 +21,8 @@ use super::{ActivityAnswer, ActivityAnswers, ActivityQuestion, Note, Reading, ST
 const PATIENCE: Duration = Duration::from_millis(1_500);
 /// A question gets a new sample if the last is older.
 const FRESH: Duration = Duration::from_secs(2);
+/// After a question about groups, samples have the lag in the partitions of other nodes for this long.
+const WATCHED: Duration = Duration::from_secs(3_600);
 /// More notes than this are dropped.
 const MAX_NOTES: usize = 64;
 
@@ -65,6 +67,7 @@ impl Activity {
             activity: self,
             recorder: Recorder::default(),
             sampled: None,
+            watched_until: Mono(0),
         };
         sampler.run()
     }
@@ -145,6 +148,8 @@ struct Sampler<'a> {
     activity: &'a Activity,
     recorder: Recorder,
     sampled: Option<Mono>,
+    /// See [`WATCHED`].
+    watched_until: Mono,
 }
 
 impl Sampler<'_> {
@@ -199,7 +204,12 @@ impl Sampler<'_> {
             };
         }
         let clock = self.activity.node.clock();
-        if self.sampled.is_none_or(|at| at + FRESH <= clock.mono()) {
+        let mut is_stale = self.sampled.is_none_or(|at| at + FRESH <= clock.mono());
+        if let Some(Subject::Group(_)) = question.subjects.iter().flatten().next() {
+            is_stale |= self.watched_until <= clock.mono();
+            self.watched_until = clock.mono() + WATCHED;
+        }
+        if is_stale {
             self.sample();
         }
         self.recorder.answer(question, ms(clock.mono()))
@@ -249,7 +259,12 @@ impl Sampler<'_> {
             (topic.records_in, topic.bytes_in) = (traffic.records_in, traffic.bytes_in);
             topic.bytes_out = traffic.bytes_out;
         }
-        let groups = node.sources().groups.groups().into_iter().map(|group| {
+        let reach = match now.mono < self.watched_until {
+            true => Reach::Cluster,
+            false => Reach::Node,
+        };
+        let groups = node.sources().groups.groups(reach);
+        let groups = groups.into_iter().map(|group| {
             let lags = || group.offsets.iter().filter_map(|it| it.lag);
             let sample = GroupSample {
                 lag: lags().map(|it| it.records).fold(0, u64::saturating_add),

@@ -21,7 +21,7 @@ pub(super) const LAG: &[Field] = fields! {
     has "lag_records": Number, "Records behind the committed offsets.";
     has "lag_seconds": Number, "The age of the oldest of them.";
     has "members": Number, "Its members.";
-    has "partitions_not_counted": Number, "Partitions of which the coordinator has no replica.";
+    has "partitions_not_counted": Number, "Partitions whose leader has not told their lag.";
 };
 pub(super) const TRAFFIC_NOW: &[Field] = fields! {
     may "now": Object(&[TRAFFIC]), "Null if no node has told.";
@@ -38,7 +38,7 @@ pub(super) const HOUR: &[Field] = fields! {
 const SERIES: &[Field] = fields! {
     has "end_ms": Integer, "The end of the last step, in ms since 1970.";
     has "step_ms": Integer, "The length of a step.";
-    has "series": Table(&List(&OrNull(&Number))), "For each name of now: 360 values, oldest first. Null before the start.";
+    has "series": Table(&List(&OrNull(&Number))), "For each name of now: 360 values, oldest first. Null before the start, and where a lag would leave out more partitions than now.";
 };
 
 /// What the nodes have said about some subjects.
@@ -97,7 +97,15 @@ impl Figures {
         let hours = || self.answers.by_node.values().map(|it| &it.hour);
         let steps = 0..hours().map(Vec::len).max().unwrap_or(0);
         let readings = steps.map(|step| self.joined(0, hours().filter_map(|it| *it.get(step)?)));
-        let readings: Vec<_> = readings.collect();
+        let mut readings: Vec<_> = readings.collect();
+        // The lag of fewer partitions would look like a smaller lag.
+        if self.is_of_groups()
+            && let Some(&Some([.., not_counted])) = readings.last()
+        {
+            for reading in &mut readings {
+                reading.take_if(|it| it[3] > not_counted);
+            }
+        }
         let series = self.names.iter().enumerate().map(|(index, field)| {
             let values = readings
                 .iter()
@@ -111,12 +119,15 @@ impl Figures {
         merged([self.now(0), hour, self.silent()])
     }
 
+    fn is_of_groups(&self) -> bool {
+        self.names.first().map(|it| it.name) == LAG.first().map(|it| it.name)
+    }
+
     /// Traffic adds up. A group has one coordinator, though two nodes may claim it for a moment. Each node knows the lag
     /// of a share group in some partitions, so its records and its partitions add up.
     fn joined(&self, subject: usize, readings: impl Iterator<Item = Reading>) -> Option<Reading> {
-        let is_group = self.names.first().map(|it| it.name) == LAG.first().map(|it| it.name);
         let is_share = self.are_shares.get(subject) == Some(&true);
-        let adds_up = [is_share, false, false, is_share].map(|it| it || !is_group);
+        let adds_up = [is_share, false, false, is_share].map(|it| it || !self.is_of_groups());
         readings.reduce(|mut all, one| {
             for ((all, one), adds_up) in all.iter_mut().zip(one).zip(adds_up) {
                 *all = if adds_up { *all + one } else { all.max(one) };

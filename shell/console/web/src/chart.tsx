@@ -18,7 +18,9 @@ interface Props<T> {
 export function Chart<T>({ name, of, series, format, color }: Props<T>) {
   const [picked, pick] = useState<number>();
   const all = of.hour.series[series];
-  const known = all.filter((it) => it !== null).length;
+  const first = all.findIndex((it) => it !== null);
+  // Steps since the first value. The line passes over those of them that have none.
+  const known = first < 0 ? 0 : all.length - first;
   const values = all.slice(-Math.max(known, FEWEST_STEPS));
   const last = Math.max(values.length - 1, 1);
   const top = ceiling(Math.max(0, ...values.map((it) => it ?? 0)));
@@ -61,7 +63,7 @@ export function Chart<T>({ name, of, series, format, color }: Props<T>) {
       >
         <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
           <path class="grid" d="M0,0H100M0,50H100M0,100H100" />
-          {line.length > 0 && <path class="area" d={`M${x(values.length - line.length)},100L${line.join("L")}V100Z`} />}
+          {line.length > 0 && <path class="area" d={`M${x(values.length - known)},100L${line.join("L")}V100Z`} />}
           {line.length > 0 && <path class="line" d={`M${line.join("L")}h0`} />}
           {picked !== undefined && <path class="cursor" d={`M${x(step)},0V100`} />}
         </svg>

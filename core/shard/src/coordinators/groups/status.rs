@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chronik_coordinator::GroupStatus;
 use chronik_model::{Offset, TopicPartition};
 use chronik_share::state::ShareKey;
+use chronik_status::lag::Ahead;
 use chronik_storage::LogSlot;
 
 use crate::Shard;
@@ -29,16 +30,6 @@ pub struct ShareStatus {
     pub start_offset: Option<Offset>,
     /// Finished offsets behind it.
     pub finished: u64,
-}
-
-/// What is ahead of a consumer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ahead {
-    /// Records that there are to read up to the high watermark, as offsets count them.
-    pub records: u64,
-    /// The first of them is not younger than this time in ms, as far as that is known; see
-    /// [`chronik_storage::log::PartitionLog::time_bound`].
-    pub since_ms: Option<i64>,
 }
 
 impl Shard {

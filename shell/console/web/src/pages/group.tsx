@@ -66,7 +66,7 @@ const Detail = ({ group, start, go }: { group: GroupDetail; start: number; go: (
     <DeadLetterErrors group={group} />
     {!!group.now?.partitions_not_counted && (
       <Note tone="plain">
-        The charts leave out {count(group.now.partitions_not_counted, "partition")} of which the coordinator has no replica.
+        The charts leave out {count(group.now.partitions_not_counted, "partition")} whose lag the coordinator does not know: a leader does not answer, or an upgrade is not finalized.
       </Note>
     )}
     <div class="charts">
