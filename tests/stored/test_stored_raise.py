@@ -79,10 +79,12 @@ def assert_refused(nodes: Sequence[Broker]) -> None:
 
 def finalize(brokers: str, nodes: Sequence[Broker]) -> None:
     """The three commands of the page."""
-    assert upgrade(brokers) == (0, False)
+    before = stored_level(nodes[0])
+    assert upgrade(brokers) == (before, False)
     dry_run = lambda: command(brokers, "cluster", "upgrade", "--finalize", "--dry-run").returncode == 0
     wait_until("a dry run to pass", PATIENCE_S, dry_run)
-    assert_refused(nodes)
+    if before == 0:
+        assert_refused(nodes)
     assert upgrade(brokers, "--finalize") == (NEWEST_LEVEL, True)
     is_marked = lambda node: stored_level(node) == NEWEST_LEVEL
     wait_until("every directory to name the level", PATIENCE_S, lambda: all(map(is_marked, nodes)))

@@ -107,7 +107,7 @@ NEEDS: dict[str, Callable[[Shell], None]] = {
     "kubernetes": tools.kubernetes,
     "remote": tools.stores,
     "schemas": tools.schema_peers,
-    "upgrade": tools.released_server,
+    "upgrade": tools.released_servers,
 }
 
 

@@ -134,27 +134,36 @@ def everything_to_install(shell: Shell) -> None:
     installed_by_cargo(shell)
 
 
-def released_server_path() -> Path:
-    """Where the server of the old release is kept, unless CHRONIK_OLD_SERVER names a built one."""
-    return Path(os.environ.get("CHRONIK_OLD_SERVER") or TARGET / "released" / _old_release() / "chronik-server")
+def old_releases() -> dict[int, str]:
+    """The commit of the last release of each level, from which tests/upgrade raises the level."""
+    lines = (REPOSITORY / "tests/released.txt").read_text().splitlines()
+    return {int(level): commit for commit, level in (line.split() for line in lines if not line.startswith("#"))}
 
 
-def released_server(shell: Shell) -> None:
-    """The server of the old release, built once from the history. Only the program is kept."""
-    path, commit = released_server_path(), _old_release()
-    if path.is_file():
-        return
-    if os.environ.get("CHRONIK_OLD_SERVER"):
-        raise Failed(f"CHRONIK_OLD_SERVER names {path}, which is no file")
+def released_server_path(level: int) -> Path:
+    """Where the server of an old release is kept, unless a variable names a built one."""
+    kept = TARGET / "released" / old_releases()[level] / "chronik-server"
+    return Path(os.environ.get(_server_variable(level)) or kept)
+
+
+def released_servers(shell: Shell) -> None:
+    """The servers of the old releases, built once from the history. Only the programs are kept."""
+    for level, commit in old_releases().items():
+        if not released_server_path(level).is_file():
+            _build_release(shell, level, commit)
+
+
+def _build_release(shell: Shell, level: int, commit: str) -> None:
+    path, variable = released_server_path(level), _server_variable(level)
+    if os.environ.get(variable):
+        raise Failed(f"{variable} names {path}, which is no file")
     path.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=path.parent) as name:
         source = Path(name)
         try:
             shell.run("git", "archive", f"--output={source}/source.tar", commit)
         except Failed as error:
-            raise Failed(
-                f"the history lacks {commit}: run `git fetch --unshallow`, or set CHRONIK_OLD_SERVER"
-            ) from error
+            raise Failed(f"the history lacks {commit}: run `git fetch --unshallow`, or set {variable}") from error
         shell.run("tar", "-xf", source / "source.tar", "-C", source)
         places = (f"--manifest-path={source}/Cargo.toml", f"--target-dir={source}/target")
         settings = ("CARGO_PROFILE_DEV_DEBUG=0", "CARGO_INCREMENTAL=0", f"SOURCE_COMMIT={commit[:12]}")
@@ -162,7 +171,5 @@ def released_server(shell: Shell) -> None:
         (source / "target/debug/chronik-server").rename(path)
 
 
-def _old_release() -> str:
-    """The last release of level 0, from which tests/upgrade raises the level."""
-    lines = (REPOSITORY / "tests/released.txt").read_text().splitlines()
-    return [line.split()[0] for line in lines if line.endswith(" 0")][-1]
+def _server_variable(level: int) -> str:
+    return "CHRONIK_OLD_SERVER" if level == max(old_releases()) else f"CHRONIK_OLD_SERVER_{level}"

@@ -1,9 +1,11 @@
-"""Three nodes, as the tests of the cluster have them, and the server of the old release."""
+"""Three nodes, as the tests of the cluster have them, and the servers of the old releases."""
 
 import filecmp
 from pathlib import Path
 
 import pytest
+from statuses import NEWEST_LEVEL
+from versions import Release
 
 from clients.harness import server_binary
 from cluster.conftest import add_node, cluster
@@ -14,8 +16,24 @@ __all__ = ["add_node", "cluster"]
 
 @pytest.fixture
 def old() -> Path:
-    """The server of the old release, which knows only level 0."""
-    path = released_server_path()
+    """The server of the release that knows only level 0."""
+    return program_of(0)
+
+
+@pytest.fixture
+def last_release() -> Release:
+    """The release of the level before this version's."""
+    return Release(program_of(NEWEST_LEVEL - 1), NEWEST_LEVEL - 1)
+
+
+@pytest.fixture(params=range(NEWEST_LEVEL), ids="level-{}".format)
+def release(request: pytest.FixtureRequest) -> Release:
+    """The release of each earlier level."""
+    return Release(program_of(request.param), request.param)
+
+
+def program_of(level: int) -> Path:
+    path = released_server_path(level)
     if not path.is_file():
         pytest.skip(f"NOT TESTED: {path} is missing; tests/run --long upgrade builds it")
     assert not filecmp.cmp(path, server_binary(), shallow=False), "the old server is the one under test"

@@ -1,4 +1,4 @@
-"""What becomes of the old release beside a raised level, and of what it has stored."""
+"""What becomes of an old release beside a raised level, and of what it has stored."""
 
 import signal
 from pathlib import Path
@@ -10,6 +10,7 @@ from statuses import NEWEST_LEVEL, command
 from versions import (
     LATER_KEY,
     NEWEST_MARK,
+    Release,
     install,
     level,
     mark,
@@ -26,18 +27,18 @@ from clients.harness import server_binary
 pytestmark = pytest.mark.chronik_only
 
 
-def test_a_standalone_server_goes_back_until_its_level_is_raised(new_broker, old: Path):
+def test_a_standalone_server_goes_back_until_its_level_is_raised(new_broker, release: Release):
     broker = new_broker(properties={"chronik.journal.bytes": str(32 << 20)})
-    for number, program in enumerate([old, server_binary(), old, server_binary()]):
+    for number, program in enumerate([release.program, server_binary(), release.program, server_binary()]):
         if broker.process:
             broker.kill9()
         install(broker, program)
         broker.start()
         assert command(broker.bootstrap, "topic", "create", f"t{number}").returncode == 0
-    assert (level(broker.bootstrap), mark(broker)) == (0, "")
+    assert (level(broker.bootstrap), mark(broker)) == (release.level, release.mark)
     report(broker.bootstrap, "--finalize")
     broker.kill9()
-    install(broker, old)
+    install(broker, release.program)
     assert NEWEST_MARK in refused_start(broker)
     install(broker, server_binary())
     broker.start()
@@ -66,13 +67,13 @@ def test_a_setting_that_the_release_did_not_check_is_listed_and_may_block_the_ra
 
 
 @pytest.mark.parametrize("place", [0, 2])
-def test_a_cluster_with_an_old_founder_begins_at_level_0(cluster: Cluster, old: Path, place: int):
+def test_a_cluster_with_an_old_founder_begins_at_its_level(cluster: Cluster, release: Release, place: int):
     founder = cluster.nodes[place]
-    install(founder, old)
+    install(founder, release.program)
     cluster.start()
     cluster.create_topic("t")
-    assert level(cluster.bootstrap) == 0
-    wait_refusal(cluster.bootstrap, f"node {founder.node_id} runs a version that knows only level 0")
+    assert level(cluster.bootstrap) == release.level
+    wait_refusal(cluster.bootstrap, f"node {founder.node_id} runs a version that knows only level {release.level}")
 
 
 def test_an_old_node_that_comes_later_is_not_admitted(cluster: Cluster, add_node, old: Path):
@@ -85,6 +86,18 @@ def test_an_old_node_that_comes_later_is_not_admitted(cluster: Cluster, add_node
     assert [set(members) for members in quorum(known)] == [{1, 2, 3}, set()]
     install(late, server_binary())
     late.restart()
+    assert mark(late) == NEWEST_MARK
+
+
+def test_a_node_of_the_last_release_that_comes_later_says_why_it_ends(
+    cluster: Cluster, add_node, last_release: Release
+):
+    cluster.start()
+    late = add_node(4, cluster.nodes[0])
+    install(late, last_release.program)
+    assert "start a later version" in refused_start(late)
+    install(late, server_binary())
+    late.start()
     assert mark(late) == NEWEST_MARK
 
 

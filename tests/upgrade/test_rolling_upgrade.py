@@ -1,4 +1,4 @@
-"""Three nodes of the old release go to this version, back, and to this version again. Then the level is raised."""
+"""Three nodes of an old release go to this version, back, and to this version again. Then the level is raised."""
 
 import statistics
 from contextlib import ExitStack, closing
@@ -13,7 +13,19 @@ from nodes import HOST, PATIENCE_S, Node
 from reader import Reader
 from routes import add_forwarding_listener, call
 from statuses import NEWEST_LEVEL, WAIT, ask
-from versions import NEWEST_MARK, install, level, mark, refused_start, report, runs, wait_marked, wait_raisable, wait_refusal
+from versions import (
+    NEWEST_MARK,
+    Release,
+    install,
+    level,
+    mark,
+    refused_start,
+    report,
+    runs,
+    wait_marked,
+    wait_raisable,
+    wait_refusal,
+)
 from writer import Writer
 
 from clients import kafka_tools
@@ -42,8 +54,9 @@ BACKOFF_S = 0.25
 class Walk:
     """The cluster on its way between two programs, under a writer."""
 
-    def __init__(self, cluster: Cluster, old: Path, outside: dict[int, int], writer: Writer):
-        self.cluster, self.old, self.outside, self.writer = cluster, old, outside, writer
+    def __init__(self, cluster: Cluster, release: Release, outside: dict[int, int], writer: Writer):
+        self.cluster, self.old, self.outside, self.writer = cluster, release.program, outside, writer
+        self.release = release
         self.chores = Chores(cluster)
         self.forwarded: list[str] = []
         self.released_ranges = self.ranges(cluster.nodes[0])
@@ -84,7 +97,8 @@ class Walk:
         for program, asked in sorted(turns, key=lambda turn: not runs(self.cluster.controller(), turn[0])):
             controller = self.elect(program)
             self.chores.change(asked)
-            wait_refusal(self.cluster.bootstrap, f"node {behind.node_id} runs a version that knows only level 0")
+            reason = f"node {behind.node_id} runs a version that knows only level {self.release.level}"
+            wait_refusal(self.cluster.bootstrap, reason)
         assert self.ranges(new) == self.released_ranges
         lines = [f"{len(self.forwarded) + number}" for number in range(6)]
         at = ("--bootstrap-server", f"{HOST}:{self.outside[new.node_id]}", "--topic", "forwarded")
@@ -107,7 +121,7 @@ class Walk:
         for node in self.cluster.nodes:
             wait_indexed(node)
         assert find(self.cluster.nodes, "indexed", "order1234")[0] == ["order1234"]
-        assert [mark(node) for node in self.cluster.nodes] == [""] * 3
+        assert [mark(node) for node in self.cluster.nodes] == [self.release.mark] * 3
         return pauses
 
     def leave_files(self) -> None:
@@ -124,7 +138,10 @@ class Walk:
         wait_until("new files on every node", PATIENCE_S, has_written)
 
 
-def test_a_cluster_is_upgraded_taken_back_upgraded_and_raised_under_load(cluster: Cluster, old: Path, record_property):
+def test_a_cluster_is_upgraded_taken_back_upgraded_and_raised_under_load(
+    cluster: Cluster, release: Release, record_property
+):
+    old = release.program
     outside = {node.node_id: add_forwarding_listener(node) for node in cluster.nodes}
     for node in cluster.nodes:
         install(node, old)
@@ -144,7 +161,7 @@ def test_a_cluster_is_upgraded_taken_back_upgraded_and_raised_under_load(cluster
                 closing(Input(cluster.bootstrap, "in", 3, lambda number: b"%d" % number)) as source,
                 Writer(cluster, "t", 200) as writer,
             ):
-                walk = Walk(cluster, old, outside, writer)
+                walk = Walk(cluster, release, outside, writer)
                 plain = walk.roll(old)
                 pauses = walk.roll(server_binary())
                 walk.leave_files()

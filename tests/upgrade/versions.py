@@ -4,7 +4,7 @@ import json
 import re
 import subprocess
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from nodes import PATIENCE_S
 from statuses import NEWEST_LEVEL, command
@@ -16,6 +16,18 @@ FEATURES = "org.apache.kafka.tools.FeatureCommand"
 # A key of level 1. The release of level 0 takes it for that of a plug-in.
 LATER_KEY = "chronik.slow.node.detection.enable"
 NEWEST_MARK = f"level-{NEWEST_LEVEL}"
+
+
+class Release(NamedTuple):
+    """An earlier server, and the highest level that it knows."""
+
+    program: Path
+    level: int
+
+    @property
+    def mark(self) -> str:
+        """What its directories name."""
+        return f"level-{self.level}" if self.level else ""
 
 
 def install(node: ChronikBroker, program: Path) -> None:
@@ -61,12 +73,10 @@ def mark(node: ChronikBroker) -> str:
     return re.search("chronik.format.incompatible=(.*)", (node.data_dir / "meta.properties").read_text())[1]
 
 
-def mark_of(level: int) -> str:
-    return f"level-{level}" if level else ""
-
-
 def wait_marked(nodes: list[ChronikBroker]) -> None:
-    wait_until(f"{NEWEST_MARK} in every directory", PATIENCE_S, lambda: all(mark(node) == NEWEST_MARK for node in nodes))
+    wait_until(
+        f"{NEWEST_MARK} in every directory", PATIENCE_S, lambda: all(mark(node) == NEWEST_MARK for node in nodes)
+    )
 
 
 def refused_start(node: ChronikBroker) -> str:
