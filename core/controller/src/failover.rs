@@ -427,8 +427,17 @@ fn alter_isr(
 fn only_copy(image: &MetadataImage, node_id: NodeId, partition: TopicPartition) -> RequestError {
     let topic = image.topic(partition.topic_id);
     let topic = &topic.expect("the partition was found in this image").name;
+    let way_out = match image.head_with_records(partition) {
+        Some(head) => format!(
+            "run `chronik config set --topic {topic} unclean.leader.election.enable=true`. The bucket keeps the offsets {} to {} ({} bytes), and only newer records are lost",
+            head.start,
+            head.end() - 1,
+            head.all.bytes
+        ),
+        None => "give those records up by deleting the topic or by setting unclean.leader.election.enable=true for it".to_owned(),
+    };
     let message = format!(
-        "node {} has a new data directory, and its former one holds the only complete copy of {topic}-{}: start the node with the directory that it had, or give those records up by deleting the topic or by setting unclean.leader.election.enable=true for it",
+        "node {} has a new data directory, and its former one holds the only complete copy of {topic}-{}: start the node with the directory that it had, or {way_out}",
         node_id.0, partition.partition.0
     );
     RequestError::new(ErrorCode::InvalidRegistration, message)

@@ -174,6 +174,12 @@ impl MetadataImage {
         self.tiers.heads.get(&partition).map(|it| &**it)
     }
 
+    /// The committed head of a partition that has records in the bucket.
+    pub(crate) fn head_with_records(&self, partition: TopicPartition) -> Option<Head> {
+        let head = self.heads(partition).map(|it| it.committed);
+        head.filter(Head::has_records)
+    }
+
     /// All partitions that have heads.
     pub fn all_heads(&self) -> impl Iterator<Item = (TopicPartition, &Heads)> {
         let all = self.tiers.heads.iter();

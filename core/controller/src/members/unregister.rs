@@ -81,10 +81,17 @@ fn drop_replicas(
     let is_only = |state: &PartitionImage| {
         state.replicas == [node_id] || state.isr.iter().chain(&state.elr).eq([&node_id])
     };
-    let only = held().filter(|(_, state)| is_only(state));
-    if let Some(names) = named(image, only.map(|(partition, _)| partition)) {
+    let only = || held().filter(|(_, state)| is_only(state)).map(|it| it.0);
+    if let Some(names) = named(image, only()) {
+        let heads = only().filter_map(|it| image.head_with_records(it));
+        let way_out = match heads.map(|it| it.all.bytes).reduce(u64::saturating_add) {
+            Some(bytes) => format!(
+                "with --accept-data-loss if its disk is lost. The bucket keeps {bytes} bytes of them"
+            ),
+            None => "delete those topics".to_owned(),
+        };
         return Err(refused(format!(
-            "node {id} has the only complete copy of {names}, whose records would be lost: run `chronik cluster remove {id}` while the node runs, or delete those topics"
+            "node {id} has the only complete copy of {names}, whose records would be lost: run `chronik cluster remove {id}` while the node runs, or {way_out}"
         )));
     }
     let kept = held().filter(|(_, state)| {

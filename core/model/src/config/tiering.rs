@@ -91,7 +91,7 @@ impl TopicTiering {
             layers,
         };
         if is_switched_off && !after.is_on("remote.log.delete.on.disable") {
-            let reason = "set remote.log.delete.on.disable=true to give up the records in the bucket, or remote.log.copy.disable=true to keep them";
+            let reason = "to end the tiering and keep all records, run `chronik remote return` with the name of the topic. Or set remote.log.delete.on.disable=true to give up the records in the bucket, or remote.log.copy.disable=true to pause the uploads";
             return Err(refusal(&after, Self::KEY, reason.to_owned()));
         }
         Ok(())

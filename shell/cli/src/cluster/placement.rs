@@ -15,7 +15,9 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use chronik_client::{Client, ClientError, ClientResult};
+use chronik_mirror::check::size;
 use chronik_model::NodeId;
+use chronik_model::tier::Head;
 use serde_json::json;
 
 use crate::args::GlobalArgs;
@@ -208,7 +210,7 @@ impl Work<'_> {
         let layout = self.admin.layout()?;
         layout.check_members(nodes)?;
         let plan = plan::evacuate(&layout, nodes, heir);
-        check_costs(&layout, nodes, &plan, costs)?;
+        check_costs(&layout, nodes, &plan, &self.admin.heads(&plan.lost), costs)?;
         if pace.dry_run {
             return Ok(preview(&layout, &plan.moves));
         }
@@ -216,7 +218,7 @@ impl Work<'_> {
         // Topics may have been created before the cordon.
         let layout = self.admin.layout()?;
         let plan = plan::evacuate(&layout, nodes, heir);
-        check_costs(&layout, nodes, &plan, costs)?;
+        check_costs(&layout, nodes, &plan, &self.admin.heads(&plan.lost), costs)?;
         self.admin.reassign(&layout, &plan.moves, pace.throttle)?;
         let layout = self.wait(|_, placed| placed.is_on(nodes), &plan.lost)?;
         let left = layout.places(|_, placed| placed.is_on(nodes));
@@ -303,6 +305,7 @@ fn check_costs(
     layout: &Layout,
     nodes: &[NodeId],
     plan: &Evacuation,
+    in_bucket: &[(Place, Head)],
     costs: Costs,
 ) -> ClientResult<()> {
     let open = layout.open_nodes(nodes);
@@ -328,8 +331,9 @@ fn check_costs(
     let mut unaccepted = Vec::new();
     if !plan.lost.is_empty() && !costs.accept_data_loss {
         unaccepted.push(format!(
-            "no node that runs is known to have all records of {}. Start the nodes that are down, or give those records up with --accept-data-loss",
-            name_places(&plan.lost)
+            "no node that runs is known to have all records of {}. Start the nodes that are down, or {}",
+            name_places(&plan.lost),
+            how_to_accept(in_bucket)
         ));
     }
     if let Some(least) = plan
@@ -349,6 +353,21 @@ fn check_costs(
         return Ok(());
     }
     Err(cannot_empty(nodes, unaccepted.join(". Also, "), ""))
+}
+
+/// What `--accept-data-loss` means for lost partitions, of which these have records in the bucket.
+fn how_to_accept(in_bucket: &[(Place, Head)]) -> String {
+    let Some((first, head)) = in_bucket.first() else {
+        return "give those records up with --accept-data-loss".to_owned();
+    };
+    let bytes = in_bucket.iter().map(|it| it.1.all.bytes);
+    format!(
+        "give up what was not uploaded with --accept-data-loss. The bucket keeps {} of {}, such as the offsets {} to {} of {first}",
+        size(bytes.fold(0, u64::saturating_add)),
+        name_places(&Vec::from_iter(in_bucket.iter().map(|it| it.0.clone()))),
+        head.start,
+        head.end() - 1
+    )
 }
 
 fn cannot_empty(nodes: &[NodeId], why: String, next: &'static str) -> ClientError {

@@ -122,15 +122,22 @@ pub fn logs(client: &mut Client, topic: &Topic) -> ClientResult<Vec<Log>> {
 
 /// What each partition of a tiered topic has in the bucket, in bytes. `None` from other servers, and without Describe on the cluster.
 pub fn bucket_bytes(client: &mut Client, topic: &Topic) -> Option<Vec<u64>> {
-    let request = OwnRequest::<{ ApiKey::Remote.code() }>(RemoteRequest::Describe.encode());
-    let answer = RemoteResponse::decode(&client.call(Target::Any, &request).ok()?.0).ok()?;
-    let tiered = answer.topics.into_iter().find(|it| it.id == topic.id)?;
+    let tiered = tiers(client)?
+        .topics
+        .into_iter()
+        .find(|it| it.id == topic.id)?;
     let heads = tiered.partitions.into_iter();
     Some(
         heads
             .map(|it| it.map_or(0, |it| it.committed.all.bytes))
             .collect(),
     )
+}
+
+/// The catalogs and heads of tiered storage. `None` from other servers, and without Describe on the cluster.
+pub fn tiers(client: &mut Client) -> Option<RemoteResponse> {
+    let request = OwnRequest::<{ ApiKey::Remote.code() }>(RemoteRequest::Describe.encode());
+    RemoteResponse::decode(&client.call(Target::Any, &request).ok()?.0).ok()
 }
 
 /// Bytes by leader and partition.

@@ -9,7 +9,9 @@ use std::time::Duration;
 use chronik_client::admin::configs::{
     ConfigResource, OPERATION_DELETE, OPERATION_SET, entries, resource_type,
 };
+use chronik_client::admin::topics::tiers;
 use chronik_client::{Client, ClientError, ClientResult, Retry, Target, check};
+use chronik_model::tier::Head;
 use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -107,6 +109,21 @@ impl<'a> Admin<'a> {
             }
         }
         sizes
+    }
+
+    /// Those of the partitions that have records in the bucket, as far as the cluster tells at the first attempt.
+    pub(super) fn heads(&mut self, places: &[Place]) -> Vec<(Place, Head)> {
+        let tiers = places.first().and_then(|_| tiers(self.client));
+        let with_head = |place: &Place| {
+            let topic = tiers
+                .as_ref()?
+                .topics
+                .iter()
+                .find(|it| it.name == place.topic)?;
+            let head = (*topic.partitions.get(usize::try_from(place.index).ok()?)?)?.committed;
+            head.has_records().then(|| (place.clone(), head))
+        };
+        places.iter().filter_map(with_head).collect()
     }
 
     pub(super) fn set_cordon(&mut self, nodes: &[NodeId], is_cordoned: bool) -> ClientResult<()> {

@@ -92,7 +92,7 @@ fn a_removal_names_its_cost() {
             accept_data_loss: false,
         };
         let plan = plan::evacuate(&layout, &leaving, None);
-        let said = check_costs(&layout, &leaving, &plan, costs)
+        let said = check_costs(&layout, &leaving, &plan, &[], costs)
             .map_or_else(|it| it.to_string(), |()| text(&plan.moves));
         assert!(said.contains(expected), "{said}");
     };
