@@ -69,6 +69,7 @@ class FakeS3(http.server.ThreadingHTTPServer):
         self.fault: Fault = sound
         # Of each body; `None` for no limit.
         self.bytes_per_second: int | None = None
+        self.ignores_conditions = False
         # All that were made, without their bodies.
         self.requests: list[Request] = []
         self.lock, self.has_ended = threading.Lock(), threading.Event()
@@ -151,7 +152,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             if request.operation == "DELETE":
                 objects.pop(request.name, None)
                 return Answer(204)
-            if request.name in objects and self.headers["If-None-Match"] == "*":
+            if request.name in objects and self.headers["If-None-Match"] == "*" and not self.server.ignores_conditions:
                 return error(412, "PreconditionFailed")
             objects[request.name] = request.body
             return Answer(200, headers=(("ETag", '"1"'),))

@@ -1,6 +1,7 @@
 """Tiered topics, and the `remote` command."""
 
 import json
+import re
 import struct
 import subprocess
 import time
@@ -67,8 +68,24 @@ def watch(what: str, look: Callable[[], T], holds: Callable[[T], object]) -> T:
 
 
 def status_of(bootstrap: str, topic: str) -> dict:
-    """What `remote status` says of a topic."""
-    return remote("status", "--topic", topic, brokers=bootstrap)["topics"][0]
+    """What `remote status` says of a topic, also while some uploads are stopped."""
+    done = attempt("status", "--topic", topic, "--output=json", brokers=bootstrap)
+    assert done.returncode in (0, 3), done.stdout + done.stderr
+    return json.loads(done.stdout)["topics"][0]
+
+
+def wait_stopped_with(bootstrap: str, words: str) -> str:
+    """The output of `remote status`, once that has these words and says that uploads are stopped."""
+    has_them = lambda done: done.returncode == 3 and words in done.stdout
+    return watch(f"a stop with {words}", lambda: attempt("status", brokers=bootstrap), has_them).stdout
+
+
+def follow(bootstrap: str, said: str, status: int = 0) -> str:
+    """Runs the one command that a message names. The result is all that it says."""
+    (line,) = set(re.findall("`chronik ([^`]+)`", said))
+    done = command(bootstrap, *line.split())
+    assert done.returncode == status, done
+    return done.stdout + done.stderr
 
 
 def wait_uploaded(bootstrap: str, topic: str, is_evicted: bool = True) -> dict:

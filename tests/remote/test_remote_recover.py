@@ -13,7 +13,17 @@ from confluent_kafka.admin import NewPartitions
 from members import recover
 from nodes import PATIENCE_S, make_nodes
 from registries import Registry
-from remotes import TIERED, attempt, configure, refusal, remote, wait_trouble, wait_uploaded, watch, with_bucket
+from remotes import (
+    TIERED,
+    configure,
+    refusal,
+    remote,
+    wait_stopped_with,
+    wait_trouble,
+    wait_uploaded,
+    watch,
+    with_bucket,
+)
 
 from clients.deadline import wait_until
 from clients.harness import Broker, server_binary
@@ -43,7 +53,7 @@ def go_back(brokers: list[Broker]) -> None:
 
 
 def wait_stopped(bootstrap: str) -> None:
-    watch("the stop", lambda: attempt("status", brokers=bootstrap), lambda done: done.returncode == 3)
+    wait_stopped_with(bootstrap, "tiered storage is stopped: node")
 
 
 def objects(bucket: Path) -> dict[Path, bytes]:
@@ -85,6 +95,7 @@ def test_of_a_cluster_and_its_copy_one_stops_and_deletes_nothing(started, new_br
     # The two have other records under the same offsets and leader epoch.
     assert epoch_of(logs[0].batches[-1]) == epoch_of(logs_of([copy], "orders")[0].batches[-1])
 
+    assert "which this cluster has not written" in refusal(2, "claim", tmp_path, brokers=copy.bootstrap)
     assert "orders [0]: the bucket replaces" in refusal(2, "recover", tmp_path, brokers=copy.bootstrap)
     assert logs_of([copy], "orders")[0].end == 400
     assert remote("recover", tmp_path, "--accept-data-loss", brokers=copy.bootstrap)["replaced"] == ["orders [0]"]

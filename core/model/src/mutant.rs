@@ -256,6 +256,8 @@ mod chosen {
         ObjectNameUsedTwice: "a PUT that has failed is repeated under the same name, although the first may still arrive",
         CatalogNotListed: "a catalog is published without a look whether the bucket has a newer one",
         ForeignCatalogTaken: "a catalog counts as this cluster's whatever its token is",
+        LostCatalogStopsForEver: "a cluster whose catalog is gone can not claim a bucket",
+        RecoverTakesForeignBucket: "a cluster with topics of its own is told to recover from the bucket of another one, and may",
         LaterHeadCountsAsPublished: "a head counts as published that was committed after the catalog was made",
         EvictsUnpublished: "a replica evicts what a head covers that no catalog has",
         EvictsDiverged: "a replica evicts although its log does not agree with the head",

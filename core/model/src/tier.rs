@@ -140,7 +140,9 @@ pub enum Refusal {
     #[error("the bucket has a catalog of another cluster, or of a copy of this one")]
     Foreign,
     /// The newest catalog is damaged, and its token is none of ours.
-    #[error("the newest catalog is damaged, and this cluster has not written it")]
+    #[error(
+        "the newest catalog is damaged, and this cluster has not written it: unless another cluster uses the bucket, run `chronik remote claim` with its URL"
+    )]
     Unknown,
 }
 

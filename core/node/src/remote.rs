@@ -221,6 +221,8 @@ impl Remote {
         status.has_bucket = view.broker.remote.has_bucket || !view.image.uses_bucket();
         status.is_stopped = catalogs.is_stopped;
         status.catalog = catalogs.published.map(|it| it.0);
+        status.store_overwrites = parts.publishing.store_overwrites();
+        parts.admission.describe(&mut status);
         parts.leaders.describe(view, &mut status, &mut topics);
         let of_node = [
             parts.admission.failure(),
@@ -230,9 +232,8 @@ impl Remote {
             unlisted_source(view),
         ];
         status.failure = of_node.into_iter().flatten().next().or(status.failure);
-        status.failure = (status.failure)
-            .or_else(|| parts.reading.failure(now.mono))
-            .or_else(|| self.shared.silence(now.mono));
+        parts.reading.describe(now.mono, view, &mut status);
+        status.failure = status.failure.or_else(|| self.shared.silence(now.mono));
         parts.stocks.describe(&mut status, &mut topics);
         for (id, figures) in topics {
             match view.image.topic(id) {
@@ -360,6 +361,7 @@ impl Parts {
         self.bases.go_on(cx);
         self.groups.go_on(cx);
         self.unclaimed.go_on(cx);
+        self.admission.go_on(cx);
     }
 }
 

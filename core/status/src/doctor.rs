@@ -1,5 +1,6 @@
 //! What `doctor` makes of a status: findings, each with what to do.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use serde::Serialize;
@@ -29,7 +30,7 @@ pub struct Finding {
     /// What was seen.
     pub message: String,
     /// What to do; `None` only for [`Level::Ok`].
-    pub advice: Option<&'static str>,
+    pub advice: Option<Cow<'static, str>>,
 }
 
 /// See [`Finding::level`].
@@ -57,20 +58,28 @@ impl Finding {
 
     /// The same as a warning, if the condition holds.
     #[must_use]
-    pub const fn warn_if(mut self, condition: bool, advice: &'static str) -> Self {
+    pub fn warn_if(mut self, condition: bool, advice: impl Into<Cow<'static, str>>) -> Self {
         if condition {
-            (self.level, self.advice) = (Level::Warning, Some(advice));
+            (self.level, self.advice) = (Level::Warning, Some(advice.into()));
         }
         self
     }
 
     /// A risk.
-    pub fn warning(check: &'static str, message: impl Into<String>, advice: &'static str) -> Self {
+    pub fn warning(
+        check: &'static str,
+        message: impl Into<String>,
+        advice: impl Into<Cow<'static, str>>,
+    ) -> Self {
         Self::ok(check, message).warn_if(true, advice)
     }
 
     /// Something that is broken.
-    pub fn problem(check: &'static str, message: impl Into<String>, advice: &'static str) -> Self {
+    pub fn problem(
+        check: &'static str,
+        message: impl Into<String>,
+        advice: impl Into<Cow<'static, str>>,
+    ) -> Self {
         Self {
             level: Level::Problem,
             ..Self::warning(check, message, advice)

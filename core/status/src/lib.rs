@@ -32,7 +32,8 @@ pub use hanging::{Hanging, HangingTransaction, MOST_HANGING};
 pub use layout::{Layout, NodeLayout, PartitionLayout};
 pub use mirrors::{MOST_MIRRORS, MirrorStatus};
 pub use remote::{
-    Gap, HeldBack, MOST_NAMED, RemoteStatus, RemoteTopic, StoreRequests, findings as examine_remote,
+    BadObject, Gap, HeldBack, MOST_NAMED, OtherOwner, RemoteStatus, RemoteTopic, StoreRequests,
+    findings as examine_remote,
 };
 pub use report::{Backlog, Frozen, Pace, RaftReport, Report, ShardsReport, Vitals};
 pub use status::{

@@ -1,6 +1,7 @@
 //! How tiered storage is doing. It changes no verdict: a produce never waits for the bucket.
 
 mod findings;
+mod stops;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,10 +16,20 @@ pub const MOST_NAMED: usize = 10;
 pub struct RemoteStatus {
     /// Its settings name a bucket. A node without one reports only if its cluster uses one.
     pub has_bucket: bool,
+    /// The address of that bucket.
+    pub url: Option<String>,
     /// It has read the cluster's catalog with those settings. Until then it uploads and evicts nothing.
     pub is_admitted: bool,
     /// A foreign catalog or a recovery has stopped all uploads, evictions and deletions of the cluster.
     pub is_stopped: bool,
+    /// It is not admitted, and has found no catalog that would prevent `remote claim`.
+    pub is_claimable: bool,
+    /// It is not admitted, and has found such a catalog.
+    pub other_owner: Option<OtherOwner>,
+    /// Its store ignores the condition of a write. Only the controller's node checks that.
+    pub store_overwrites: bool,
+    /// What its rounds and reads need, and can not get.
+    pub bad_objects: Vec<BadObject>,
     /// The number of the newest catalog; `None` before the first one.
     pub catalog: Option<u64>,
     /// The tiered partitions that it leads.
@@ -70,6 +81,28 @@ pub struct RemoteStatus {
     /// The counts of the topics that are gone, so that no total falls.
     #[serde(skip)]
     pub deleted_topics: RemoteTopic,
+}
+
+/// The writer of the newest catalog in a node's bucket.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OtherOwner {
+    /// Its id. A copy of this cluster has the same.
+    pub cluster_id: String,
+    /// The age of the catalog in ms, when the node last looked.
+    pub age_ms: u64,
+    /// This cluster has topics of its own, and is no copy of that one.
+    pub is_foreign: bool,
+}
+
+/// An object of a partition that is missing or damaged.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BadObject {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// Its name in the bucket.
+    pub name: String,
 }
 
 /// Offsets that are neither in the bucket nor on the leader's disk.
@@ -148,6 +181,17 @@ pub struct StoreRequests {
 }
 
 impl RemoteStatus {
+    /// Whether uploads are stopped until an operator acts. An outage of the store ends by itself.
+    #[must_use]
+    pub const fn needs_operator(&self) -> bool {
+        self.is_stopped
+            || !self.has_bucket
+            || self.is_claimable
+            || self.other_owner.is_some()
+            || !self.gaps.is_empty()
+            || (self.failing_partitions > 0 && !self.bad_objects.is_empty())
+    }
+
     /// Sets [`Self::full_in_ms`]. `room_bytes` may be written before the node refuses records. Eviction adds to them.
     pub fn forecast(&mut self, room_bytes: i128) {
         let evictable = self.local_bytes.saturating_sub(self.pinned_bytes);

@@ -1,4 +1,4 @@
-//! Jobs that only read the bucket: for the start of a node, a new leader, and the commands that verify and recover.
+//! Jobs that only read the bucket: for a new leader, and the commands that verify and recover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,16 +20,6 @@ const LISTED_CATALOGS: usize = 1000;
 /// Objects of groups that are listed at once.
 const LISTED_GROUPS: usize = 1000;
 
-/// Whether this node, with its own settings, reads the catalog that `catalogs` has published. Until then it uploads, evicts and
-/// deletes nothing. Metadata that lags behind the bucket fails too, so a host tries again with newer metadata.
-#[must_use]
-pub fn admission(catalogs: Catalogs, patience: Patience) -> Job<Result<(), Failure>> {
-    Job::new(patience, async move |io| {
-        catalogs.published.ok_or(Failure::NoCatalog)?;
-        check_ownership(&io, &catalogs).await
-    })
-}
-
 /// The newest catalog that is whole. The store may have damaged a newer one as it was written, which was never published then.
 /// The names of those come second.
 #[must_use]
@@ -39,7 +29,7 @@ pub fn newest_catalog(patience: Patience) -> Job<Result<Newest, Failure>> {
     })
 }
 
-/// The newest whole catalog, and the names of the damaged ones that are newer.
+/// The newest whole catalog, and the names of the damaged ones and the claims that are newer.
 pub type Newest = (Catalog, Vec<String>);
 
 /// The same as [`newest_catalog`], but `None` if the newest catalog has the number `known`. That takes one request.
@@ -57,9 +47,16 @@ pub fn other_catalog(
     })
 }
 
-async fn first_whole(io: &Io, listed: Vec<(u64, u64)>) -> Result<(Catalog, Vec<String>), Failure> {
+pub(crate) async fn first_whole(
+    io: &Io,
+    listed: Vec<(u64, u64)>,
+) -> Result<(Catalog, Vec<String>), Failure> {
     let mut damaged = Vec::new();
     for (number, bytes) in listed {
+        if Catalogs::is_claim(number) {
+            damaged.push(name::of_catalog(number));
+            continue;
+        }
         match read_catalog(io, number, bytes).await {
             Err(Failure::Damaged(name, FormatError::Checksum)) => damaged.push(name),
             result => return result.map(|catalog| (catalog, damaged)),
@@ -192,7 +189,7 @@ pub(crate) async fn list_catalogs(io: &Io) -> Result<Vec<(u64, u64)>, Failure> {
     Ok(numbered.collect())
 }
 
-async fn read_catalog(io: &Io, number: u64, bytes: u64) -> Result<Catalog, Failure> {
+pub(crate) async fn read_catalog(io: &Io, number: u64, bytes: u64) -> Result<Catalog, Failure> {
     let open = |bytes: Bytes| {
         let catalog = Some(Catalog::open(&bytes)?).filter(|it| it.number == number);
         catalog.ok_or(FormatError::Other)

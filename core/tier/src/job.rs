@@ -63,9 +63,7 @@ pub enum Failure {
     #[error("{0}")]
     Host(String),
     /// This node does not see the catalog that the cluster has published.
-    #[error(
-        "this node does not find the cluster's catalog in its bucket: compare its settings of the bucket with the other nodes'"
-    )]
+    #[error("this node does not find the cluster's catalog in its bucket")]
     NoCatalog,
 }
 

@@ -30,8 +30,10 @@ const PURGE_REQUESTS: usize = 200;
 /// The publisher of one controller. A host drops it when its node is no longer the controller. It is not `Send`.
 #[derive(Debug)]
 pub struct Publisher {
-    worker: Worker<Memory, Result<(), Failure>>,
+    worker: Worker<Memory, (Result<(), Failure>, Option<bool>)>,
     patience: Patience,
+    /// See [`Memory::overwrites`].
+    overwrites: Option<bool>,
 }
 
 /// What a turn of the publisher is told at its start.
@@ -49,6 +51,8 @@ struct Memory {
     rng: Rng,
     /// This node has seen the published catalog in its bucket.
     is_admitted: bool,
+    /// Whether the store takes a conditional write for a name that is taken; `None` before it has answered one.
+    overwrites: Option<bool>,
     /// The catalog whose attempt is committed. An outage makes no further attempts.
     attempt: Option<(u64, Bytes)>,
     /// Since when the folders of deleted topics are empty.
@@ -62,10 +66,15 @@ impl Publisher {
         let worker = Worker::new(Memory {
             rng: Rng::new(seed),
             is_admitted: false,
+            overwrites: None,
             attempt: None,
             empty_since: BTreeMap::new(),
         });
-        Self { worker, patience }
+        Self {
+            worker,
+            patience,
+            overwrites: None,
+        }
     }
 
     /// Begins a turn, unless one is under way. With nothing to do it ends at once, and makes no request.
@@ -75,7 +84,9 @@ impl Publisher {
         facts: Facts,
         out: &mut Outbox,
     ) -> Option<Result<(), Failure>> {
-        let turn = async move |io: Io, memory: &mut Memory| memory.turn(&io, &facts).await;
+        let turn = async move |io: Io, memory: &mut Memory| {
+            (memory.turn(&io, &facts).await, memory.overwrites)
+        };
         self.worker.begin(self.patience, turn);
         self.step(now, Input::Time, out)
     }
@@ -87,7 +98,15 @@ impl Publisher {
         input: Input,
         out: &mut Outbox,
     ) -> Option<Result<(), Failure>> {
-        self.worker.step(now, input, out)
+        let (result, overwrites) = self.worker.step(now, input, out)?;
+        self.overwrites = overwrites;
+        Some(result)
+    }
+
+    /// Whether the store has taken the same catalog twice. Two clusters can then both take the bucket for theirs.
+    #[must_use]
+    pub fn store_overwrites(&self) -> bool {
+        self.overwrites == Some(true)
     }
 
     /// When it wants [`Input::Time`]; `None` between turns.
@@ -127,11 +146,11 @@ impl Memory {
         };
         self.attempt = Some((number, bytes.clone()));
         let name = name::of_catalog(number);
-        let put = ObjectOp::PutNew { name, bytes };
-        match io.persist(async || io.send(put.clone()).await).await {
-            Ok(_) | Err(Failure::Store(_, ObjectError::Exists)) => {}
-            Err(failure) => return Err(failure),
-        }
+        io.put_new(name.clone(), bytes.clone()).await?;
+        let overwrites = match self.overwrites {
+            Some(false) => Some(false),
+            known => takes_again(io, name, bytes).await.or(known),
+        };
         let listed = list_catalogs(io).await?;
         if listed.first().is_some_and(|it| it.0 > number) && !mutant!(CatalogNotListed) {
             return give_up(io, number).await;
@@ -151,6 +170,7 @@ impl Memory {
                 FormatError::Checksum,
             ));
         }
+        self.overwrites = overwrites;
         for (older, _) in listed {
             if older.saturating_add(OLDER_CATALOGS) < number {
                 io.delete(name::of_catalog(older)).await?;
@@ -204,6 +224,15 @@ impl Memory {
             }
         }
         Ok(())
+    }
+}
+
+/// Whether the store takes a second conditional write; `None` if it fails.
+async fn takes_again(io: &Io, name: String, bytes: Bytes) -> Option<bool> {
+    match io.send(ObjectOp::PutNew { name, bytes }).await {
+        Ok(_) => Some(true),
+        Err(Failure::Store(_, ObjectError::Exists)) => Some(false),
+        Err(_) => None,
     }
 }
 

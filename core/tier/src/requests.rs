@@ -85,6 +85,15 @@ impl Io {
         Ok(())
     }
 
+    /// Writes an object unless its name is taken. An earlier try may have taken it, so only reading tells whose it is.
+    pub(crate) async fn put_new(&self, name: String, bytes: Bytes) -> Result<(), Failure> {
+        let put = ObjectOp::PutNew { name, bytes };
+        match self.persist(async || self.send(put.clone()).await).await {
+            Ok(_) | Err(Failure::Store(_, ObjectError::Exists)) => Ok(()),
+            Err(failure) => Err(failure),
+        }
+    }
+
     pub(crate) async fn list(
         &self,
         prefix: &str,
@@ -137,6 +146,15 @@ impl Failure {
             self,
             Self::Store(_, ObjectError::Failed(_)) | Self::Damaged(_, FormatError::Checksum)
         )
+    }
+
+    /// The name of the object, if it was missing or damaged. Any other failure says nothing about objects.
+    #[must_use]
+    pub fn bad_object(&self) -> Option<&str> {
+        match self {
+            Self::Store(name, ObjectError::Absent) | Self::Damaged(name, _) => Some(name),
+            Self::Store(..) | Self::Refused(_) | Self::Host(_) | Self::NoCatalog => None,
+        }
     }
 
     /// Whether an object was not there.

@@ -290,6 +290,7 @@ impl Turn<'_> {
             },
             tree: Tree::open(&self.io, writer.partition, &last).await?,
         };
+        writer.has_littered |= draft.tree.hides_objects;
         // What was written before a failure is committed, and each of the two goes on without the other.
         let compacted = self.compact(&mut draft).await;
         self.note(compacted);

@@ -4,6 +4,7 @@ mod compactor;
 mod decisions;
 mod formats;
 mod history;
+mod holes;
 mod log;
 mod reading;
 mod scenes;

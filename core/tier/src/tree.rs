@@ -20,6 +20,8 @@ pub(crate) struct Tree {
     partition: TopicPartition,
     link: Option<Link>,
     pub(crate) root: Root,
+    /// The root can not be read. Its objects are all below the log start, and only a sweep finds them.
+    pub(crate) hides_objects: bool,
     path: BTreeMap<u32, (ObjectId, Rc<[Node]>)>,
 }
 
@@ -60,10 +62,12 @@ impl Tree {
             partition,
             link: None,
             root: Root::default(),
+            hides_objects: false,
             path: BTreeMap::new(),
         }
     }
 
+    /// A root that reaches no record is not needed: if it is missing or damaged, the tree is empty.
     pub(crate) async fn open(
         io: &Io,
         partition: TopicPartition,
@@ -71,7 +75,12 @@ impl Tree {
     ) -> Result<Self, Failure> {
         let mut tree = Self::empty(io, partition);
         if let Some(link) = &head.root {
-            tree.root = tree.linked(Kind::Root, link).await?;
+            match tree.linked(Kind::Root, link).await {
+                Err(failure) if failure.bad_object().is_some() && !head.has_records() => {
+                    tree.hides_objects = head.all.bytes > 0;
+                }
+                root => tree.root = root?,
+            }
             tree.link = head.root;
         }
         Ok(tree)

@@ -2,13 +2,17 @@
 
 mod attach;
 mod bucket;
+mod claim;
 mod groups;
+mod holes;
+mod nodes;
 mod plan;
 mod recover;
 mod returning;
 mod sending;
 pub mod simulated;
 mod status;
+mod trim;
 mod verify;
 
 use std::process::ExitCode;
@@ -16,6 +20,7 @@ use std::process::ExitCode;
 use chronik_cli::GlobalArgs;
 use chronik_model::tier::{CatalogTopic, Head};
 use chronik_model::{PartitionIndex, TopicId, TopicName, TopicPartition};
+use chronik_protocol::own::remote::TieredTopic;
 use clap::Subcommand;
 
 /// The timestamp with which ListOffsets asks for the first offset on the leader's disk.
@@ -32,11 +37,15 @@ pub enum RemoteCommand {
     Return(returning::ReturnArgs),
     /// Give a cluster the topics, settings and group offsets of a bucket. No record is downloaded.
     Recover(recover::RecoverArgs),
+    /// Make a bucket this cluster's: a new one, or one whose catalogs are gone. It writes one object to the bucket.
+    Claim(claim::ClaimArgs),
+    /// Delete the records of each partition up to the end of its last object that is damaged or missing.
+    Trim(trim::TrimArgs),
     /// Make a read-only topic that follows a tiered topic in the bucket of another cluster. To detach it, delete it.
     Attach(attach::AttachArgs),
 }
 
-/// A partition of a catalog that has a head.
+/// A partition that has a head.
 #[derive(Debug, Clone)]
 struct Tiered {
     topic: TopicName,
@@ -50,6 +59,8 @@ pub fn run(command: &RemoteCommand, globals: &GlobalArgs) -> ExitCode {
     crate::exit_status(match command {
         RemoteCommand::Status(args) => status::run(args, globals),
         RemoteCommand::Verify(args) => verify::run(args, globals),
+        RemoteCommand::Claim(args) => claim::run(args, globals),
+        RemoteCommand::Trim(args) => trim::run(args, globals),
         RemoteCommand::Attach(args) => attach::run(args, globals),
         RemoteCommand::Return(args) => returning::run(args, globals),
         RemoteCommand::Recover(args) => recover::run(args, globals),
@@ -65,6 +76,17 @@ impl Tiered {
                 topic: name.clone(),
                 partition: partition_of(topic.id, index),
                 head: (*head)?,
+            })
+        })
+    }
+
+    /// With the committed heads of a cluster.
+    fn committed_of(topic: &TieredTopic) -> impl Iterator<Item = Self> {
+        (0..).zip(&topic.partitions).filter_map(|(index, heads)| {
+            Some(Self {
+                topic: TopicName::new(&topic.name).ok()?,
+                partition: partition_of(topic.id, index),
+                head: (*heads)?.committed,
             })
         })
     }

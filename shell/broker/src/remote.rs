@@ -29,6 +29,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct Bucket {
     objects: Stores,
+    url: Option<String>,
     memory_bytes: u64,
     sender: Sender<Mail>,
     receiver: Receiver<Mail>,
@@ -40,6 +41,8 @@ pub(crate) struct RemoteHandle {
     /// The queue has no limit of its own. The requests of clients and the jobs that are under way limit it.
     sender: Sender<Mail>,
     status: Mutex<RemoteStatus>,
+    /// The address of the node's own bucket, which the machine does not know.
+    url: Option<String>,
     /// Held while the thread carries messages, and before any other lock.
     has_ended: Mutex<bool>,
 }
@@ -69,6 +72,7 @@ impl Bucket {
     pub(crate) fn open(config: &BucketConfig) -> Result<Self, String> {
         let mut bucket = Self::new(config.memory_bytes);
         bucket.objects.open_own(&settings(config))?;
+        bucket.url = Some(config.url.trim_end_matches('/').to_owned());
         Ok(bucket)
     }
 
@@ -91,6 +95,7 @@ impl Bucket {
         let (sender, receiver) = channel();
         Self {
             objects: Stores::new(sender.clone()),
+            url: None,
             memory_bytes,
             sender,
             receiver,
@@ -107,6 +112,7 @@ impl Bucket {
     ) -> impl FnOnce() + Send + 'static {
         let handle = Arc::new(RemoteHandle {
             sender: self.sender,
+            url: self.url,
             status: Mutex::new(RemoteStatus {
                 has_bucket: true,
                 ..RemoteStatus::default()
@@ -152,7 +158,8 @@ impl Hub {
     /// What this node says of tiered storage, if it or its cluster has a bucket.
     pub(crate) fn remote_status(&self, view: Option<&ClusterView>) -> Option<RemoteStatus> {
         if let Some(handle) = self.remote.get() {
-            return Some(lock(&handle.status).clone());
+            let (url, status) = (handle.url.clone(), lock(&handle.status).clone());
+            return Some(RemoteStatus { url, ..status });
         }
         let has_heads = view?.image.all_heads().next().is_some();
         let failure = chronik_node::unlisted_source(view?);

@@ -67,9 +67,8 @@ pub(crate) fn write(finding: &Finding, out: &mut dyn Write) -> io::Result<()> {
         finding.check,
         plain(&finding.message)
     )?;
-    finding
-        .advice
-        .map_or(Ok(()), |advice| writeln!(out, "{:>22}{advice}", "-> "))
+    let advice = finding.advice.as_deref().map(plain);
+    advice.map_or(Ok(()), |advice| writeln!(out, "{:>22}{advice}", "-> "))
 }
 
 fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Vec<Finding> {

@@ -64,6 +64,11 @@ impl RemoteNodes {
         Ok(all)
     }
 
+    /// The nodes that have reported on tiered storage.
+    pub fn reports(&self) -> impl Iterator<Item = (Node, &RemoteStatus)> {
+        self.nodes.iter().map(|it| (it.node, &it.status))
+    }
+
     /// Writes a table of the nodes and the findings, each behind an empty line. A cluster without a bucket has neither.
     ///
     /// # Errors

@@ -49,7 +49,7 @@ pub(crate) fn alter(
                 super::mirrored::check_level(image)?;
             }
             if has_heads() {
-                let why = "the topic's old objects are still being deleted: try again in a minute";
+                let why = "the topic's old objects are still being deleted: try again in a minute. If that lasts, `chronik remote status` says why";
                 return Err(refusal(why));
             }
             Ok(Vec::new())

@@ -1,4 +1,7 @@
 //! Which catalogs in the bucket are this cluster's.
+//!
+//! Each catalog is written beside the one before it. Where that is gone, `remote claim` writes a *claim*: a catalog without
+//! topics, which begins a new *series* of numbers.
 
 use super::Refusal;
 use crate::{Offset, fields, mutant};
@@ -7,6 +10,8 @@ use crate::{Offset, fields, mutant};
 const MAX_ATTEMPTS: usize = 256;
 /// A damaged catalog is ours if so many bytes of its token are. Chance gives that once in 2^85 times.
 const RECOGNIZED_BYTES: usize = 12;
+/// Numbers in one series. A catalog every 10 ms would use them up in 300 years.
+const SERIES_LENGTH: u64 = 1_000_000_000_000;
 
 /// Random bytes that are committed before a catalog with them is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +61,37 @@ impl Catalogs {
     #[must_use]
     pub const fn next(&self) -> u64 {
         self.number.saturating_add(1)
+    }
+
+    /// The number of the first claim above `number`.
+    #[must_use]
+    pub const fn claim_above(number: u64) -> u64 {
+        (number / SERIES_LENGTH + 1).saturating_mul(SERIES_LENGTH)
+    }
+
+    /// Whether the catalog with this number is a claim.
+    #[must_use]
+    pub const fn is_claim(number: u64) -> bool {
+        number > 0 && number.is_multiple_of(SERIES_LENGTH)
+    }
+
+    /// Whether the published catalog is a claim. The bucket alone gives no record back then.
+    #[must_use]
+    pub fn has_only_claim(&self) -> bool {
+        self.published.is_some_and(|it| Self::is_claim(it.0))
+    }
+
+    /// The series of the newest number. Another series may be in another bucket.
+    #[must_use]
+    pub const fn series(&self) -> u64 {
+        self.number / SERIES_LENGTH
+    }
+
+    /// Whether this is the token of the published catalog, or of an attempt at the next one.
+    #[must_use]
+    pub fn has_token(&self, token: CatalogToken) -> bool {
+        self.published.is_some_and(|it| it.1 == token)
+            || self.attempts.iter().any(|it| it.0 == token)
     }
 
     /// Takes a change that has the offset `at` in the metadata log. If it publishes a catalog, the result is the

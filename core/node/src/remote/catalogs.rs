@@ -81,11 +81,17 @@ impl Publishing {
         self.failure.clone()
     }
 
+    pub(super) fn store_overwrites(&self) -> bool {
+        self.publisher
+            .as_ref()
+            .is_some_and(Publisher::store_overwrites)
+    }
+
     fn has_news(&mut self, cx: &mut Context<'_>) -> bool {
         let image = &*cx.view.image;
         let waits = image.all_heads().any(|(_, heads)| !heads.is_published())
             || image.deleted_tiered_topics().any(|it| !it.1);
-        if waits || self.published.is_none() {
+        if waits || self.published.is_none() || image.catalogs().has_only_claim() {
             return true;
         }
         if self.compared == Some(image.offset()) {
@@ -140,6 +146,7 @@ impl Publishing {
             // The next view says what has happened.
             Err(Failure::Refused(Refusal::Overtaken | Refusal::Foreign)) => {}
             Err(failure) => {
+                cx.shared.doubts_bucket = true;
                 self.failures = self.failures.saturating_add(1);
                 self.retry_at = cx.retry_at(self.failures);
                 let line = format!("the bucket's catalog can not be kept up: {failure}");

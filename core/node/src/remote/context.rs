@@ -10,9 +10,10 @@ use chronik_messages::{
 use chronik_model::rng::Rng;
 use chronik_model::tier::Refusal;
 use chronik_model::{Mono, Now, TopicId, TopicPartition};
-use chronik_status::{RemoteTopic, StoreRequests};
+use chronik_status::{BadObject, RemoteTopic, StoreRequests};
 use chronik_tier::ask::{Ask, Reply};
-use chronik_tier::{ObjectData, ObjectDone, ObjectError, ObjectOp, Outbox, Token};
+use chronik_tier::name::Name;
+use chronik_tier::{Failure, ObjectData, ObjectDone, ObjectError, ObjectOp, Outbox, Token};
 
 use super::attached::at_source;
 use super::{RemoteConfig, RemoteOutput};
@@ -46,6 +47,8 @@ pub(super) struct Shared {
     pub(super) rng: Rng,
     /// This node has read the cluster's catalog, and no foreign one has stopped the cluster.
     pub(super) is_admitted: bool,
+    /// Something suggests that the bucket is lost, so the catalog is read again.
+    pub(super) doubts_bucket: bool,
     pub(super) requests: StoreRequests,
     /// What was counted of each topic.
     pub(super) topics: BTreeMap<TopicId, RemoteTopic>,
@@ -74,6 +77,7 @@ impl Shared {
             outbox: Outbox::default(),
             owners: BTreeMap::new(),
             is_admitted: false,
+            doubts_bucket: false,
             requests: StoreRequests::default(),
             topics: BTreeMap::new(),
             deleted_topics: RemoteTopic::default(),
@@ -272,6 +276,22 @@ impl Context<'_> {
             self.shared.looked_at = Some(now);
         }
         is_due
+    }
+
+    /// Takes the failure of a round or a read. The result is the object, if it was committed and is missing or damaged now.
+    pub(super) fn diagnose(
+        &mut self,
+        partition: TopicPartition,
+        failure: &Failure,
+    ) -> Option<BadObject> {
+        self.shared.doubts_bucket |= matches!(failure, Failure::Store(..));
+        let (image, name) = (&self.view.image, failure.bad_object()?);
+        let (topic, heads) = (image.topic(partition.topic_id)?, image.heads(partition)?);
+        (Name::parse(partition, name)?.id.stamp < heads.committed.floor).then(|| BadObject {
+            topic: topic.name.to_string(),
+            partition: partition.partition.0,
+            name: name.to_owned(),
+        })
     }
 
     /// A partition as operators name it.

@@ -9,7 +9,7 @@ use chronik_controller::TierRequest;
 use chronik_messages::{ClusterView, Leadership, TierInput};
 use chronik_model::tier::{Heads, Refusal};
 use chronik_model::{LeaderEpoch, Mono, TopicId, TopicPartition};
-use chronik_status::{RemoteStatus, RemoteTopic};
+use chronik_status::{BadObject, MOST_NAMED, RemoteStatus, RemoteTopic};
 use chronik_tier::ask::{Ask, Reply};
 use chronik_tier::round::{Facts, Leader, Local, Report, Round, Settings};
 use chronik_tier::{Failure, Input, Token};
@@ -55,6 +55,7 @@ struct Led {
     has_uncounted: bool,
     failures: u32,
     failure: Option<String>,
+    bad_object: Option<BadObject>,
 }
 
 impl Leaders {
@@ -217,6 +218,9 @@ impl Leaders {
                 status.failing_partitions += 1;
                 status.failure.get_or_insert_with(|| failure.clone());
             }
+            if status.bad_objects.len() < MOST_NAMED {
+                status.bad_objects.extend(led.bad_object.clone());
+            }
             let heads = view.image.heads(*partition);
             let bytes = heads.map_or(0, |it| it.committed.all.bytes);
             let topic = topics.entry(partition.topic_id).or_default();
@@ -300,6 +304,7 @@ impl Leaders {
         led.failures = (report.failure.as_ref()).map_or(0, |_| led.failures.saturating_add(1));
         let failure = report.failure.as_ref().filter(|it| is_worth_telling(it));
         led.failure = failure.map(|it| format!("the tiering of {}: {it}", cx.name_of(partition)));
+        led.bad_object = failure.and_then(|it| cx.diagnose(partition, it));
         cx.shared.counts(partition).deletions += report.deleted;
         if let Some(line) = &led.failure {
             cx.shared.counts(partition).copy_errors += 1;
@@ -371,6 +376,7 @@ impl Leaders {
             has_uncounted: false,
             failures: 0,
             failure: None,
+            bad_object: None,
         };
         self.all.insert(partition, led);
         self.schedule.plan(partition, cx.now.mono);

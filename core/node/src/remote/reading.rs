@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_messages::{BucketReads, ShardId, TierInput};
-use chronik_model::{Mono, TopicPartition};
+use chronik_messages::{BucketReads, ClusterView, ShardId, TierInput};
+use chronik_model::{Mono, Offset, TopicPartition};
+use chronik_status::{BadObject, RemoteStatus};
 use chronik_tier::reads::{Limits, Outcome, Reads, Seat, Wanted};
 use chronik_tier::{ObjectDone, Token};
 
@@ -17,7 +18,7 @@ use super::rate::Rate;
 
 /// Passes that readers have not used are dropped beyond this number.
 const MAX_PASSES: usize = 100_000;
-/// The status tells of a failed read for so long, unless its partition is read meanwhile.
+/// The status tells of a failed read for so long, unless its partition is read or its log start moves meanwhile.
 const TOLD: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -28,8 +29,17 @@ pub(super) struct Reading {
     /// Readers that have waited for the rate. Otherwise the first to come back would take all of it.
     passes: BTreeSet<Seat>,
     resume_at: Option<Mono>,
-    /// The last read that has failed, with its time.
-    failure: Option<(TopicPartition, Mono, String)>,
+    failure: Option<FailedRead>,
+}
+
+/// The last read that has failed.
+#[derive(Debug)]
+struct FailedRead {
+    partition: TopicPartition,
+    log_start: Offset,
+    at: Mono,
+    line: String,
+    bad_object: Option<BadObject>,
 }
 
 impl Reading {
@@ -62,7 +72,7 @@ impl Reading {
                 let bytes: usize = pieces.iter().map(Bytes::len).sum();
                 self.rate.charge(now, limit, bytes as u64);
                 self.passes.remove(&seat);
-                self.failure.take_if(|it| it.0 == seat.partition);
+                self.failure.take_if(|it| it.partition == seat.partition);
                 let counts = cx.shared.counts(seat.partition);
                 counts.fetches += 1;
                 counts.fetched_bytes += bytes as u64;
@@ -71,7 +81,13 @@ impl Reading {
                     "a read of {} has failed: {failure}",
                     cx.name_of(seat.partition)
                 );
-                self.failure = Some((seat.partition, now, line));
+                self.failure = Some(FailedRead {
+                    partition: seat.partition,
+                    log_start: head.start,
+                    at: now,
+                    line,
+                    bad_object: cx.diagnose(seat.partition, failure),
+                });
                 let counts = cx.shared.counts(seat.partition);
                 counts.fetches += 1;
                 counts.fetch_errors += 1;
@@ -126,9 +142,17 @@ impl Reading {
         loads.into_iter().chain(self.resume_at).min()
     }
 
-    pub(super) fn failure(&self, now: Mono) -> Option<String> {
-        let (_, at, line) = self.failure.as_ref()?;
-        (now.since(*at) < TOLD).then(|| line.clone())
+    /// Adds the last failure, unless `status` has one.
+    pub(super) fn describe(&self, now: Mono, view: &ClusterView, status: &mut RemoteStatus) {
+        let failed = self.failure.as_ref().filter(|it| {
+            let head = view.image.heads(it.partition).map(|it| it.committed);
+            let is_attached = view.image.attachment(it.partition.topic_id).is_some();
+            now.since(it.at) < TOLD && head.map_or(is_attached, |head| head.start <= it.log_start)
+        });
+        if let Some(failed) = failed.filter(|_| status.failure.is_none()) {
+            status.failure = Some(failed.line.clone());
+            status.bad_objects.extend(failed.bad_object.clone());
+        }
     }
 
     pub(super) const fn held_bytes(&self) -> u64 {

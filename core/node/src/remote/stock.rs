@@ -58,6 +58,8 @@ impl Stocks {
         if !self.awaited.remove(&shard) {
             return;
         }
+        // A node that only follows makes no request that could fail.
+        cx.shared.doubts_bucket |= stock.falls_behind;
         self.by_shard.insert(shard, stock);
         if !self.awaited.is_empty() {
             return;

@@ -1,6 +1,7 @@
 //! What the remote machine adds to rounds, publisher and reads: when they run, and within which limits.
 
 mod bench;
+mod claims;
 
 use std::time::Duration;
 

@@ -25,6 +25,8 @@ impl Unclaimed {
                 cx.disown(Owner::Unclaimed);
             }
         } else if self.job.is_none() && self.due.is_none_or(|at| at <= cx.now.mono) {
+            // An idle cluster would not notice that its catalogs are gone.
+            cx.shared.doubts_bucket |= self.due.is_some();
             let (topics, patience) = (claimed(&cx.view.image), cx.shared.config.patience);
             self.job = Some(inspect::unclaimed(&topics, MOST_NAMED, patience));
             self.step(Input::Time, cx);

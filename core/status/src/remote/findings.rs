@@ -1,10 +1,10 @@
 //! What `doctor` and `remote status` find in the nodes' reports of tiered storage.
 
-use super::{Gap, HeldBack, RemoteStatus};
+use super::{Gap, HeldBack, RemoteStatus, stops};
 use crate::doctor::Finding;
 use crate::status::{ClusterStatus, Node, list, span};
 
-const CHECK: &str = "remote";
+pub(super) const CHECK: &str = "remote";
 /// A disk that lasts longer than a day is not mentioned.
 const SOON_MS: u64 = 86_400_000;
 
@@ -18,14 +18,9 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
 
 fn of_reports(reports: &[(Node, &RemoteStatus)]) -> Vec<Finding> {
     let mut findings = Vec::from_iter((!reports.is_empty()).then(|| summary(reports)));
-    if reports.iter().any(|it| it.1.is_stopped) {
-        findings.push(Finding::problem(
-            CHECK,
-            "tiered storage is stopped: the bucket has a foreign catalog, or a recovery has not finished",
-            "Stop the other cluster or copy that uses this bucket, and run `chronik remote recover`.",
-        ));
-    }
+    findings.extend(stops::of_cluster(reports));
     for (id, status) in reports {
+        findings.extend(stops::of_node(*id, status, reports));
         findings.extend(of_store(*id, status));
         findings.extend(status.gaps.iter().map(|it| of_gap(*id, it)));
         findings.extend(status.held_back.iter().map(of_transaction));
@@ -80,15 +75,11 @@ fn of_store(id: Node, status: &RemoteStatus) -> impl Iterator<Item = Finding> {
             "Set chronik.remote.url as on the other nodes, and restart it.",
         )
     });
-    let failing = status.failure.as_ref().map(|failure| {
-        let others = match status.failing_partitions {
-            0 | 1 => String::new(),
-            count => format!(" ({count} partitions fail)"),
-        };
-        Finding::problem(
+    let overwrites = status.store_overwrites.then(|| {
+        Finding::warning(
             CHECK,
-            format!("node {id}: {failure}{others}"),
-            "Check the object store, and this node's address and keys for it. Until then the disks keep all new records.",
+            format!("the store of node {id} ignores If-None-Match, so two clusters could both own the bucket and delete each other's records"),
+            "Upgrade or replace the store. Until then, never start another cluster or a copy of this one with this bucket.",
         )
     });
     let unserved = (!status.unserved.is_empty()).then(|| {
@@ -98,10 +89,10 @@ fn of_store(id: Node, status: &RemoteStatus) -> impl Iterator<Item = Finding> {
                 "node {id} does not serve {} before the bucket has answered: it lacks records that were uploaded",
                 status.unserved.join(", ")
             ),
-            "Check the object store, and this node's address and keys for it.",
+            "Check the object store, and this node's address and keys for it. If the objects are lost, `chronik remote return --help` says how to go on without them.",
         )
     });
-    [without, failing, unserved].into_iter().flatten()
+    [without, overwrites, unserved].into_iter().flatten()
 }
 
 fn of_gap(id: Node, gap: &Gap) -> Finding {

@@ -126,6 +126,10 @@ impl Turn<'_> {
         let (partition, limit) = (memory.leader.partition, self.facts.settings.limits.names);
         let listed = (self.io.list(&name::of_partition(partition), &after, limit)).await?;
         let mut tree = Tree::open(&self.io, partition, published).await?;
+        if tree.hides_objects {
+            // The sweep goes on under the next head, which reaches none of them.
+            return Ok(());
+        }
         for object in &listed {
             // What this version would not have written is not its to delete.
             if let Some(name) = Name::parse(partition, &object.name) {

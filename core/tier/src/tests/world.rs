@@ -18,10 +18,11 @@ use crate::catalog::{Contents, Topic};
 use crate::format::Many;
 use crate::manifest::Base;
 use crate::memory_bucket::MemoryBucket;
+use crate::ownership::{Standing, standing};
 use crate::publisher::{self, Publisher};
 use crate::replica::{Eviction, Space, Takeover, takeover};
 use crate::round::{Facts, Leader, Limits, Local, Report, Retention, Round, Settings};
-use crate::{Failure, Input, Outbox, Patience, Token, inspect};
+use crate::{Failure, Input, Outbox, Patience, Token};
 
 pub(super) const NODES: usize = 3;
 const PATIENCE: Patience = Patience {
@@ -241,8 +242,8 @@ impl World {
         node.round.take_if(|(epoch, _)| *epoch != metadata.epoch);
         node.publisher.take_if(|_| metadata.controller != index);
         if !node.is_admitted {
-            let job = inspect::admission(metadata.catalogs.clone(), PATIENCE);
-            node.is_admitted = self.buckets[node.bucket].inspect(job).is_ok();
+            let job = standing(metadata.catalogs.clone(), PATIENCE);
+            node.is_admitted = self.buckets[node.bucket].inspect(job) == Ok(Standing::Owner);
         }
     }
 

@@ -8,11 +8,14 @@ use chronik_client::{
     Aborted, ClientError, ClientResult, Fetched, IfMissing, Isolation, LogMark, Reader, Target,
     Topic, check, wire_name,
 };
-use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use chronik_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use chronik_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest};
+use chronik_protocol::messages::{BrokerId, DeleteRecordsRequest, OffsetForLeaderEpochRequest};
 
 use super::Cluster;
 
@@ -200,6 +203,46 @@ impl Cluster {
                 found.ok_or_else(|| ClientError::cannot(what, "its leader leaves it out"))?;
             check(found.error_code, None, what)?;
             Ok(found.leader_epoch == epoch && found.end_offset >= end)
+        })
+    }
+
+    /// Whether the leader has batches for an offset below the stable end. It is false at the first KAFKA_STORAGE_ERROR.
+    pub(crate) fn is_readable(&mut self, (topic, index): Named<'_>, at: i64) -> ClientResult<bool> {
+        let what = &format!("read {topic} [{index}] from offset {at}");
+        let from = (PartitionIndex(index), Offset(at));
+        self.patiently(Some(topic), |it| {
+            let leader = it.leader((topic, index))?;
+            match READER.read(&mut it.client, leader, topic, from)? {
+                Some(Fetched::Batches { bytes, .. }) if !bytes.is_empty() => Ok(true),
+                Some(Fetched::Refused(code)) if code == ErrorCode::KafkaStorageError.code() => {
+                    Ok(false)
+                }
+                Some(_) | None => Err(ClientError::cannot(what, "its leader sends no records")),
+            }
+        })
+    }
+
+    /// Raises the log start.
+    pub(crate) fn delete_records(
+        &mut self,
+        (topic, index): Named<'_>,
+        before: Offset,
+    ) -> ClientResult<()> {
+        let what = &format!("delete the records of {topic} [{index}] before offset {before}");
+        let partition = DeleteRecordsPartition::default()
+            .with_partition_index(index)
+            .with_offset(before.0);
+        let wanted = DeleteRecordsTopic::default()
+            .with_name(wire_name(topic))
+            .with_partitions(vec![partition]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![wanted]);
+        self.patiently(Some(topic), |it| {
+            let leader = it.leader((topic, index))?;
+            let answer = it.client.call(leader, &request)?;
+            match answer.topics.iter().flat_map(|it| &it.partitions).next() {
+                Some(found) => check(found.error_code, None, what),
+                None => Err(ClientError::cannot(what, "its leader leaves it out")),
+            }
         })
     }
 

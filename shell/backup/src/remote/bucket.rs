@@ -1,4 +1,4 @@
-//! The bucket of a cluster, which the commands only read.
+//! The bucket of a cluster. Of the commands, only `remote claim` writes to it.
 
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ impl Bucket {
         }
         newest.map_err(|failure| match failure == Failure::NoCatalog {
             true => BackupError::Usage(format!(
-                "{} has no catalog that can be read: give the chronik.remote.url of a cluster with tiered topics",
+                "{0} has no catalog that can be read: give the chronik.remote.url of a cluster with tiered topics. If that cluster runs, `chronik remote claim {0}` writes its catalog anew",
                 self.url
             )),
             false => self.failed(&failure),

@@ -4,12 +4,13 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use chronik_client::{LATEST, LogMark, Topic};
+use chronik_client::{LATEST, LogMark, Topic, plain};
 use chronik_model::batch::{BatchHeader, batches};
 use chronik_model::tier::{CatalogTopic, Head, Heads, Source};
-use chronik_model::{LeaderEpoch, Offset, TopicName, TopicPartition};
+use chronik_model::{LeaderEpoch, Offset, TopicName, TopicPartition, calendar};
 use chronik_protocol::own::remote::RemoteResponse;
-use chronik_tier::catalog::Contents;
+use chronik_tier::catalog::{Catalog, Contents};
+use chronik_tier::ownership::OwnTopic;
 use chronik_tier::{Failure, inspect};
 
 use super::attach::is_tiered;
@@ -17,6 +18,7 @@ use super::bucket::Bucket;
 use super::{LOCAL_START, Tiered, partition_of};
 use crate::cluster::{Cluster, Read, heads_in};
 use crate::error::BackupError::{self, Usage};
+use crate::report::size;
 
 /// Tells one batch from another: its end, its leader epoch and its checksum.
 type Mark = (Offset, LeaderEpoch, u32);
@@ -256,6 +258,37 @@ fn mark_at(log: &[u8], offset: Offset) -> Option<Mark> {
     headers.find(|it| it.next_offset() > offset).map(mark)
 }
 
+/// Refuses the bucket of another cluster to one with topics of its own. It may have got that address by mistake.
+pub(super) fn check_not_foreign(
+    bucket: &Bucket,
+    catalog: &Catalog,
+    (cluster, tiers): (&mut Cluster, &RemoteResponse),
+    cluster_id: &str,
+) -> Result<(), BackupError> {
+    let present = cluster.topics()?;
+    let tiered = BTreeSet::from_iter(tiers.topics.iter().map(|it| it.id));
+    let own = present.iter().map(|it| OwnTopic {
+        name: it.name.as_str(),
+        id: it.id,
+        is_tiered: tiered.contains(&it.id),
+    });
+    if !catalog.is_foreign_to(cluster_id, &Vec::from_iter(own)) {
+        return Ok(());
+    }
+    let theirs = catalog.contents.topics.0.iter().flat_map(Tiered::all_of);
+    Err(Usage(format!(
+        "{} belongs to cluster {}, whose newest catalog is from {}, and this cluster has topics of its own. Give it a prefix of its own in chronik.remote.url. Only if the other cluster is gone for good, add --take-over: this one then owns its {} in the bucket, and can delete them",
+        bucket.url,
+        plain(&catalog.contents.cluster_id),
+        calendar::format(catalog.written_ms),
+        size(
+            theirs
+                .map(|it| it.head.all.bytes)
+                .fold(0, u64::saturating_add)
+        )
+    )))
+}
+
 /// Heads that the catalog does not replace have to be whole in this bucket.
 fn check_own_heads(
     bucket: &Bucket,
@@ -281,7 +314,7 @@ fn check_own_heads(
         }
         if is_lost {
             return Err(Usage(format!(
-                "{} has deleted or lacks the objects of topic {}. Check the address, or delete that topic first",
+                "{0} has deleted or lacks the objects of topic {1}. Check the address. To keep only what the disks have, run `chronik remote return {1} --accept-data-loss` first, or delete that topic",
                 bucket.url, topic.name
             )));
         }

@@ -9,20 +9,19 @@ use chronik_client::{LATEST, LogMark, Retry, plain};
 use chronik_model::tier::{Catalogs, Recovery};
 use chronik_model::{TopicName, calendar};
 use chronik_tier::catalog::Catalog;
-use chronik_tier::{inspect, name};
+use chronik_tier::name;
 use clap::Args;
 use serde_json::json;
 
 use super::attach::is_tiered;
 use super::bucket::Bucket;
 use super::groups::{self, ByPartition};
-use super::plan::Plan;
+use super::plan::{Plan, check_not_foreign};
 use super::sending::{attach_again, send};
-use super::{Tiered, verify};
+use super::{Tiered, holes, nodes, verify};
 use crate::cluster::Cluster;
 use crate::error::BackupError::{self, Failed, Usage};
 use crate::report::{Report, count, size, topics_by};
-use crate::work::Work;
 
 /// Time for the cluster's own first catalog.
 const FENCE_TIME: Duration = Duration::from_secs(120);
@@ -44,11 +43,14 @@ pub struct RecoverArgs {
     /// Replace logs that have other records than the bucket, and go on although objects are damaged or missing.
     #[arg(long)]
     accept_data_loss: bool,
+    /// Take the bucket of another cluster, although this one has topics of its own. That stops the other one's uploads.
+    #[arg(long)]
+    take_over: bool,
 }
 
 pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
     let (bucket, mut cluster) = (Bucket::at(&args.url)?, crate::cluster(globals)?);
-    let (_, brokers) = cluster.introduce()?;
+    let (id, brokers) = cluster.introduce()?;
     let (catalog, damaged) = bucket.catalog()?;
     let tiers = cluster.tiers()?;
     if owns(&tiers.catalogs, &catalog) {
@@ -57,6 +59,9 @@ pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> Result<(), Backup
             bucket.url
         );
         return Err(Usage(why));
+    }
+    if !args.take_over {
+        check_not_foreign(&bucket, &catalog, (&mut cluster, &tiers), &id)?;
     }
     let mut plan = Plan::make(&bucket, &catalog.contents, &mut cluster, &tiers)?;
     fit_replicas(&mut plan, args.replicas, brokers)?;
@@ -93,13 +98,14 @@ pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> Result<(), Backup
     report.summary += &format!(", and the offsets of {}", count(groups, "group"));
     report.figures["groups"] = json!(groups);
     await_fence(&bucket, &mut cluster, catalog.number)?;
+    report
+        .notes
+        .extend(nodes::await_admission(&mut cluster, catalog.number)?);
     report.print(globals.output)
 }
 
 fn owns(catalogs: &Catalogs, catalog: &Catalog) -> bool {
-    let attempts = catalogs.attempts.iter().map(|it| it.0);
-    let mut tokens = attempts.chain(catalogs.published.map(|it| it.1));
-    !catalogs.is_stopped && tokens.any(|it| it == catalog.token)
+    !catalogs.is_stopped && catalogs.has_token(catalog.token)
 }
 
 fn fit_replicas(plan: &mut Plan, replicas: Option<i16>, brokers: usize) -> Result<(), BackupError> {
@@ -119,22 +125,17 @@ fn fit_replicas(plan: &mut Plan, replicas: Option<i16>, brokers: usize) -> Resul
     Ok(())
 }
 
-/// The root of each head is read. Behind a damaged catalog everything is: the cluster may have deleted by that one.
+/// The objects of each head are listed. Behind a damaged catalog they are read: the cluster may have deleted by that one.
 fn faults(bucket: &Bucket, plan: &Plan, reads_all: bool) -> Result<Vec<String>, BackupError> {
     let partitions: Vec<_> = tiered(plan).collect();
     if reads_all {
         return Ok(verify::read_all(bucket, &partitions, None, None)?.faults);
     }
-    let root = |(): &mut (), it: &Tiered| {
-        let base = bucket.run(|patience| inspect::base(it.partition, it.head, patience));
-        let fault = base
-            .err()
-            .map(|failure| bucket.fault(&failure))
-            .transpose()?;
-        Ok(fault.map(|fault| format!("{it}: {fault}")))
-    };
-    let found = Work::new(("read", "partitions"), None).run(&partitions, || (), root)?;
-    Ok(found.into_iter().flatten().collect())
+    holes::lines(
+        bucket,
+        &partitions,
+        &holes::inventories(bucket, &partitions)?,
+    )
 }
 
 fn tiered(plan: &Plan) -> impl Iterator<Item = Tiered> {
@@ -177,7 +178,11 @@ fn last_step(catalog: &Catalog, damaged: &[String]) -> Recovery {
 }
 
 /// Waits for a catalog of the cluster itself, which shows that its nodes have this bucket.
-fn await_fence(bucket: &Bucket, cluster: &mut Cluster, recovered: u64) -> Result<(), BackupError> {
+pub(super) fn await_fence(
+    bucket: &Bucket,
+    cluster: &mut Cluster,
+    recovered: u64,
+) -> Result<(), BackupError> {
     let (mut retry, url) = (Retry::within(FENCE_TIME), &bucket.url);
     loop {
         let catalogs = cluster.tiers()?.catalogs;
@@ -185,7 +190,9 @@ fn await_fence(bucket: &Bucket, cluster: &mut Cluster, recovered: u64) -> Result
             return Ok(());
         }
         // A broker that has not heard of the last step yet has no such catalog.
-        let is_stopped_anew = catalogs.is_stopped && bucket.catalog()?.0.number > recovered;
+        let is_stopped_anew = catalogs.is_stopped
+            && catalogs.number >= recovered
+            && bucket.catalog()?.0.number > recovered;
         if is_stopped_anew {
             return Err(Failed(format!(
                 "another cluster still writes to {url}. Stop it, and run the command again"

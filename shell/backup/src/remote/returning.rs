@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_cli::GlobalArgs;
-use chronik_client::{Topic, plain, system};
+use chronik_client::{LogMark, Topic, plain, system};
 use chronik_model::NodeId;
 use chronik_model::tier::{Head, Keep, ReturnStep};
 use chronik_protocol::own::remote::TieredTopic;
 use clap::Args;
 use serde_json::json;
 
+use super::LOCAL_START;
 use crate::cluster::Cluster;
 use crate::error::BackupError::{self, Failed, Faulty, Usage};
 use crate::report::{Report, count, size};
@@ -57,7 +58,9 @@ pub(super) fn run(args: &ReturnArgs, globals: &GlobalArgs) -> Result<(), BackupE
             cluster.take_return_step(&topic, ReturnStep::Cancel)?;
             ("cancelled", format!("Topic {name} stays tiered"))
         }
-        Some(_) if args.accept_data_loss => {
+        Some(tiered) if args.accept_data_loss => {
+            let loss = only_in_bucket(&mut cluster, &topic, &tiered);
+            crate::tell(&format_args!("topic {name} gives up {loss}"));
             cluster.take_return_step(&topic, ReturnStep::Abandon)?;
             let line = "is tiered no more. Each partition starts where its leader's disk does";
             ("abandoned", format!("Topic {name} {line}"))
@@ -79,6 +82,24 @@ pub(super) fn run(args: &ReturnArgs, globals: &GlobalArgs) -> Result<(), BackupE
         fault: None,
     };
     report.print(globals.output)
+}
+
+/// How much of a topic its leaders do not have on their disks, in words. One that does not answer counts as having nothing.
+pub(super) fn only_in_bucket(cluster: &mut Cluster, topic: &Topic, tiered: &TieredTopic) -> String {
+    let mark = LogMark::uncommitted(LOCAL_START);
+    let starts = cluster.offsets(std::slice::from_ref(topic), mark, false);
+    let (mut offsets, mut bytes) = (0_i64, 0_u64);
+    for (heads, start) in tiered.partitions.iter().zip(starts.into_iter().flatten()) {
+        if let Some(head) = heads.map(|it| it.committed).filter(Head::has_records) {
+            let lost = start
+                .unwrap_or(head.all.end.0)
+                .saturating_sub(head.start.0)
+                .max(0);
+            offsets = offsets.saturating_add(lost);
+            bytes = bytes.saturating_add(bytes_below(&head, lost));
+        }
+    }
+    format!("{offsets} offsets (about {})", size(bytes))
 }
 
 /// The topic, and its heads while it is tiered.

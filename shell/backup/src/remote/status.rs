@@ -99,6 +99,7 @@ pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> Result<(), BackupE
     });
     let (topics, notes): (Vec<_>, _) = (topics.collect(), notes(&tiers, &known));
     let nodes = cluster.remote_nodes()?;
+    let is_stopped = tiers.catalogs.is_stopped || nodes.reports().any(|it| it.1.needs_operator());
     let mut out = system::out();
     if globals.output == OutputFormat::Json {
         let mut all = json!({
@@ -119,15 +120,13 @@ pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> Result<(), BackupE
         }
         attached().try_for_each(|it| writeln!(out, "{}", attach::line(it)))?;
         notes.iter().try_for_each(|it| writeln!(out, "{it}"))?;
-        if !tiers.topics.is_empty() {
+        if !tiers.topics.is_empty() || is_stopped {
             nodes.write(&mut out)?;
         }
     }
-    if tiers.catalogs.is_stopped {
-        return Err(BackupError::Faulty(
-            "uploads are stopped: another cluster or a copy of this one has written to the bucket, or a recovery was broken off. Stop that cluster, and run: remote recover URL"
-                .to_owned(),
-        ));
+    if is_stopped {
+        let line = "uploads are stopped: the findings say why, and what to do";
+        return Err(BackupError::Faulty(line.to_owned()));
     }
     Ok(())
 }

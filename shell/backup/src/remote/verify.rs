@@ -1,20 +1,23 @@
 //! `remote verify`: reads every object that the newest catalog reaches. It needs no cluster, and one may go on writing meanwhile.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use chronik_cli::GlobalArgs;
 use chronik_client::{ClientResult, parse_rate};
 use chronik_model::batch::batches;
-use chronik_model::{Offset, calendar};
+use chronik_model::{Offset, TopicPartition, calendar};
 use chronik_tier::catalog::Catalog;
+use chronik_tier::holes::read_to_hole;
 use chronik_tier::inspect;
 use clap::Args;
 use serde_json::json;
 
 use super::bucket::Bucket;
-use super::{LOCAL_START, Tiered, groups};
+use super::{LOCAL_START, Tiered, groups, holes};
 use crate::args::Selection;
 use crate::cluster::{Cluster, Read, heads_in};
 use crate::error::BackupError;
@@ -47,13 +50,13 @@ pub(super) struct Checked {
     /// Batches that a leader has too.
     compared: usize,
     pub(super) faults: Vec<String>,
+    /// The offsets of the bad objects, in order.
+    pub(super) holes: BTreeMap<TopicPartition, Vec<Range<Offset>>>,
 }
 
 /// The reading of one partition, which outlasts its heads.
 struct Reading {
     tiered: Tiered,
-    /// Everything below it was read.
-    at: Cell<Offset>,
     checked: RefCell<Checked>,
     /// With the local start of the leader.
     cluster: Option<(Rc<RefCell<Cluster>>, Offset)>,
@@ -80,7 +83,9 @@ pub(super) fn run(args: &VerifyArgs, globals: &GlobalArgs) -> Result<(), BackupE
     )?;
     checked.faults.extend(groups::read(&bucket)?.faults);
     let mut notes = checked.faults.clone();
-    let passed_over = |name| format!("{name} is damaged, so an older catalog was read");
+    notes.extend((!checked.holes.is_empty()).then(|| way_out(&bucket)));
+    let passed_over =
+        |name| format!("{name} is damaged or only a claim, so an older catalog was read");
     notes.extend(damaged.iter().map(passed_over));
     let unclaimed = unclaimed(&bucket)?;
     let kept = |name| format!("{name} belongs to no topic of the catalog, and is never deleted");
@@ -138,7 +143,6 @@ pub(super) fn read_all(
         };
         let reading = Rc::new(Reading {
             tiered: tiered.clone(),
-            at: Cell::new(tiered.head.start),
             checked: RefCell::default(),
             cluster: cluster.clone().map(with_start).transpose()?,
             work: Arc::clone(&work),
@@ -149,6 +153,7 @@ pub(super) fn read_all(
         objects: each.iter().map(|it| it.objects).sum(),
         bytes: work.bytes(),
         compared: each.iter().map(|it| it.compared).sum(),
+        holes: each.iter().flat_map(|it| it.holes.clone()).collect(),
         faults: each.into_iter().flat_map(|it| it.faults).collect(),
     })
 }
@@ -157,36 +162,36 @@ impl Reading {
     /// An object that is gone is a fault only if the newest catalog still reaches it.
     fn follow(self: Rc<Self>, bucket: &Bucket) -> Result<Checked, BackupError> {
         let (partition, mut head) = (self.tiered.partition, self.tiered.head);
-        while self.at.get() < self.tiered.head.all.end {
-            let (reading, from) = (Rc::clone(&self), self.at.get());
-            let walked = bucket.run(|patience| {
-                inspect::walk((partition, head), from, patience, move |entry, object| {
-                    let looked = reading.look(&object.bytes);
-                    reading.at.set(entry.span.end);
-                    looked.map_err(|error| error.to_string())
-                })
-            });
-            let Err(failure) = walked else { break };
-            let fault = format!(
-                "{} from offset {}: {}",
-                self.tiered,
-                self.at.get(),
-                bucket.fault(&failure)?
-            );
+        let (mut at, mut suspected) = (head.start, None);
+        while at < self.tiered.head.all.end {
+            let reading = Rc::clone(&self);
+            let look = move |object: &[u8]| reading.look(object).map_err(|it| it.to_string());
+            let found = bucket.run(|patience| read_to_hole((partition, head), at, patience, look));
+            let Some(hole) = found.map_err(|failure| bucket.failed(&failure))? else {
+                break;
+            };
             let topics = bucket.catalog()?.0.contents.topics.0;
-            let mut newest = topics.iter().flat_map(Tiered::all_of);
-            match newest.find(|it| it.partition == partition) {
-                Some(it) if it.head.root == head.root => {
-                    self.checked.borrow_mut().faults.push(fault)
-                }
-                Some(it) => {
-                    head = it.head;
-                    self.at.set(self.at.get().max(head.start));
-                    continue;
-                }
-                None => {}
+            let mut all = topics.iter().flat_map(Tiered::all_of);
+            let Some(newest) = all.find(|it| it.partition == partition).map(|it| it.head) else {
+                break;
+            };
+            // A busy partition has a new root at each look.
+            let is_confirmed =
+                suspected.replace(hole.failure.clone()).as_ref() == Some(&hole.failure);
+            if newest.revision > head.revision && !is_confirmed {
+                (head, at) = (newest, hole.offsets.start.max(newest.start));
+                continue;
             }
-            break;
+            at = hole.offsets.end;
+            let mut checked = self.checked.borrow_mut();
+            checked
+                .faults
+                .push(holes::line(bucket, &self.tiered, &hole)?);
+            checked
+                .holes
+                .entry(partition)
+                .or_default()
+                .push(hole.offsets);
         }
         Ok(self.checked.take())
     }
@@ -246,8 +251,19 @@ impl Reading {
     }
 }
 
+fn way_out(bucket: &Bucket) -> String {
+    let url = &bucket.url;
+    format!(
+        "Restore these objects from the store's old versions. If there are none, `chronik remote trim {url}` says which records DeleteRecords has to give up"
+    )
+}
+
 /// The cluster at `--brokers`, if it has written the catalog.
-fn owner(bucket: &Bucket, catalog: &Catalog, globals: &GlobalArgs) -> Result<Cluster, BackupError> {
+pub(super) fn owner(
+    bucket: &Bucket,
+    catalog: &Catalog,
+    globals: &GlobalArgs,
+) -> Result<Cluster, BackupError> {
     let mut cluster = crate::cluster(globals)?;
     let ((id, _), theirs) = (cluster.introduce()?, &catalog.contents.cluster_id);
     if id != *theirs {

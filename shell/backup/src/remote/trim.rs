@@ -1,0 +1,117 @@
+//! `remote trim`: moves log starts behind objects that are lost. A log has no holes, so the records before them go too.
+
+use std::collections::BTreeSet;
+
+use chronik_cli::GlobalArgs;
+use chronik_model::{Offset, TopicName};
+use clap::Args;
+use serde_json::json;
+
+use super::bucket::Bucket;
+use super::{LOCAL_START, Tiered, nodes, verify};
+use crate::args::Selection;
+use crate::cluster::{Cluster, Owner};
+use crate::error::BackupError::{self, Usage};
+use crate::report::{Report, count};
+
+/// Arguments of `remote trim`.
+#[derive(Debug, Clone, Args)]
+pub struct TrimArgs {
+    /// The bucket, which the nodes at --brokers have as chronik.remote.url.
+    url: String,
+    #[command(flatten)]
+    topics: Selection,
+    /// Delete the records. Without it the command only says which those are.
+    #[arg(long)]
+    accept_data_loss: bool,
+}
+
+pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
+    let bucket = Bucket::at(&args.url)?;
+    let mut cluster = verify::owner(&bucket, &bucket.catalog()?.0, globals)?;
+    nodes::check_address(&bucket, &mut cluster)?;
+    let partitions = selected(args, &mut cluster)?;
+    let holes = verify::read_all(&bucket, &partitions, None, None)?.holes;
+    let (mut cuts, mut lines, mut to_return) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for (tiered, holes) in partitions
+        .iter()
+        .filter_map(|it| Some((it, holes.get(&it.partition)?)))
+    {
+        // What the leader reads from its disk is not lost.
+        let on_disk =
+            Offset(cluster.offset(tiered.named(), LOCAL_START)?).max(tiered.head.exclusive_end);
+        let lost = holes.iter().map(|it| it.start..it.end.min(on_disk));
+        let lost = Vec::from_iter(lost.filter(|it| !it.is_empty()));
+        if let Some(last) = lost.last() {
+            let (start, end) = (tiered.head.start, last.end);
+            let readable =
+                end.since(start) - lost.iter().map(|it| it.end.since(it.start)).sum::<i64>();
+            lines.push(format!(
+                "{tiered} loses the offsets {start} to {}, of which {readable} are readable",
+                end - 1
+            ));
+            cuts.push((tiered, end));
+        }
+        if holes.iter().any(|it| it.end > on_disk) {
+            to_return.insert(&tiered.topic);
+        }
+    }
+    let topics = BTreeSet::from_iter(cuts.iter().map(|it| &it.0.topic));
+    if !cuts.is_empty() && !args.accept_data_loss {
+        return Err(Usage(format!(
+            "{}. A mirror of this cluster deletes them too, so promote a standby instead if you have one. A backup with --allow-missing saves the readable ones. To delete them, run `chronik remote trim {} --topic {} --accept-data-loss`",
+            lines.join("; "),
+            bucket.url,
+            Vec::from_iter(topics.iter().map(|it| it.as_str())).join(",")
+        )));
+    }
+    topics
+        .iter()
+        .try_for_each(|it| check_policy(&mut cluster, it))?;
+    for (tiered, end) in &cuts {
+        cluster.delete_records(tiered.named(), *end)?;
+    }
+    lines.extend(to_return.iter().map(|it| {
+        format!("the disks have records of {it} that the bucket has lost. Before they are evicted, run `chronik remote return {it}`, and then tier it again")
+    }));
+    let starts = cuts.iter().map(|(it, end)| {
+        json!({ "topic": it.topic.as_str(), "partition": it.named().1, "start": end.0 })
+    });
+    let report = Report {
+        summary: format!("Trimmed {}", count(cuts.len(), "partition")),
+        figures: json!({ "trimmed": Vec::from_iter(starts) }),
+        notes: lines,
+        fault: (!to_return.is_empty()).then(|| format!("{} still lacks objects", bucket.url)),
+    };
+    report.print(globals.output)
+}
+
+fn selected(args: &TrimArgs, cluster: &mut Cluster) -> Result<Vec<Tiered>, BackupError> {
+    let tiers = cluster.tiers()?;
+    if tiers.catalogs.is_stopped {
+        let why =
+            "the cluster does not own the bucket now: `chronik remote status` says what to do";
+        return Err(Usage(why.to_owned()));
+    }
+    if let Some(pattern) = args
+        .topics
+        .unmatched(tiers.topics.iter().map(|it| it.name.as_str()))
+    {
+        return Err(Usage(format!("no tiered topic is called {pattern}")));
+    }
+    let topics = tiers.topics.iter().filter(|it| args.topics.has(&it.name));
+    Ok(topics.flat_map(Tiered::committed_of).collect())
+}
+
+/// As in Kafka, a topic that is only compacted refuses DeleteRecords.
+fn check_policy(cluster: &mut Cluster, topic: &TopicName) -> Result<(), BackupError> {
+    const KEY: &str = "cleanup.policy";
+    let (own, inherited) = cluster.settings(Owner::Topic(topic))?;
+    let policy = own.get(KEY).or_else(|| inherited.get(KEY));
+    if policy.is_some_and(|it| it.contains("compact") && !it.contains("delete")) {
+        return Err(Usage(format!(
+            "topic {topic} is compacted, so it refuses DeleteRecords, and would lose each key without a newer record. To allow that, run `chronik config set --topic {topic} {KEY}=compact,delete retention.ms=-1 retention.bytes=-1`, and trim it again"
+        )));
+    }
+    Ok(())
+}
