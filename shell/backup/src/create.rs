@@ -4,6 +4,7 @@
 
 mod copy;
 mod groups;
+mod holes;
 mod reuse;
 
 use std::collections::BTreeMap;

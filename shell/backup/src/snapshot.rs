@@ -99,6 +99,9 @@ pub(crate) struct Partition {
     pub(crate) read_ms: i64,
     /// Why it could not be read this time. The other fields are those of the snapshot before.
     pub(crate) missing: Option<String>,
+    /// Offsets that the cluster could not read, each the first one and the end. The files have all others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) holes: Vec<(i64, i64)>,
     /// By offset.
     pub(crate) files: Vec<DataFile>,
 }
@@ -283,17 +286,21 @@ impl Topic {
     }
 
     pub(crate) fn missing(&self) -> impl Iterator<Item = String> {
-        self.indexed().filter_map(|(index, partition)| {
-            let (name, end, why) = (&self.name, partition.end, partition.missing.as_ref()?);
-            Some(format!(
-                "{name} [{index}] is missing from offset {end} on: {why}"
-            ))
+        self.indexed().flat_map(|(index, partition)| {
+            let (name, end) = (&self.name, partition.end);
+            let holes = partition.holes.iter().map(move |(first, end)| {
+                let last = end.saturating_sub(1);
+                format!("{name} [{index}] lacks the offsets {first} to {last}, which the cluster could not read")
+            });
+            let rest = partition.missing.iter();
+            holes.chain(rest.map(move |why| format!("{name} [{index}] is missing from offset {end} on: {why}")))
         })
     }
 
-    /// Whether a partition could not be read, and the snapshot before had no files of it to hand on.
+    /// Whether a partition has holes, or could not be read and the snapshot before had no files of it to hand on.
     pub(crate) fn lacks_a_partition(&self) -> bool {
-        let is_lacking = |it: &Partition| it.missing.is_some() && it.files.is_empty();
+        let is_lacking =
+            |it: &Partition| !it.holes.is_empty() || (it.missing.is_some() && it.files.is_empty());
         self.partitions.iter().any(is_lacking)
     }
 

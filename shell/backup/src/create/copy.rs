@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use chronik_client::{Aborted, EARLIEST, LATEST, now_ms};
-use chronik_model::TopicName;
+use chronik_client::{Aborted, ClientError, EARLIEST, LATEST, now_ms};
 use chronik_model::batch::batches;
+use chronik_model::config::TopicTiering;
+use chronik_model::{ErrorCode, TopicName};
 
+use super::holes::end_of_hole;
 use super::reuse::{is_compacted, is_outdated};
 use crate::args::CreateArgs;
 use crate::backup::Backup;
@@ -126,6 +128,7 @@ impl Copier<'_> {
             copy.notes.push(why);
             is_full = true;
             (copy.partition.files, copy.open, copy.last) = (Vec::new(), Vec::new(), None);
+            copy.partition.holes.clear();
             if copy.complete(cluster)?.is_some() {
                 return Err(copy.unreadable("it has changed under two copies in a row"));
             }
@@ -160,10 +163,12 @@ impl Copy<'_> {
         if previous.end < start {
             return Ok(Some(lost(previous.end, start)));
         }
+        // The objects of a hole may have been restored.
+        let hole = previous.holes.iter().find(|it| it.1 > start);
         let files: Vec<_> = previous
             .files
             .iter()
-            .filter(|it| it.end > start)
+            .filter(|it| it.end > start && hole.is_none_or(|hole| it.end <= hole.0))
             .cloned()
             .collect();
         let Some(last) = files.last().map(|it| (it.last_epoch, it.end)) else {
@@ -221,12 +226,23 @@ impl Copy<'_> {
             let from = self
                 .last
                 .map_or(0, |(_, end)| end)
+                .max(self.partition.holes.last().map_or(0, |it| it.1))
                 .max(self.partition.start);
             if from >= self.partition.end {
                 return Ok(Pass::Done);
             }
             let named = (&self.name, self.job.index);
-            match cluster.fetch(named, from, may_be_empty)? {
+            let read = match cluster.fetch(named, from, may_be_empty) {
+                Err(error) if self.copier.args.allow_missing && self.is_in_bucket(&error) => {
+                    let is_readable = |at| cluster.is_readable(named, at);
+                    let end = end_of_hole(from..self.partition.end, is_readable)?;
+                    self.partition.holes.push((from, end));
+                    self.close_file()?;
+                    continue;
+                }
+                read => read?,
+            };
+            match read {
                 Read::Batches(bytes, aborted) => {
                     self.copier.work.spend(bytes.len())?;
                     if let Some(pass) = self.take(cluster, (from, &bytes), aborted)? {
@@ -245,6 +261,13 @@ impl Copy<'_> {
                 },
             }
         }
+    }
+
+    /// Whether a read may have failed for one object of tiered storage, and not for the whole partition.
+    fn is_in_bucket(&self, error: &ClientError) -> bool {
+        let storage = Some(ErrorCode::KafkaStorageError.code());
+        TopicTiering::is_on(&self.job.topic.settings)
+            && matches!(error, ClientError::Refused { code, .. } if *code == storage)
     }
 
     /// Takes the batches of one Fetch from offset `from`. Returns how the pass ends, if it does.
@@ -310,7 +333,9 @@ impl Copy<'_> {
 
     /// A partition with little traffic would gain a file with every snapshot. Returns a note if one of them is damaged.
     fn join_small_files(&mut self) -> Result<Option<String>, BackupError> {
-        let Some(from) = join_from(&self.partition.files) else {
+        // The next snapshot reuses no file that reaches across a hole.
+        let is_whole = self.partition.holes.is_empty();
+        let Some(from) = join_from(&self.partition.files).filter(|_| is_whole) else {
             return Ok(None);
         };
         for file in self.partition.files.iter().skip(from) {
@@ -327,7 +352,7 @@ impl Copy<'_> {
     }
 
     fn unreadable(&self, why: impl Display) -> BackupError {
-        BackupError::Cluster(chronik_client::ClientError::cannot("read it", why))
+        BackupError::Cluster(ClientError::cannot("read it", why))
     }
 }
 
