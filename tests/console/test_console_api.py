@@ -154,6 +154,14 @@ def test_oversized_input_is_refused_by_name(server: ChronikBroker, topic: str):
     api.ask("POST", f"topics/{topic}/records", dict.fromkeys(("key", "value"), "v" * 70_000))
 
 
+def test_an_internal_topic_is_deleted_or_expired_only_with_a_flag(server: ChronikBroker, topic: str):
+    create_topic(server.bootstrap, f"__{topic}")
+    api, own = Api(server), f"topics/__{topic}"
+    for method, path, body in [("PATCH", f"{own}/config", {"set": {"retention.ms": "1"}}), ("DELETE", own, None)]:
+        assert "--internal" in str(api.ask(method, path, body, 400))
+        assert "--internal" in api.ask(method, f"{path}?internal=true", body)["command"]
+
+
 def test_a_tail_says_whether_it_has_skipped(server: ChronikBroker, topic: str):
     create_topic(server.bootstrap, topic)
     write(server.bootstrap, topic, [{"value": "v"}] * 5)

@@ -157,6 +157,9 @@ pub struct TopicDeleteArgs {
     /// Succeed when a topic is not there.
     #[arg(long)]
     pub if_exists: bool,
+    /// Also delete internal topics, whose names begin with two underscores. Groups or transactions are lost with them.
+    #[arg(long)]
+    pub internal: bool,
 }
 
 /// Arguments of `produce`.

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use chronik_client::admin::configs::{self, Alteration};
+use chronik_client::admin::own_topics;
 use chronik_client::{Client, ClientResult};
 use clap::Args;
 
@@ -19,6 +20,9 @@ pub struct ChangeArgs {
     /// Do not ask before a change that deletes records. Scripts are never asked.
     #[arg(long, short)]
     pub yes: bool,
+    /// Also change the retention or cleanup policy of an internal topic, whose name begins with two underscores.
+    #[arg(long)]
+    pub internal: bool,
 }
 
 /// Arguments of `config revert`.
@@ -115,6 +119,9 @@ fn alter(
     format: OutputFormat,
     out: &mut dyn Write,
 ) -> ClientResult<()> {
+    if !manner.internal {
+        own_topics::check_expiry(alteration)?;
+    }
     if manner.dry_run || (!manner.yes && format == OutputFormat::Table && terminal::is_typed()) {
         let forecast = alteration.dry_run(client)?;
         let lines = forecast.lines().join("\n");

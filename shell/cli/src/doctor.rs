@@ -97,7 +97,7 @@ fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Ve
             Client::for_brokers(vec![address.clone()], timeout).with_login(login.clone());
         findings.extend(of_status(visit, &mut client));
         findings.extend(queues::examine(&mut client));
-        findings.extend(registry::examine(address, login, timeout));
+        findings.extend(registry::examine(address, &mut client));
     }
     findings
 }

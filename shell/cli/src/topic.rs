@@ -3,9 +3,11 @@
 use std::io::Write;
 
 use chronik_client::admin::configs::{self, ConfigEntry, ConfigResource};
+use chronik_client::admin::own_topics;
 use chronik_client::admin::topics::{self, Log};
 use chronik_client::{Client, ClientResult, IfMissing, Topic, plain};
 use chronik_model::{ErrorCode, NodeId, TopicName};
+use chronik_protocol::own::registry::DEFAULT_TOPIC;
 use serde_json::{Value, json};
 
 use crate::args::{OutputFormat, TopicCommand};
@@ -33,6 +35,11 @@ pub(crate) fn run(
         TopicCommand::List { internal } => list(*internal, client, format, out),
         TopicCommand::Describe { topics } => describe(topics, client, format, out),
         TopicCommand::Delete(args) => {
+            if !args.internal {
+                args.topics
+                    .iter()
+                    .try_for_each(own_topics::check_deletion)?;
+            }
             let outcomes = topics::delete(client, &args.topics)?;
             let excuse = (ErrorCode::UnknownTopicOrPartition, "was not there");
             write_outcomes(
@@ -54,7 +61,7 @@ fn list(
 ) -> ClientResult<()> {
     let mut table = Table::new(["topic", "partitions", "replicas"]);
     for topic in client.all_topics()? {
-        if internal || !topic.internal {
+        if internal || !is_internal(&topic) {
             let partitions = topic.partitions.len();
             table.push(vec![
                 json!(topic.name.as_str()),
@@ -64,6 +71,12 @@ fn list(
         }
     }
     Ok(table.write(format, out)?)
+}
+
+/// Brokers do not call the registry's topic internal, as mirrors and backups would leave it out. To ask them for another name of
+/// it would need a right on the cluster.
+fn is_internal(topic: &Topic) -> bool {
+    topic.internal || topic.name.as_str() == DEFAULT_TOPIC
 }
 
 fn describe(
@@ -137,7 +150,7 @@ fn topic_json(topic: &Topic, entries: &[ConfigEntry], logs: &[Log]) -> Value {
     object([
         ("topic", json!(topic.name.as_str())),
         ("id", json!(topic.id.to_string())),
-        ("internal", json!(topic.internal)),
+        ("internal", json!(is_internal(topic))),
         ("replicas", replicas(topic)),
         ("config", Value::Object(config)),
         ("partitions", partition_table(topic, logs).to_json()),

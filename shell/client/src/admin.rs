@@ -4,6 +4,7 @@ pub mod acls;
 pub mod clients;
 pub mod configs;
 pub mod groups;
+pub mod own_topics;
 pub mod quotas;
 pub mod topics;
 pub mod users;

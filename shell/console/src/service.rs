@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_client::{BrokerAddress, Client, Partition};
+use chronik_client::{BrokerAddress, Client, Partition, Topic};
 use chronik_http::{
     Begun, Inside, Lane, LaneLimits, Need, Node, Problem, QUERY_BYTES, Request, Response, Route,
     Service, Visit,
@@ -131,6 +131,12 @@ impl Console {
             .identities()
             .filter_map(|it| Some(view.image.heads(it)?.committed));
         view.topic_config(topic.id).tiering.map(|_| heads.collect())
+    }
+
+    /// Whether the cluster keeps a topic for itself. Brokers do not say that of the registry's, which mirrors have to copy.
+    pub(crate) fn is_internal(&self, topic: &Topic) -> bool {
+        let view = self.node.view();
+        topic.internal || view.is_some_and(|it| it.registry_topic() == topic.name.as_str())
     }
 
     /// Where the partitions of a topic really are. Nobody's rights are checked.

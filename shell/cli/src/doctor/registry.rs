@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_client::{BrokerAddress, Connection, Login};
+use chronik_client::admin::{own_topics, topics};
+use chronik_client::{BrokerAddress, Client, Connection, Login};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::registry::{Call, CallAnswer, Field, RegistryRequest};
@@ -12,13 +13,17 @@ use serde_json::Value;
 
 const CHECK: &str = "registry";
 
-pub(super) fn examine(address: &BrokerAddress, login: &Login, timeout: Duration) -> Vec<Finding> {
-    let Some((status, told)) = survey(address, login, timeout) else {
+pub(super) fn examine(address: &BrokerAddress, client: &mut Client) -> Vec<Finding> {
+    let Some((status, told)) = survey(address, client.login(), client.timeout()) else {
         return Vec::new();
     };
     match status {
         200 if told["outside"] == true => vec![Finding::ok(CHECK, "registry.url answers")],
-        200 => of_topic(&told),
+        200 if told["versions"] == 0 => of_topic(&told),
+        200 => of_topic(&told)
+            .into_iter()
+            .chain(of_tiering(client))
+            .collect(),
         500 | 503 => vec![Finding::warning(
             CHECK,
             told["message"].as_str().unwrap_or_default(),
@@ -45,6 +50,25 @@ fn of_topic(told: &Value) -> Vec<Finding> {
         )
     });
     named.collect()
+}
+
+/// Warns if a recovery from the bucket would bring records back without their schemas.
+fn of_tiering(client: &mut Client) -> Option<Finding> {
+    let mut tiers = topics::tiers(client)?;
+    tiers
+        .topics
+        .retain(|it| it.is_tiered && it.leaving.is_none());
+    tiers.topics.first()?;
+    let name = own_topics::registry_topic(client);
+    let is_in_bucket = tiers.topics.iter().any(|it| it.name == name)
+        || tiers.attached.iter().any(|it| it.name == name);
+    (!is_in_bucket).then(|| {
+        Finding::warning(
+            CHECK,
+            format!("other topics are tiered, and {name} is not: a recovery from the bucket would bring their records back without the schemas"),
+            "Tier it with `chronik config set --topic _schemas remote.storage.enable=true`, or under its name in registry.topic.",
+        )
+    })
 }
 
 /// `None` from a broker without a registry. Other checks tell of one that does not answer.

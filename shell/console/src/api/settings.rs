@@ -1,6 +1,7 @@
 //! Settings of topics, and the history of all settings.
 
 use chronik_client::admin::configs::{self, Alteration, ConfigResource};
+use chronik_client::admin::own_topics;
 use chronik_client::parse_topic;
 use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
@@ -16,6 +17,9 @@ const SETTING: &[Field] = fields! {
     has "source": Text, "Where that is set.";
     has "read_only": Flag, "Whether it can not be changed.";
     may "counts": Text, "When a change counts.";
+};
+const INTERNAL: &[Field] = fields! {
+    may "internal": Flag, "Change retention or cleanup policy even if the topic's name begins with two underscores.";
 };
 const OUTCOME: &[Field] = fields! {
     may "items": List(&Object(&[CHANGED])), "After a change: each key.";
@@ -64,7 +68,7 @@ pub(crate) const CHANGE: Route = Route {
     path: "/v1/topics/{topic}/config",
     about: "Sets keys of a topic, or returns keys to their default.",
     need: Need::Change,
-    query: &[DRY_RUN],
+    query: &[DRY_RUN, INTERNAL],
     body: fields! {
         may "set": Table(&Text), "New values.";
         may "delete": List(&Text), "Keys that return to their default, in place of set.";
@@ -97,7 +101,7 @@ pub(crate) const REVERT: Route = Route {
     path: "/v1/config/history/{change}/revert",
     about: "Takes a change back. Deleted records do not come back.",
     need: Need::Change,
-    query: &[DRY_RUN],
+    query: &[DRY_RUN, INTERNAL],
     body: fields! {
         may "force": Flag, "Set the old values also where a key has changed since.";
     },
@@ -137,6 +141,7 @@ fn change(call: &mut Call<'_>) -> Result<Value, Problem> {
     let command = Command::new(verb)
         .option("topic", input.word("topic"))
         .flag("dry-run", input.flag("dry_run"))
+        .flag("internal", input.flag("internal"))
         .on(&words);
     alter(call, &alteration, &command)
 }
@@ -153,6 +158,7 @@ fn revert(call: &mut Call<'_>) -> Result<Value, Problem> {
     let command = Command::new("config revert")
         .flag("force", call.input.flag("force"))
         .flag("dry-run", call.input.flag("dry_run"))
+        .flag("internal", call.input.flag("internal"))
         .on(&[call.input.text("change")]);
     let change = parsed(call.input.text("change"), "<CHANGE>", str::parse::<u64>)?;
     let reversal = configs::reversal(&mut call.client, change, call.input.flag("force"))?;
@@ -168,6 +174,9 @@ fn alter(
     alteration: &Alteration,
     command: &Command,
 ) -> Result<Value, Problem> {
+    if !call.input.flag("internal") {
+        own_topics::check_expiry(alteration)?;
+    }
     let answer = match call.input.flag("dry_run") {
         true => alteration.dry_run(&mut call.client)?.to_json(),
         false => json!({ "items": alteration.apply(&mut call.client)? }),

@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use chronik_client::admin::own_topics;
 use chronik_client::admin::topics::{self, NewTopic};
 use chronik_client::{EARLIEST, LATEST, Partition, Topic, offsets_at_once, parse_topic};
 use chronik_http::{Need, Problem};
@@ -108,6 +109,7 @@ pub(crate) const DELETE: Route = Route {
     need: Need::Change,
     query: &[fields! {
         may "id": Text, "Refuse with 409 if the topic of this name has another id.";
+        may "internal": Flag, "Delete it even if its name begins with two underscores.";
     }],
     body: &[],
     answer: &[OUTCOME, COMMAND],
@@ -142,7 +144,10 @@ fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
         call.input.flag("internal"),
     );
     let mut all = call.client.all_topics()?;
-    all.retain(|it| (internal || !it.internal) && it.name.as_str().to_lowercase().contains(&part));
+    all.retain(|it| {
+        (internal || !call.console.is_internal(it))
+            && it.name.as_str().to_lowercase().contains(&part)
+    });
     let (topics, page) = call.input.page(all);
     let figures = Figures::ask(call.console, topics.iter().map(subject).collect(), false);
     let item = |(index, topic)| merged([summary(call, topic), figures.now(index)]);
@@ -216,7 +221,13 @@ fn delete(call: &mut Call<'_>) -> Result<Value, Problem> {
         );
         return Err(Problem::new(409, why));
     }
-    let command = Command::new("topic delete").on(&[name.as_str()]);
+    let internal = call.input.flag("internal");
+    if !internal {
+        own_topics::check_deletion(&name)?;
+    }
+    let command = Command::new("topic delete")
+        .flag("internal", internal)
+        .on(&[name.as_str()]);
     let outcomes = topics::delete(&mut call.client, std::slice::from_ref(&name))?;
     match outcome("topic", "deleted", outcomes) {
         Ok(done) => Ok(merged([done, command.fields()])),
@@ -265,7 +276,7 @@ fn summary(call: &Call<'_>, topic: &Topic) -> Value {
     json!({
         "topic": topic.name.as_str(),
         "id": topic.id.to_string(),
-        "internal": topic.internal,
+        "internal": call.console.is_internal(topic),
         "partitions": partitions.len(),
         "replicas": partitions.first().map_or(0, |it| it.replicas.len()),
         "under_replicated": partitions.iter().filter(|it| is_under_replicated(it)).count(),
