@@ -24,6 +24,13 @@ def command(brokers: str, *arguments: str | int) -> subprocess.CompletedProcess:
     return subprocess.run(line, capture_output=True, text=True, timeout=2 * PATIENCE_S)
 
 
+def output_of(brokers: str, *arguments: str | int) -> str:
+    """What a command prints that must succeed."""
+    done = command(brokers, *arguments)
+    assert done.returncode == 0, done
+    return done.stdout
+
+
 def ask(brokers: str, *arguments: str | int, expect: int = 0) -> str:
     """All that `cluster status` prints."""
     done = command(brokers, "cluster", "status", *arguments)

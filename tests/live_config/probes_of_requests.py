@@ -2,13 +2,15 @@
 
 import struct
 
+from registries import fixed, register
+
 from clients import wire
 from clients.deadline import wait_until
 from clients.metrics import scrape
 from live_config.lab import EFFECT_S, Lab, unique
 from live_config.probes import probe, probe_each
 
-UNKNOWN_TOPIC_OR_PARTITION, TOPIC_DELETION_DISABLED = 3, 73
+UNKNOWN_TOPIC_OR_PARTITION, POLICY_VIOLATION, TOPIC_DELETION_DISABLED = 3, 44, 73
 MIB = 1 << 20
 
 
@@ -85,6 +87,15 @@ def partitions_of_new_topics(lab: Lab):
 def topics_stay(lab: Lab):
     deleted = lambda: lab.ask("DeleteTopics", topics=[{"name": lab.topic()}], timeoutMs=30_000)["responses"][0]
     lab.turns("delete.topic.enable", "false", lambda: deleted()["errorCode"], 0, TOPIC_DELETION_DISABLED)
+
+
+@probe("chronik.registry.id.floor", "chronik.registry.topic.delete.enable")
+def the_registry_leaves_a_gap_and_goes(lab: Lab):
+    sizes, floor = iter([1, 2]), 100_000_000
+    is_above = lambda: register(lab.node, unique("subject"), fixed(next(sizes))) > floor
+    lab.turns("chronik.registry.id.floor", floor, is_above, False, True)
+    deleted = lambda: lab.ask("DeleteTopics", topics=[{"name": "_schemas"}], timeoutMs=30_000)["responses"][0]
+    lab.turns("chronik.registry.topic.delete.enable", "true", lambda: deleted()["errorCode"], POLICY_VIOLATION, 0)
 
 
 @probe("cordoned.log.dirs")

@@ -78,6 +78,13 @@ def call(broker: ChronikBroker, line: str, body: dict | bytes = b"") -> tuple[in
         return receive_call(connection)
 
 
+def register(broker: ChronikBroker, subject: str, body: dict) -> int:
+    """The id of a schema, from a broker without a registry port."""
+    status, answer = call(broker, f"POST /subjects/{subject}/versions", body)
+    assert status == 200, answer
+    return answer["id"]
+
+
 def basic(user: str, secret: str) -> dict[str, str]:
     return {"Authorization": "Basic " + base64.b64encode(f"{user}:{secret}".encode()).decode()}
 

@@ -119,7 +119,7 @@ def test_commands_and_validation_get_their_schemas_from_it(gate: Gate, new_broke
     for line in ("POST /subjects/new/versions", "DELETE /subjects/customer", "PUT /config"):
         assert call(node, line, fixed(1))[1]["error_code"] == 42205
     assert gate.registry.get("GET /subjects") == ["customer", "orders-value"]
-    assert "_schemas" not in run(node, "topic", "list")
+    assert "_schemas" not in run(node, "topic", "list", "--internal")
     assert "registry.url answers" in run(node, "doctor")
     assert 0 < scrape(node)['chronik_registry_outside_requests_total{result="answered"}'] <= len(gate.heard)
     assert PASSWORD not in run(node, "config", "get", "--broker", "1") + node.stderr()

@@ -192,14 +192,15 @@ def test_doctor_names_a_skipped_record_until_it_has_a_tombstone(start: Start):
 
 
 def test_a_topic_with_retention_takes_no_schema_and_a_deleted_topic_leaves_none(start: Start):
-    registry = start()
+    registry, given = start({"chronik.registry.topic.delete.enable": "true"}), [0]
     create_topic(registry.broker.bootstrap, "_schemas", 1)
     assert "cleanup.policy=compact" in registry.ask("POST /subjects/a/versions", fixed(1))[1]["message"]
     client = admin(registry.broker.bootstrap)
     for _ in range(2):
         client.delete_topics(["_schemas"])["_schemas"].result(PATIENCE_S)
         assert registry.get("GET /subjects") == []
-        assert registry.register("a", fixed(1)) == 1
+        given.append(registry.register("a", fixed(1)))
+        assert given[-1] >= given[-2] + 1_000_000
 
 
 def test_a_backup_brings_the_registry_along_and_a_restore_without_it_warns(start: Start, tmp_path: Path):
@@ -212,7 +213,7 @@ def test_a_backup_brings_the_registry_along_and_a_restore_without_it_warns(start
     assert empty.get("GET /subjects") == []
     backup("restore", tmp_path, brokers=empty.broker.bootstrap)
     assert empty.get(f"GET /schemas/ids/{number}") == source.get(f"GET /schemas/ids/{number}")
-    assert empty.register("next", fixed(2)) == number + 1
+    assert empty.register("next", fixed(2)) > number + 1_000_000
 
     assert other.register("else", fixed(3)) == number
     for registry, is_warned in ((other, True), (source, False)):
@@ -240,7 +241,7 @@ def test_a_backup_knows_the_registry_under_another_name(start: Start, tmp_path: 
     assert "schema registry" not in told("restore", place, "--topic", "own-schemas", "--as", "_schemas", to=usual)
     for registry in (alike, usual):
         assert registry.get("GET /schemas/ids/1") == source.get("GET /schemas/ids/1")
-        assert registry.register("next", fixed(2)) == 2
+        assert registry.register("next", fixed(2)) > 1_000_001
 
 
 def test_a_mirror_brings_the_registry_along_which_takes_writes_after_the_promotion(start: Start):

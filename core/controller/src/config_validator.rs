@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use chronik_model::config::{
-    BrokerConfig, ConfigKey, ConfigType, Layers, TopicConfig, TopicTiering, UpdateScope,
-    broker_key, check_dynamic_update, check_live_values, check_topic_update, group_key,
-    is_one_for_a_cluster, max_request_bytes, subscription_key, topic_key, validate_group,
-    validate_topic,
+    BrokerConfig, ConfigKey, ConfigType, Layers, RegistrySettings, TopicConfig, TopicTiering,
+    UpdateScope, broker_key, check_dynamic_update, check_live_values, check_topic_update,
+    group_key, is_one_for_a_cluster, max_request_bytes, subscription_key, topic_key,
+    validate_group, validate_topic,
 };
 use chronik_model::{ErrorCode, Level, NodeId};
 
@@ -237,6 +237,7 @@ impl ConfigValidator for RegistryValidator {
             "default.replication.factor": settings.default_replication_factor => live.default_replication_factor;
             "offsets.topic.replication.factor": settings.offsets_replication_factor => live.groups.offsets_topic_replication_factor;
             "delete.topic.enable": settings.delete_topic_enable => live.delete_topic_enable;
+            "chronik.registry.topic.delete.enable": settings.is_registry_deletable => live.registry.is_topic_deletable;
             "metadata.log.max.record.bytes.between.snapshots": snapshots.bytes => live.metadata_snapshot_bytes;
             "metadata.log.max.snapshot.interval.ms": snapshots.interval_ms => live.metadata_snapshot_interval_ms;
         }
@@ -292,6 +293,8 @@ pub fn controller_settings(static_broker: &BTreeMap<String, String>) -> Controll
         transactions_replication_factor: broker.transactions.topic_replication_factor,
         shares_replication_factor: broker.shares.topic_replication_factor,
         delete_topic_enable: broker.delete_topic_enable,
+        registry_topic: RegistrySettings::topic(static_broker).to_owned(),
+        is_registry_deletable: broker.registry.is_topic_deletable,
         ..Default::default()
     }
 }

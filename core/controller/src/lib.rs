@@ -37,6 +37,7 @@ mod quotas;
 mod raft_consensus;
 mod raft_storage;
 mod record;
+mod registry;
 mod replay;
 mod reply_codec;
 mod request;

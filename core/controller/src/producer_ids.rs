@@ -39,6 +39,19 @@ pub(crate) fn allocate(context: &Context<'_>, rng: &Rng, request: &AllocateProdu
     }
 }
 
+/// The record with which a cluster leaves the ids that a copy of it may have handed out. A log that comes from the copy's bucket
+/// would take the batches of a new producer with such an id for duplicates. A cluster that has yet to jump needs none.
+pub(crate) fn leap(context: &Context<'_>, rng: &mut Rng) -> Option<MetadataRecord> {
+    context.image.mirrors.jumped_from?;
+    // The copy may have leapt from the same id.
+    let ids = LEAST_LEAP + rng.below(LEAST_LEAP);
+    let next = context.image.next_producer_id();
+    Some(MetadataRecord::ProducerIdsReserved {
+        node_id: context.node_id,
+        next_producer_id: ProducerId(next.0.saturating_add_unsigned(ids)),
+    })
+}
+
 /// Where a cluster goes on counting, so that its producers and those of a mirror's source differ (rule C8). It is far above
 /// Kafka's ids, and exact as a number of JSON. The draw leaves `rng` as it is: no placement depends on the level.
 fn landing(rng: &Rng) -> ProducerId {
@@ -76,3 +89,5 @@ fn check(
 
 /// Producer ids in one block, at most.
 const MAX_BLOCK: i32 = 1_000_000;
+/// More producer ids than a cluster hands out.
+const LEAST_LEAP: u64 = 1 << 40;

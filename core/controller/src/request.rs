@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use chronik_model::config::RegistrySettings;
 use chronik_model::{BrokerEpoch, ErrorCode, Level, NodeId, PartitionIndex, ProducerId, TopicId};
 use chronik_security::acl::Acl;
 
@@ -319,6 +320,10 @@ pub struct ControllerSettings {
     pub shares_replication_factor: i16,
     /// `delete.topic.enable`.
     pub delete_topic_enable: bool,
+    /// `registry.topic`.
+    pub registry_topic: String,
+    /// `chronik.registry.topic.delete.enable`.
+    pub is_registry_deletable: bool,
     /// `chronik.version.initial`.
     pub initial_level: Level,
     /// Bytes of an entry, at most: it has to fit in one frame of the journal.
@@ -336,6 +341,8 @@ impl Default for ControllerSettings {
             transactions_replication_factor: 3,
             shares_replication_factor: 3,
             delete_topic_enable: true,
+            registry_topic: RegistrySettings::DEFAULT_TOPIC.to_owned(),
+            is_registry_deletable: false,
             initial_level: Level::NEWEST,
             max_entry_bytes: MAX_ENTRY_BYTES,
             failover: None,

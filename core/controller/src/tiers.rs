@@ -417,10 +417,12 @@ pub(crate) fn decide(
         })?;
         Ok(records.into_iter().map(MetadataRecord::Tier).collect())
     });
-    let (records, result) = match decided {
+    let (mut records, result) = match decided {
         Ok(records) => (records, Ok(())),
         Err(error) => (Vec::new(), Err(error)),
     };
+    let gap = crate::registry::gap_after_tiering(context, request, &records);
+    records.extend(gap);
     Outcome {
         records,
         reply: ControllerReply::Partitions(vec![result]),

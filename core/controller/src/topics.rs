@@ -9,6 +9,7 @@ use crate::controller::{Context, Outcome};
 use crate::image::TopicImage;
 use crate::placement::{check_assignment, partition_records, place};
 use crate::record::MetadataRecord;
+use crate::registry;
 use crate::request::{
     ControllerReply, CreatePartitions, DeleteTopics, DeletedTopic, NewPartitions, RequestError,
     TopicRef,
@@ -30,11 +31,12 @@ pub(crate) fn delete_topics(context: &Context<'_>, request: &DeleteTopics) -> Ou
         };
         results.push((topic.clone(), result));
     }
+    let gap = deleted.iter().find_map(|it| registry::gap(context, *it));
     let records = deleted
         .into_iter()
         .map(|topic_id| MetadataRecord::TopicDeleted { topic_id });
     Outcome {
-        records: records.collect(),
+        records: records.chain(gap).collect(),
         reply: ControllerReply::DeleteTopics(results),
     }
 }
@@ -49,6 +51,7 @@ fn delete_topic(
         return Err(RequestError::new(ErrorCode::TopicDeletionDisabled, message));
     }
     let topic = find(context, topic)?;
+    registry::check_deletion(context, topic)?;
     if !deleted.insert(topic.id) {
         let message = format!("topic {} is named both by name and by id", topic.name);
         return Err(RequestError::new(ErrorCode::InvalidRequest, message));

@@ -515,6 +515,7 @@ impl Frontend {
         self.note_departed(now, &view);
         self.sessions.set_slots(session_slots(&view));
         self.follow_quotas(&view);
+        self.review_producer_ids(&view);
         self.view = view;
         self.familiar = None;
         self.review_forwarded(now);

@@ -1,7 +1,7 @@
 //! Producer ids, which a frontend takes from the controller in blocks.
 
 use chronik_controller::{AllocateProducerIds, ControllerRequest};
-use chronik_messages::{Asker, Pieces, QuorumInput, Ticket};
+use chronik_messages::{Asker, ClusterView, Pieces, QuorumInput, Ticket};
 use chronik_model::ErrorCode;
 
 use super::{Frontend, FrontendOutput, Slot};
@@ -41,6 +41,13 @@ impl Frontend {
             };
             self.wants_producer_id.pop_front();
             self.answer_producer_id(ticket, Ok(id), out);
+        }
+    }
+
+    /// Gives up the rest of a block from before a recovery: the cluster that wrote the bucket may have had the same block.
+    pub(super) fn review_producer_ids(&mut self, next: &ClusterView) {
+        if self.view.image.catalogs().is_stopped && !next.image.catalogs().is_stopped {
+            self.producer_ids = 0..0;
         }
     }
 

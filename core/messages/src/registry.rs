@@ -1,7 +1,8 @@
 //! What a frontend and the host's schema registry say to each other.
 
+use chronik_model::config::RegistrySettings;
 use chronik_model::rights::Operation;
-use chronik_protocol::own::registry::{Call, CallAnswer, DEFAULT_TOPIC};
+use chronik_protocol::own::registry::{Call, CallAnswer};
 
 use crate::{ClusterView, Permissions};
 
@@ -27,7 +28,6 @@ impl ClusterView {
     /// The name of the topic in which the schema registry is kept.
     #[must_use]
     pub fn registry_topic(&self) -> &str {
-        let named = self.static_broker.get("registry.topic");
-        named.map_or(DEFAULT_TOPIC, |it| it.trim())
+        RegistrySettings::topic(&self.static_broker)
     }
 }

@@ -16,6 +16,7 @@ mod pattern;
 pub mod principal;
 pub mod rights;
 pub mod rng;
+pub mod schema_ids;
 pub mod streams;
 pub mod tier;
 pub mod time;

@@ -45,6 +45,8 @@ pub struct Occasion<'a> {
     pub cluster_id: &'a str,
     /// The wall clock, in ms since the Unix epoch.
     pub now_ms: i64,
+    /// New schemas get ids above this one. It is from metadata that is not older than the image.
+    pub id_floor: i32,
 }
 
 /// The answer to a request, and the records that make it true.

@@ -75,6 +75,12 @@ impl Image {
         self.versions.len()
     }
 
+    /// The highest id that any context has ever had; 0 for none.
+    #[must_use]
+    pub fn highest_id_of_all(&self) -> i32 {
+        self.highest_ids.values().copied().max().unwrap_or(0)
+    }
+
     /// The offset of each record that replay has skipped, and why, in no order. At most 1,000 are kept.
     pub fn skipped(&self) -> impl Iterator<Item = &(Offset, String)> {
         self.skipped.values()

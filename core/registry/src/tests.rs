@@ -244,6 +244,7 @@ fn decided(image: &Image, rights: &Acls, request: &Request) -> Decision {
         rights,
         cluster_id: "cluster",
         now_ms: NOW_MS,
+        id_floor: 0,
     };
     decide(image, occasion, request)
 }

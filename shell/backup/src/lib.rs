@@ -19,6 +19,7 @@ mod prune;
 pub mod remote;
 mod report;
 mod restore;
+mod schema_ids;
 mod snapshot;
 mod work;
 

@@ -9,6 +9,7 @@ mod nodes;
 mod plan;
 mod recover;
 mod returning;
+mod schemas;
 mod sending;
 pub mod simulated;
 mod status;

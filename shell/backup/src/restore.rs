@@ -88,6 +88,7 @@ fn carry_out(
         return Ok(());
     }
     notes.extend(settings::restore_defaults(plan, cluster)?);
+    notes.extend(schemas::leave_gap(plan, backup, cluster)?);
     let (mut ids, mut fillings) = (Vec::new(), Vec::new());
     for topic in &plan.topics {
         let gone = || BackupError::Failed(format!("topic {} was deleted", topic.name));

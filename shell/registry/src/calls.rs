@@ -203,10 +203,12 @@ impl Desk {
 
 impl Job {
     pub(crate) fn occasion(&self) -> Occasion<'_> {
+        let view = self.share.of.node.view();
         Occasion {
             rights: &self.rights,
             cluster_id: &self.cluster_id,
             now_ms: self.share.of.node.clock().now().wall_ms,
+            id_floor: view.map_or(0, |it| it.broker.registry.id_floor),
         }
     }
 

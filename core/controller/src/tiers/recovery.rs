@@ -25,6 +25,8 @@ use crate::topics_create::{check_configs, create_topic};
 pub(super) const MAX_EPOCH: i32 = i32::MAX / 2;
 /// The same for its offsets, sizes and counts.
 const MAX_COUNT: u64 = 1 << 61;
+/// The cluster may have had elections after its last catalog, and clients and mirrors remember their epochs.
+const LEADER_EPOCH_LEAP: i32 = 1_000;
 
 pub(super) type Decided<T = Vec<MetadataRecord>> = Result<T, RequestError>;
 
@@ -36,10 +38,14 @@ pub(super) fn decide(context: &Context<'_>, rng: &mut Rng, step: &Recovery, at: 
         Recovery::Begin => {
             let checked = context.validator.topic(TopicTiering::KEY, "true");
             checked.map_err(|why| RequestError::new(ErrorCode::InvalidConfig, why))?;
-            set(Catalogs {
+            let stop = TierRecord::Catalogs(Catalogs {
                 is_stopped: true,
                 ..catalogs.clone()
-            })
+            });
+            let leap = crate::producer_ids::leap(context, rng);
+            Ok(std::iter::once(MetadataRecord::Tier(stop))
+                .chain(leap)
+                .collect())
         }
         // The answer to this step was lost.
         Recovery::Finish { number, token, .. }
@@ -97,6 +103,7 @@ fn records(context: &Context<'_>, entries: &[Bytes]) -> Decided {
             return invalid("a catalog has no such record".to_owned());
         }
     }
+    records.retain(|it| !crate::registry::lowers_floor(context.image, it));
     Ok(records)
 }
 
@@ -201,7 +208,8 @@ fn take_partitions(
         let Some(state) = draft.image().partition(partition) else {
             break;
         };
-        let leader_epoch = LeaderEpoch(state.leader_epoch.max(*epoch).0.saturating_add(1));
+        let next = state.leader_epoch.0.saturating_add(1);
+        let leader_epoch = LeaderEpoch(next.max(epoch.0 + LEADER_EPOCH_LEAP));
         draft.change(partition, |state, _| state.leader_epoch = leader_epoch);
         if let Some(head) = head {
             let is_replaced = is_tiered && wanted.replaced.contains(&partition.partition);

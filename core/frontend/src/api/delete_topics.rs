@@ -4,6 +4,7 @@
 //!   ways, or neither, is INVALID_REQUEST.
 //! - `delete.topic.enable=false` is TOPIC_DELETION_DISABLED, a code that v3 brought; before that it
 //!   is INVALID_REQUEST. v5 adds messages.
+//! - The topic of the schema registry is POLICY_VIOLATION, unless `chronik.registry.topic.delete.enable` is true.
 
 use chronik_controller::{
     ControllerReply, ControllerRequest, DeleteTopics, DeletedTopic, RequestError, TopicRef,

@@ -9,7 +9,7 @@ use super::layers::lookup;
 use super::share::ShareSettings;
 use super::streams::StreamsSettings;
 use super::topic_config::number;
-use super::{Layers, RemoteSettings, broker_key, validate};
+use super::{Layers, RegistrySettings, RemoteSettings, broker_key, validate};
 
 /// The effective values of one broker that are not defaults of topics. Times are in milliseconds
 /// where the name does not say otherwise.
@@ -65,6 +65,8 @@ pub struct BrokerConfig {
     pub cluster: ClusterSettings,
     /// Tiered storage.
     pub remote: RemoteSettings,
+    /// The schema registry.
+    pub registry: RegistrySettings,
 }
 
 /// Sessions, ISRs and elections.
@@ -273,6 +275,10 @@ impl BrokerConfig {
             network: network(&broker),
             cluster: cluster(&broker),
             remote: remote(&broker),
+            registry: RegistrySettings {
+                id_floor: broker.number(crate::schema_ids::FLOOR_KEY),
+                is_topic_deletable: broker.flag("chronik.registry.topic.delete.enable"),
+            },
         }
     }
 }

@@ -134,10 +134,12 @@ pub fn check_live_values(layers: &Layers<'_>, changed: &[&str]) -> Result<(), Co
     Ok(())
 }
 
-const ONE_FOR_A_CLUSTER: [&str; 10] = [
+const ONE_FOR_A_CLUSTER: [&str; 12] = [
     "auto.leader.rebalance.enable",
     "broker.heartbeat.interval.ms",
     "broker.session.timeout.ms",
+    "chronik.registry.id.floor",
+    "chronik.registry.topic.delete.enable",
     "chronik.slow.node.detection.enable",
     "default.replication.factor",
     "delete.topic.enable",

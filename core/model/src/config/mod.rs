@@ -13,6 +13,7 @@ mod key;
 mod layers;
 mod live;
 mod process_keys;
+mod registry;
 mod schemas;
 mod share;
 mod streams;
@@ -44,6 +45,7 @@ pub use live::{
     overruled,
 };
 pub use process_keys::{process_key, process_keys};
+pub use registry::RegistrySettings;
 pub use schemas::{SchemaDecode, SchemaValidation, SubjectStrategy, ValidationLevel};
 pub use share::{DeadLetters, ShareConfig, ShareOffsetReset, ShareSettings};
 pub use streams::StreamsSettings;

@@ -49,6 +49,8 @@ impl Form<'_> {
             Self::Field("trim") => Some(Level::TWO),
             Self::Field("tiered mirror") => Some(Level::TWO),
             Self::Field("lag") => Some(Level::TWO),
+            Self::Key("chronik.registry.id.floor" | "chronik.registry.topic.delete.enable") => Some(Level::TWO),
+            Self::Field("longest transaction") => Some(Level::TWO),
 
             // Level 1, which is released.
             Self::Record(24 | 32 | 33, 0) => ONE,

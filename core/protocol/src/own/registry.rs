@@ -4,10 +4,11 @@
 
 use bytes::Bytes;
 pub use chronik_model::codec::field::Field;
+use chronik_model::config::RegistrySettings;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, TopicId, fields};
 
 /// The registry's topic, unless `registry.topic` names another.
-pub const DEFAULT_TOPIC: &str = "_schemas";
+pub const DEFAULT_TOPIC: &str = RegistrySettings::DEFAULT_TOPIC;
 
 /// One step.
 #[derive(Debug, Clone, PartialEq, Eq)]

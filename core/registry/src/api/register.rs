@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronik_model::mutant;
 use chronik_model::rights::Operation::{Alter, Describe, Write};
 use chronik_schema::Format;
 use serde_json::json;
@@ -151,7 +152,7 @@ fn add(step: &mut Step<'_>, mut candidate: Candidate<'_>, live: &[&Version]) -> 
     let mut same = image.with_guid(own.guid());
     let id = match same.find(|it| it.context() == context && *it.definition == *own) {
         Some(version) => version.id,
-        None => next(image.highest_id(context), "ids of this context")?,
+        None => next_id(step, context)?,
     };
     store(step, (&subject, number), id, candidate.definition)
 }
@@ -238,6 +239,14 @@ fn store(
     step.records
         .push(version.key().record(&SchemaValue::of(&version)));
     answer(&read::show(step, &version)?)
+}
+
+fn next_id(step: &Step<'_>, context: &str) -> Result<i32, Refusal> {
+    let mut last = step.image.highest_id(context);
+    if step.occasion.id_floor > last && !mutant!(SchemaIdsWithoutGap) {
+        last = step.occasion.id_floor;
+    }
+    next(last, "ids of this context")
 }
 
 fn next_number(step: &Step<'_>, subject: &str) -> Result<i32, Refusal> {

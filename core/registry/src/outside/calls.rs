@@ -120,6 +120,7 @@ impl Relay<'_> {
                     rights,
                     cluster_id: "",
                     now_ms: 0,
+                    id_floor: 0,
                 };
                 let CallAnswer { status, body } = decide(self.image(), occasion, request).answer;
                 return (status == 200).then_some(body).ok_or(refusal);

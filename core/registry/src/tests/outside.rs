@@ -58,6 +58,7 @@ impl Node {
             rights: &self.acls,
             cluster_id: "cluster",
             now_ms: NOW_MS,
+            id_floor: 0,
         };
         self.far.heard.clear();
         let now = Mono(0).plus_ms(self.now_ms);

@@ -1,7 +1,8 @@
 //! Settings of topics and of groups, and those for all brokers.
 
+use chronik_client::admin::own_topics;
 use chronik_client::{ClientError, ClientResult, Target, check};
-use chronik_model::{NodeId, TopicName};
+use chronik_model::TopicName;
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -12,7 +13,6 @@ use chronik_protocol::messages::{
 
 use super::Cluster;
 use crate::snapshot::Settings;
-use chronik_protocol::own::registry::DEFAULT_TOPIC;
 
 /// Whose settings.
 #[derive(Debug, Clone, Copy)]
@@ -88,21 +88,7 @@ impl Cluster {
 
     /// The topic of the schema registry. It has the usual name if no broker tells another.
     pub(crate) fn registry_topic(&mut self) -> String {
-        const KEY: StrBytes = StrBytes::from_static_str("registry.topic");
-        let nodes = self.client.nodes().unwrap_or_default();
-        let ask = |node: NodeId| {
-            let resource = DescribeConfigsResource::default()
-                .with_resource_type(Owner::AllBrokers.on_wire().0)
-                .with_resource_name(StrBytes::from_string(node.0.to_string()))
-                .with_configuration_keys(Some(vec![KEY]));
-            let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-            let mut answer = self.client.call(Target::Broker(node), &request).ok()?;
-            answer.results.pop().filter(|it| it.error_code == 0)
-        };
-        let configs = nodes.into_iter().find_map(ask).map(|it| it.configs);
-        let named = configs.into_iter().flatten().find(|it| it.name == KEY);
-        let name = named.and_then(|it| it.value);
-        name.as_deref().unwrap_or(DEFAULT_TOPIC).trim().to_owned()
+        own_topics::registry_topic(&mut self.client)
     }
 
     /// Sets all of the values, or none.

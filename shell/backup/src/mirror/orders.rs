@@ -14,6 +14,7 @@ use serde_json::json;
 
 use super::admin::Admin;
 use crate::error::BackupError::{self, Failed, Usage};
+use crate::schema_ids::leave_gap_behind_copy;
 
 /// Arguments of `mirror promote`.
 #[derive(Debug, Clone, Args)]
@@ -132,7 +133,13 @@ pub(super) fn promote(args: &PromoteArgs, globals: &GlobalArgs) -> Result<(), Ba
 
 pub(super) fn failover(args: &FailoverArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
     let kind = Kind::Failover { skip: args.skip };
-    give(&mut Admin::new(globals)?, &args.order, kind, globals.output)
+    let (mut admin, name, command) = (Admin::new(globals)?, &args.order.name, kind.name());
+    // A mistyped name changes nothing.
+    admin.read(name)?;
+    let gap = leave_gap_behind_copy(&mut crate::cluster(globals)?)?;
+    let mut outcome = carry_out(&mut admin, &args.order, kind)?;
+    outcome.lines.extend(gap);
+    report(name, command, &outcome, globals.output)
 }
 
 pub(super) fn reverse(args: &ReverseArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
@@ -193,14 +200,18 @@ fn give(
     kind: Kind,
     format: OutputFormat,
 ) -> Result<(), BackupError> {
-    let (id, command) = (system::random(), kind.name());
+    let command = kind.name();
+    report(&args.name, command, &carry_out(admin, args, kind)?, format)
+}
+
+fn carry_out(admin: &mut Admin, args: &OrderArgs, kind: Kind) -> Result<Outcome, BackupError> {
+    let id = system::random();
     let within_ms = i64::try_from(args.within.as_millis()).unwrap_or(i64::MAX);
     let order = Order::new(id, kind, now_ms().saturating_add(within_ms));
     admin.change(&args.name, |it| {
         it.steward.ask(order.clone()).map_err(Failed)
     })?;
-    let outcome = await_outcome(admin, &args.name, id, args.within)?;
-    report(&args.name, command, &outcome, format)
+    await_outcome(admin, &args.name, id, args.within)
 }
 
 /// Says on standard error what a step waits for. Brokers may restart meanwhile.

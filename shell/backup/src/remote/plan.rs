@@ -46,7 +46,7 @@ pub(super) struct Plan {
 pub(super) const DELETED: &str =
     "deleted in this cluster, so not recovered. Only an empty cluster can get that back";
 const NAME_TAKEN: &str = "the cluster has its own of that name, which stays";
-const NO_SCHEMAS: &str = "not tiered, so THE SCHEMAS ARE LOST. Bring the topic back with backup restore before a client registers one, or old records get the wrong schemas";
+const NO_SCHEMAS: &str = "not tiered, so THE SCHEMAS ARE LOST, and records that name them can not be decoded. Bring the topic back with backup restore before a client registers one";
 
 /// What becomes of a log that the cluster has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -17,7 +17,8 @@ use super::attach::is_tiered;
 use super::bucket::Bucket;
 use super::groups::{self, ByPartition};
 use super::plan::{Plan, check_not_foreign};
-use super::sending::{attach_again, send};
+use super::schemas::leave_gap;
+use super::sending::{attach_again, send_records, send_topics};
 use super::{Tiered, holes, nodes, verify};
 use crate::cluster::Cluster;
 use crate::error::BackupError::{self, Failed, Usage};
@@ -81,7 +82,9 @@ pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> Result<(), Backup
     }
     cluster.recover(Recovery::Begin, "begin the recovery")?;
     let mut finish = || {
-        send(&mut cluster, &catalog, &mut plan)?;
+        send_records(&mut cluster, &catalog)?;
+        notes.extend(leave_gap(&bucket, &catalog, &mut cluster)?);
+        send_topics(&mut cluster, &mut plan)?;
         notes.extend(attach_again(&mut cluster, &mut plan)?);
         let ends = ends(&mut cluster, &plan)?;
         let restored = stored.restore(&mut cluster, &ends, &plan.replaced)?;

@@ -17,16 +17,17 @@ const RECORDS_AT_ONCE: usize = 500;
 /// Partitions of one step.
 const PARTITIONS_AT_ONCE: usize = 1000;
 
-/// A topic that turns out to be deleted in the cluster leaves the plan.
-pub(super) fn send(
-    cluster: &mut Cluster,
-    catalog: &Catalog,
-    plan: &mut Plan,
-) -> Result<(), BackupError> {
+/// The settings of the cluster, its ACLs and its quotas.
+pub(super) fn send_records(cluster: &mut Cluster, catalog: &Catalog) -> Result<(), BackupError> {
     for records in catalog.contents.records.0.chunks(RECORDS_AT_ONCE) {
         let step = Recovery::Records(records.to_vec());
         cluster.recover(step, "recover settings, ACLs and quotas")?;
     }
+    Ok(())
+}
+
+/// A topic that turns out to be deleted in the cluster leaves the plan.
+pub(super) fn send_topics(cluster: &mut Cluster, plan: &mut Plan) -> Result<(), BackupError> {
     let what = |topic: &CatalogTopic| format!("recover topic {}", topic.name);
     for (topic, _) in &plan.internal {
         cluster.recover(Recovery::Topic(topic.clone()), &what(topic))?;

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use chronik_client::{EARLIEST, LATEST};
+use chronik_model::schema_ids::{FLOOR_KEY, floor_of};
 use chronik_model::{Offset, TopicName};
 use chronik_protocol::own::registry::DEFAULT_TOPIC;
 use chronik_registry::Image;
 
 use super::plan::{Plan, Planned};
 use crate::backup::Backup;
-use crate::cluster::{Cluster, Read};
+use crate::cluster::Cluster;
+use crate::error::BackupError;
+use crate::schema_ids::{self, present};
 use crate::snapshot::Topic;
 
 /// Ids that a note names.
@@ -17,12 +19,8 @@ const MAX_NAMED: usize = 5;
 
 /// What to know about schemas, if the snapshot has a registry that this restore does not make that of the cluster.
 pub(super) fn note(plan: &Plan<'_>, backup: &Backup, cluster: &mut Cluster) -> Option<String> {
-    let theirs = plan
-        .snapshot
-        .registry_topic
-        .as_deref()
-        .unwrap_or(DEFAULT_TOPIC);
-    let source = plan.snapshot.topics.iter().find(|it| it.name == theirs)?;
+    let source = registry_of(plan)?;
+    let theirs = source.name.as_str();
     let ours = TopicName::new(&cluster.registry_topic()).ok()?;
     let is_registry = |it: &Planned<'_>| it.source.name == theirs && it.name == ours;
     if plan.topics.is_empty() || plan.topics.iter().any(is_registry) {
@@ -38,6 +36,32 @@ pub(super) fn note(plan: &Plan<'_>, backup: &Backup, cluster: &mut Cluster) -> O
             "the schemas of the snapshot and of the cluster were not compared: {why}"
         )),
     }
+}
+
+/// Leaves a gap for the schemas that the snapshot lacks, if the restore brings the registry or fills an empty cluster. Returns a note.
+pub(super) fn leave_gap(
+    plan: &Plan<'_>,
+    backup: &Backup,
+    cluster: &mut Cluster,
+) -> Result<Option<String>, BackupError> {
+    let ours = cluster.registry_topic();
+    let restored = plan.topics.iter().find(|it| it.name.as_str() == ours);
+    // Where single topics are restored every night, a gap each time would use the ids up.
+    if restored.is_none() && !plan.is_alone(cluster)? {
+        return Ok(None);
+    }
+    let source = restored.map(|it| it.source).or_else(|| registry_of(plan));
+    // A file that can not be read fails the restore of its topic, or has a note already.
+    let highest = source.map(|it| stored(it, backup).map_or(0, |it| it.highest_id_of_all()));
+    let floor = Some(floor_of(plan.snapshot.cluster_settings.get(FLOOR_KEY))).filter(|it| *it > 0);
+    let note = schema_ids::leave_gap(cluster, highest.max(floor))?;
+    Ok(note.filter(|_| source.is_some()))
+}
+
+fn registry_of<'a>(plan: &Plan<'a>) -> Option<&'a Topic> {
+    let snapshot = plan.snapshot;
+    let name = snapshot.registry_topic.as_deref().unwrap_or(DEFAULT_TOPIC);
+    snapshot.topics.iter().find(|it| it.name == name)
 }
 
 fn difference(stored: &Image, present: &Image, remedy: &str) -> Option<String> {
@@ -69,28 +93,6 @@ fn stored(topic: &Topic, backup: &Backup) -> Result<Image, String> {
     for (key, file) in topic.files() {
         let bytes = backup.read(&key, file).map_err(|it| it.to_string())?;
         image.replay_batches(&bytes, Offset::ZERO)?;
-    }
-    Ok(image)
-}
-
-fn present(name: &TopicName, cluster: &mut Cluster) -> Result<Image, String> {
-    let (mut image, named) = (Image::default(), (name, 0));
-    let topic = cluster
-        .describe(name.as_str())
-        .map_err(|it| it.to_string())?;
-    if topic.is_none_or(|it| it.is_restoring) {
-        return Ok(image);
-    }
-    let mut offset = |mark| cluster.offset(named, mark).map_err(|it| it.to_string());
-    let (mut next, end) = (offset(EARLIEST)?, offset(LATEST)?);
-    while next < end {
-        let read = cluster
-            .fetch(named, next, false)
-            .map_err(|it| it.to_string())?;
-        let Read::Batches(bytes, _) = read else {
-            return Err(format!("{name} has changed meanwhile"));
-        };
-        next = image.replay_batches(&bytes, Offset(next))?.0;
     }
     Ok(image)
 }

@@ -1,6 +1,7 @@
 //! Settings at a restore: a topic keeps its records as it did before, whatever the new brokers would do.
 
 use chronik_client::now_ms;
+use chronik_model::schema_ids::FLOOR_KEY;
 
 use super::plan::{Plan, Planned};
 use crate::cluster::{Cluster, Owner};
@@ -22,7 +23,9 @@ pub(super) fn restore_defaults(
     let is_alone = plan.is_alone(cluster)?;
     let (present, _) = cluster.settings(Owner::AllBrokers)?;
     let mut notes = Vec::new();
-    for (key, value) in &plan.snapshot.cluster_settings {
+    // The floor of schema ids comes back with a gap.
+    let defaults = plan.snapshot.cluster_settings.iter();
+    for (key, value) in defaults.filter(|it| it.0 != FLOOR_KEY) {
         let refusal = match present.get(key) {
             Some(own) if own == value => None,
             Some(own) => Some(format!("this cluster has {own}")),

@@ -121,7 +121,7 @@ const SUBJECTS: [(&str, &str); 18] = [
     ("ACLs and quotas", "allow. authorizer. client.quota. controller.quota. quota. super."),
     ("Logging, metrics and console", "console. log.format log.level metrics. telemetry."),
     ("Search", "chronik.search. search."),
-    ("Schema registry and REST", "registry. rest."),
+    ("Schema registry and REST", "chronik.registry. registry. rest."),
     ("Mirrors", "chronik.mirror."),
 ];
 

@@ -184,6 +184,7 @@ const OCCASION: Occasion<'static> = Occasion {
     rights: &Caller,
     cluster_id: "hostile",
     now_ms: 0,
+    id_floor: 0,
 };
 
 fn replay(image: &mut Image, line: &[u8]) -> bool {

@@ -4,6 +4,7 @@ mod accepted;
 mod groups;
 mod kafka_3;
 mod network;
+mod registry;
 mod remote;
 mod replication;
 mod security;
@@ -96,11 +97,12 @@ static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> = LazyLock:
         .collect()
 });
 
-fn tables() -> [&'static [ConfigKey]; 9] {
+fn tables() -> [&'static [ConfigKey]; 10] {
     [
         accepted::ACCEPTED,
         groups::GROUPS,
         network::NETWORK,
+        registry::REGISTRY,
         remote::REMOTE,
         replication::REPLICATION,
         security::SECURITY,

@@ -218,6 +218,7 @@ fn decide_on(
         rights: &SuperUser,
         cluster_id: "sim",
         now_ms,
+        id_floor: 0,
     };
     let request = Request::parse(&call).expect("the route exists");
     decide(image, occasion, &request)

@@ -1,0 +1,87 @@
+//! The topic of the schema registry is not deleted by mistake. If it loses its schemas all the same, the entry that takes them
+//! also leaves a [gap](chronik_model::schema_ids) in their ids.
+
+use chronik_model::schema_ids::{FLOOR_KEY, floor_beyond, floor_of};
+use chronik_model::tier::ReturnStep;
+use chronik_model::{ErrorCode, Level, TopicId};
+
+use crate::controller::Context;
+use crate::image::{MetadataImage, TopicImage};
+use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
+use crate::request::RequestError;
+use crate::tiers::{TierRecord, TierRequest};
+
+const DELETE_KEY: &str = "chronik.registry.topic.delete.enable";
+
+/// Refuses the deletion of the registry's topic. One that is attached or being restored has its schemas elsewhere.
+pub(crate) fn check_deletion(
+    context: &Context<'_>,
+    topic: &TopicImage,
+) -> Result<(), RequestError> {
+    let is_copy = topic.is_restoring() || context.image.attachment(topic.id).is_some();
+    if !is_registry(context, topic.id) || is_copy || context.settings.is_registry_deletable {
+        return Ok(());
+    }
+    let remedy = match context.image.allows_key(DELETE_KEY) {
+        Ok(()) => format!("run `chronik config set --broker-default {DELETE_KEY}=true`"),
+        Err(_) => format!("restart the nodes with {DELETE_KEY}=true"),
+    };
+    let message = format!(
+        "{} holds the schema registry, without which no record that names a schema can be decoded. To delete it all the same, first {remedy}",
+        topic.name
+    );
+    Err(RequestError::new(ErrorCode::PolicyViolation, message))
+}
+
+/// The record that leaves a gap, if the topic that loses its records is the registry's.
+pub(crate) fn gap(context: &Context<'_>, topic_id: TopicId) -> Option<MetadataRecord> {
+    let is_due = is_registry(context, topic_id) && context.image.allows_key(FLOOR_KEY).is_ok();
+    is_due.then(|| {
+        let floor = floor_beyond(floor(context.image), context.now.wall_ms);
+        MetadataRecord::ConfigSet(ConfigSet {
+            target: ConfigTarget::Broker(None),
+            key: FLOOR_KEY.to_owned(),
+            value: Some(floor.to_string()),
+        })
+    })
+}
+
+/// The same if `records`, which were decided for `request`, give up what only the bucket has of a topic.
+pub(crate) fn gap_after_tiering(
+    context: &Context<'_>,
+    request: &TierRequest,
+    records: &[MetadataRecord],
+) -> Option<MetadataRecord> {
+    let topic_id = records.iter().find_map(|record| match (request, record) {
+        (
+            TierRequest::Return {
+                step: ReturnStep::Abandon,
+                ..
+            },
+            MetadataRecord::Tier(TierRecord::Emptied(topic_id)),
+        ) => Some(*topic_id),
+        // The log start of a topic that was switched off rises to what the disks have.
+        (TierRequest::Holds { .. }, MetadataRecord::Tier(TierRecord::Heads { partition, .. })) => {
+            Some(partition.topic_id)
+        }
+        _ => None,
+    })?;
+    gap(context, topic_id)
+}
+
+/// Whether a record would take a gap back.
+pub(crate) fn lowers_floor(image: &MetadataImage, record: &MetadataRecord) -> bool {
+    matches!(record, MetadataRecord::ConfigSet(it) if it.key == FLOOR_KEY && floor_of(it.value.as_ref()) < floor(image))
+}
+
+fn floor(image: &MetadataImage) -> i32 {
+    floor_of(image.broker_configs(None).and_then(|it| it.get(FLOOR_KEY)))
+}
+
+/// Level 0 has no registry.
+fn is_registry(context: &Context<'_>, topic_id: TopicId) -> bool {
+    let registry = context
+        .image
+        .topic_by_name(&context.settings.registry_topic);
+    registry.is_some_and(|it| it.id == topic_id) && context.image.level() >= Level::ONE
+}

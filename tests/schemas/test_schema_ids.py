@@ -1,0 +1,106 @@
+"""The cluster's own topics do not go by mistake, and the id of a lost schema is given to no other."""
+
+import json
+from collections.abc import Callable
+
+import pytest
+from backups import SMALL, backup, commit, committed
+from confluent_kafka import KafkaException, TopicPartition
+from registries import PATIENCE_S, call, fixed, register
+from statuses import command, output_of
+
+from clients.deadline import wait_until
+from clients.harness import ChronikBroker
+from clients.reading import admin, create_topic
+
+pytestmark = pytest.mark.chronik_only
+
+
+@pytest.fixture
+def started(new_broker) -> Callable[..., ChronikBroker]:
+    def start(properties: dict[str, str] | None = None) -> ChronikBroker:
+        broker = new_broker(properties=SMALL | (properties or {}))
+        broker.start()
+        return broker
+
+    return start
+
+
+def fail_over_after_a_lost_schema(source: ChronikBroker, standby: ChronikBroker, copied: int) -> tuple[int, str]:
+    """The id of that schema, and the report."""
+    for size in range(copied):
+        register(source, f"copied-{size}", fixed(size + 10))
+    create_topic(source.bootstrap, "orders")
+    output_of(standby.bootstrap, "mirror", "create", "old", "--from", source.bootstrap)
+    wait_until("the topic", PATIENCE_S, lambda: "orders" in output_of(standby.bootstrap, "topic", "list"))
+    wait_until("the schemas", PATIENCE_S, lambda: call(standby, "GET /subjects") == call(source, "GET /subjects"))
+    standby.stop()
+    lost = register(source, "lost", fixed(1))
+    source.kill9()
+    standby.start()
+    return lost, output_of(standby.bootstrap, "mirror", "failover", "old", "--accept-data-loss")
+
+
+@pytest.mark.parametrize("copied", [0, 1])
+def test_a_failover_leaves_a_gap(started, copied: int):
+    standby = started()
+    lost, report = fail_over_after_a_lost_schema(started(), standby, copied)
+    assert register(standby, "new", fixed(2)) > lost
+    assert ("new schemas get ids above" in report) == bool(copied)
+
+
+def test_a_failover_at_level_1_names_the_commands_that_leave_the_gap(started):
+    standby = started({"chronik.version.initial": "1"})
+    lost, report = fail_over_after_a_lost_schema(started(), standby, 1)
+    assert "MAY GET THE IDS OF LOST ONES" in report and "--finalize" in report
+    output_of(standby.bootstrap, "cluster", "upgrade", "--finalize")
+    output_of(standby.bootstrap, *report.split("run: ")[-1].split())
+    assert register(standby, "new", fixed(2)) > lost
+
+
+def test_each_restore_of_a_snapshot_leaves_another_gap(started, tmp_path):
+    source = started()
+    given = [register(source, "kept", fixed(1))]
+    create_topic(source.bootstrap, "orders")
+    backup("create", tmp_path, brokers=source.bootstrap)
+    given.append(register(source, "lost", fixed(2)))
+    for size, selection in enumerate([[], [], ["--topic", "orders"]], 3):
+        new = started()
+        backup("restore", tmp_path, *selection, brokers=new.bootstrap)
+        given.append(register(new, "new", fixed(size)))
+    assert len(set(given)) == 5, given
+
+
+@pytest.mark.parametrize("name", ["_schemas", "own"])
+def test_no_client_deletes_the_registry_until_a_setting_allows_it(started, name: str):
+    broker = started({"registry.topic": name})
+    number, client, place = register(broker, "a", fixed(1)), admin(broker.bootstrap), TopicPartition(name, 0, 1)
+    for refused in (*client.delete_topics([name]).values(), *client.delete_records([place]).values()):
+        with pytest.raises(KafkaException, match="POLICY_VIOLATION"):
+            refused.result(PATIENCE_S)
+    assert command(broker.bootstrap, "config", "set", "--topic", name, "cleanup.policy=delete").returncode != 0
+    told = command(broker.bootstrap, "topic", "delete", "--internal", name)
+    output_of(broker.bootstrap, *(told.stdout + told.stderr).split("`chronik ")[1].split("`")[0].split())
+    output_of(broker.bootstrap, "topic", "delete", name)
+    assert register(broker, "a", fixed(2)) > number
+
+
+def test_the_commands_hide_and_spare_internal_topics_without_a_flag(started):
+    broker, offsets = started(), "__consumer_offsets"
+    register(broker, "a", fixed(1))
+    create_topic(broker.bootstrap, "orders")
+    commit(broker.bootstrap, "billing", [TopicPartition("orders", 0, 0)])
+    listed = lambda *more: {it["topic"] for it in json.loads(output_of(broker.bootstrap, "topic", "list", "-ojson", *more))}
+    assert (listed(), listed("--internal")) == ({"orders"}, {"orders", "_schemas", offsets})
+    harms = [
+        ("config", "set", "--topic", offsets, "cleanup.policy=delete", "retention.ms=1000"),
+        ("config", "delete", "--topic", offsets, "cleanup.policy"),
+        ("topic", "delete", offsets),
+    ]
+    for harm in harms:
+        done = command(broker.bootstrap, *harm)
+        assert done.returncode == 2 and "--internal" in done.stderr, done
+    output_of(broker.bootstrap, "config", "set", "--topic", offsets, "cleanup.policy=compact", "segment.ms=600000")
+    assert committed(broker.bootstrap, "billing")
+    for harm in harms:
+        output_of(broker.bootstrap, *harm, "--internal")
