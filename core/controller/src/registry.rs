@@ -60,10 +60,15 @@ pub(crate) fn gap_after_tiering(
             },
             MetadataRecord::Tier(TierRecord::Emptied(topic_id)),
         ) => Some(*topic_id),
-        // The log start of a topic that was switched off rises to what the disks have.
-        (TierRequest::Holds { .. }, MetadataRecord::Tier(TierRecord::Heads { partition, .. })) => {
-            Some(partition.topic_id)
-        }
+        // The log start rises to what the disks have of a topic that is switched off, or behind lost objects.
+        (
+            TierRequest::Holds { .. }
+            | TierRequest::Return {
+                step: ReturnStep::Trim { .. },
+                ..
+            },
+            MetadataRecord::Tier(TierRecord::Heads { partition, .. }),
+        ) => Some(partition.topic_id),
         _ => None,
     })?;
     gap(context, topic_id)

@@ -11,7 +11,8 @@ use chronik_status::{Gap, HeldBack};
 use chronik_tier::ask::{Ask, Reply};
 use chronik_tier::catalog::CommittedOffset;
 use chronik_tier::format::Many;
-use chronik_tier::manifest::{Aborted, Base};
+use chronik_tier::manifest::Aborted;
+use chronik_tier::outcomes::{Ending, Question};
 use chronik_tier::reads::{Outcome, Seat, Wanted};
 use chronik_tier::replica::Space;
 use chronik_tier::round::Facts;
@@ -35,7 +36,7 @@ pub enum TierNews {
     Leads(Leadership),
     /// That is over, or the topic is tiered no more.
     Resigned(Leadership),
-    /// Segments wait for their eviction, and the disk is short: the next round should not wait for its interval.
+    /// Schemas wait for their upload, or segments for their eviction from a short disk: the next round should not wait for its interval.
     Hurry(Leadership),
     /// The answer to [`TierInput::Survey`]; `None` if no round may begin now. The remote machine fills in `is_admitted`, and
     /// of the settings `upload_ms`, `sweep_interval`, `limits` and `patience`.
@@ -44,8 +45,8 @@ pub enum TierNews {
     Reply(Token, Box<Reply>),
     /// The answer to [`Ask::Read`], in pieces. To join them takes too long for a shard.
     Batches(Token, Vec<Bytes>, Vec<Aborted>),
-    /// A new leader needs the [base](chronik_tier::inspect::base) of this head: [`TierInput::Base`] follows.
-    FindBase(Leadership, Box<Head>),
+    /// A new leader needs the [ending](chronik_tier::outcomes::ending) of its head: [`TierInput::Base`] follows.
+    FindBase(Leadership, Box<Question>),
     /// [`TierInput::Read`] follows, without a wait for the store.
     Read(BucketReads),
     /// The answer to [`TierInput::TakeStock`].
@@ -70,10 +71,10 @@ pub enum TierInput {
     Yield(i64),
     /// A round is to begin: [`TierNews::Facts`] follows.
     Survey(Leadership),
-    /// [`Ask::Read`] or [`Ask::Base`] of a round: [`TierNews::Batches`] or [`TierNews::Reply`] follows.
+    /// [`Ask::Read`], [`Ask::Base`] or [`Ask::Schemas`] of a round: [`TierNews::Batches`] or [`TierNews::Reply`] follows.
     Ask(Leadership, Token, Box<Ask>),
     /// The answer to [`TierNews::FindBase`]. After a failure the shard asks again.
-    Base(Leadership, Result<Base, Failure>),
+    Base(Leadership, Result<Ending, Failure>),
     /// The answer to the [`BucketReads`] with this number: see [`BucketReads::serve`].
     Read(u64, Vec<Option<Outcome>>),
     /// Readers of this shard's partitions that were told [`Outcome::Loading`] should ask again.

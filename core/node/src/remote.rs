@@ -287,7 +287,7 @@ impl Parts {
                 let bytes = joined(pieces);
                 self.answer(token, Reply::Batches(Batches { bytes, aborted }), cx);
             }
-            TierNews::FindBase(leadership, head) => self.bases.find(leadership, *head),
+            TierNews::FindBase(leadership, question) => self.bases.find(leadership, *question),
             TierNews::Read(reads) => self.reading.read(&reads, cx),
             TierNews::Stock(shard, stock) => self.stocks.taken(shard, *stock, self.space, cx),
             TierNews::Forget(client) => self.reading.forget(client, cx),

@@ -15,8 +15,10 @@ use chronik_messages::{
     Asker, CallKind, ClusterView, Errand, Message, PartitionAnswer, PeersInput, QuorumInput,
     ShardId, ShardInput,
 };
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, PartitionIndex, TopicPartition};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, Offset, PartitionIndex, TopicPartition};
+use chronik_protocol::calls::end_results;
 use chronik_share::state::StateApi;
+use chronik_tier::Token;
 use rustc_hash::FxHashMap;
 
 use super::coordinators::Look;
@@ -61,6 +63,7 @@ pub(crate) enum Flight {
     Questions(Vec<Asked>),
     DeadLetters(crate::shares::Posted),
     Ends(Vec<Look>),
+    SchemasEnd(Vec<Token>),
     ShareState(StateApi, Vec<StateTry>),
 }
 
@@ -77,6 +80,18 @@ pub(crate) struct Leader {
     pub(crate) node_id: NodeId,
     pub(crate) partition: TopicPartition,
     pub(crate) epoch: LeaderEpoch,
+}
+
+impl CallAnswer<'_> {
+    /// The high watermarks of a flight that has asked for `count` of them.
+    pub(crate) fn ends(self, count: usize) -> Vec<Result<Offset, ErrorCode>> {
+        match self {
+            Self::Frame(frame) => end_results(frame, count),
+            Self::Errand(PartitionAnswer::Offset { offset, .. }) => vec![Ok(offset)],
+            Self::Errand(PartitionAnswer::Failed(error)) => vec![Err(error)],
+            Self::Errand(_) => vec![Err(ErrorCode::UnknownServerError)],
+        }
+    }
 }
 
 impl Leader {

@@ -291,6 +291,7 @@ impl Shard {
         }
         self.reads.wake_consumers(partition, is_stable_news, out);
         self.shares.note_news(partition);
+        self.hurry_schemas(partition, out);
     }
 
     /// The log of a replica, led or followed, and the end of what is known to be committed. `None` if it has failed.

@@ -16,6 +16,7 @@ mod lookups;
 mod preview;
 mod returns;
 mod rounds;
+mod schemas;
 mod stock;
 mod takeover;
 #[cfg(test)]
@@ -38,6 +39,7 @@ use self::lookups::BucketLookups;
 pub(crate) use self::preview::preview_retention;
 use self::returns::Returns;
 use self::rounds::Uploads;
+use self::schemas::SchemaWaits;
 use self::takeover::Taking;
 use super::replicas::Replicas;
 use super::{Shard, ShardOutputs};
@@ -59,6 +61,7 @@ pub(super) struct Tiering {
     yield_ms: Option<i64>,
     lookups: BucketLookups,
     uploads: Uploads,
+    schema_waits: SchemaWaits,
     returns: Returns,
     quiet_until: Mono,
 }
@@ -70,7 +73,7 @@ struct Tiered {
     is_current: bool,
     /// The epoch in which the remote machine was told that this node leads.
     led_in: Option<LeaderEpoch>,
-    /// Set once this node was elected with a log that does not continue the head.
+    /// Set once this node was elected with a log that does not continue the head, or lacks markers.
     taking: Option<Taking>,
     start: StartWish,
 }
@@ -216,7 +219,9 @@ impl Shard {
             self.evict(now, partition, out);
             self.pursue_return(now.mono, partition, out);
             self.pursue_log_start(now.mono, partition, out);
+            self.hurry_schemas(partition, out);
         }
+        self.pursue_schemas(now.mono, out);
     }
 
     /// Whether this node may rely on its bucket. The remote machine may not know yet that a foreign catalog has stopped it.
@@ -247,7 +252,7 @@ impl Shard {
                 out.messages.push(Message::Tier(news));
             }
             TierInput::Ask(leadership, token, ask) => {
-                self.answer_round(leadership, token, &ask, out);
+                self.answer_round(now.mono, leadership, token, &ask, out);
             }
             TierInput::Base(leadership, base) => self.base_found(now, leadership, base, out),
             TierInput::Read(number, mut outcomes) if returns::is_download(number) => {
@@ -292,6 +297,7 @@ impl Shard {
         self.schedule_eviction(now.mono);
         self.expire_bucket_lookups(now.mono, out);
         self.tick_returns(now.mono, out);
+        self.pursue_schemas(now.mono, out);
         let waits = |it: &Tiered| it.taking.is_some() || it.start.is_open();
         let waiting = self.tiering.replicas.iter().filter(|(_, it)| waits(it));
         for partition in Vec::from_iter(waiting.map(|(partition, _)| *partition)) {

@@ -22,6 +22,8 @@ pub enum Ask {
     },
     /// The epochs and producers of the local log below this offset: [`Reply::Base`]. It fails as `Read` does.
     Base(Offset),
+    /// Wait until the committed head of the registry's topic has all schemas that are registered by now: [`Reply::Done`].
+    Schemas,
     /// Send this to the controller: [`Reply::Heads`] once it is durable, or [`Reply::Refused`].
     Commit(Commit),
     /// Forget the last compaction, and begin one that learns the keys of these offsets: [`Reply::Done`].

@@ -18,6 +18,7 @@ pub mod manifest;
 pub mod memory_bucket;
 pub mod name;
 mod object;
+pub mod outcomes;
 pub mod ownership;
 pub mod publisher;
 pub mod reads;

@@ -98,7 +98,7 @@ pub struct Root {
 /// The state of a log at one offset.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Base {
-    /// The leader epochs with their first offsets, oldest first.
+    /// The leader epochs with their first offsets, oldest first. In a root, the [longest transaction](Self::longest_transaction) may follow.
     pub epochs: Many<(LeaderEpoch, Offset)>,
     /// The newest producers, in a format of storage that names its own version.
     pub producers: Bytes,
@@ -304,6 +304,37 @@ impl Branch {
         let Page(nodes) = Page::open_linked(bytes, &self.link)?;
         let is_it = Self::of(self.link, &nodes) == Some(*self);
         is_it.then_some(nodes).ok_or(FormatError::Other)
+    }
+}
+
+impl Base {
+    /// Most offsets between the first record of a transaction and its marker; `None` in a root of level 1.
+    ///
+    /// It stands behind the epochs as a pair with the epoch -1, which every version skips. So an older cluster can attach the topic.
+    #[must_use]
+    pub fn longest_transaction(&self) -> Option<i64> {
+        match self.epochs.0.as_slice() {
+            [_, .., (LeaderEpoch::NONE, offsets)] => Some(offsets.0.max(0)),
+            _ => None,
+        }
+    }
+
+    /// Notes a transaction of so many offsets. A base without epochs has no place for that.
+    pub fn note_transaction(&mut self, offsets: i64) {
+        let known = self.longest_transaction();
+        self.epochs.0.pop_if(|_| known.is_some());
+        if !self.epochs.0.is_empty() {
+            let longest = Offset(known.unwrap_or(0).max(offsets));
+            self.epochs.0.push((LeaderEpoch::NONE, longest));
+        }
+    }
+
+    /// Becomes the base of the next root. Its leader may never have had the transactions of this one.
+    pub(crate) fn advance(&mut self, newer: Self) {
+        let earlier = std::mem::replace(self, newer).longest_transaction();
+        if let Some(offsets) = self.longest_transaction().and(earlier) {
+            self.note_transaction(offsets);
+        }
     }
 }
 

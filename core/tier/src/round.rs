@@ -72,7 +72,7 @@ pub struct Local {
     pub waiting_bytes: u64,
     /// The closed segments that end behind the head's end, each with its bytes behind it.
     pub waiting: Vec<Piece>,
-    /// A segment waits for its eviction, or the disk is short: upload whatever there is.
+    /// A segment waits for its eviction, the disk is short, or the records are schemas: upload whatever there is.
     pub is_urgent: bool,
     /// The log is or was compacted, so the replicas may differ in what they have kept.
     pub is_compacted: bool,
@@ -89,6 +89,8 @@ pub struct Settings {
     pub copies: bool,
     /// The topic leaves the bucket. Its head gets no new root, and only the log start moves.
     pub is_leaving: bool,
+    /// The bucket gets the schemas before the records that may name them: see [`Ask::Schemas`].
+    pub awaits_schemas: bool,
     /// Records that fill no object wait at most so long, in ms.
     pub upload_ms: i64,
     /// `segment.ms`. A small object takes no more records if its timestamps would then span more than this.
@@ -327,7 +329,7 @@ impl Turn<'_> {
                 let Reply::Base(newer) = io.ask(Ask::Base(head.all.end)).await? else {
                     panic!("the host answers with a base");
                 };
-                base = newer;
+                base.advance(newer);
             }
             let root = Root { nodes, base };
             head.root = Some(writer.seal(io, Kind::Root, head.all.end, &root).await?);
@@ -380,6 +382,7 @@ impl Default for Settings {
             compaction: None,
             copies: true,
             is_leaving: false,
+            awaits_schemas: false,
             upload_ms: 3_600_000,
             segment_ms: i64::MAX,
             delete_delay: Duration::from_secs(60),

@@ -1,6 +1,7 @@
 //! Reading and changing a manifest. A change writes new pages for the paths that it touches, and leaves the old tree as it is.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use chronik_model::{Offset, TopicPartition, mutant};
 use crate::ask::Batches;
 use crate::format::{self, MAX_SEALED_BYTES, Sealed};
 use crate::job::{Failure, Io};
-use crate::manifest::{AbortedList, Branch, Entry, Node, Page, Root, Span, Survey};
+use crate::manifest::{AbortedList, Block, Branch, Entry, Node, Page, Root, Span, Survey};
 use crate::name::{Kind, Name};
 use crate::object::ObjectOp;
 
@@ -146,12 +147,28 @@ impl Tree {
         Ok(objects.any(|it| it == Dropped::Object(name.kind, name.id)))
     }
 
+    /// The aborted transactions with batches in an object.
+    pub(crate) async fn aborted(&self, entry: &Entry) -> Result<AbortedList, Failure> {
+        match &entry.aborted {
+            Some(link) => self.linked(Kind::Aborted, link).await,
+            None => Ok(AbortedList::default()),
+        }
+    }
+
+    /// One of [`Entry::placed_blocks`], checked.
+    pub(crate) async fn block(
+        &self,
+        entry: &Entry,
+        (place, block): (Range<u64>, &Block),
+    ) -> Result<Bytes, Failure> {
+        let name = Kind::Log.of(self.partition, entry.id).to_string();
+        let open = |bytes: Bytes| Ok(bytes.slice_ref(block.take(&mut &*bytes)?));
+        self.io.get(&name, place, open).await
+    }
+
     /// A whole object, checked.
     pub(crate) async fn read(&self, entry: &Entry) -> Result<Batches, Failure> {
-        let aborted = match &entry.aborted {
-            Some(link) => self.linked(Kind::Aborted, link).await?,
-            None => AbortedList::default(),
-        };
+        let aborted = self.aborted(entry).await?;
         let name = Kind::Log.of(self.partition, entry.id).to_string();
         let open = |bytes: Bytes| entry.verify(&bytes).map(|()| bytes);
         Ok(Batches {

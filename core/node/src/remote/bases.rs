@@ -1,38 +1,44 @@
-//! The epochs and producers of a head, for a new leader whose log does not continue it.
+//! The epochs, producers and outcomes at the end of a head, for a new leader whose log lacks them.
 
 use std::collections::BTreeMap;
 
 use chronik_messages::{Leadership, TierInput};
-use chronik_model::tier::Head;
 use chronik_model::{Mono, TopicPartition};
-use chronik_tier::manifest::Base;
-use chronik_tier::{Failure, Input, Job, inspect};
+use chronik_storage::log::Base;
+use chronik_tier::outcomes::{Ending, Question, ending};
+use chronik_tier::{Failure, Input, Job};
 
 use super::context::{Context, Owner};
 
 /// Roots that are read at once. After a recovery all partitions want theirs.
 const MAX_RUNNING: usize = 32;
 
-type Search = Job<Result<Base, Failure>>;
+type Search = Job<Result<Ending, Failure>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Bases {
     /// The last wish of each partition.
-    wanted: BTreeMap<TopicPartition, (Leadership, Head)>,
+    wanted: BTreeMap<TopicPartition, (Leadership, Question)>,
     running: BTreeMap<TopicPartition, (Leadership, Search)>,
 }
 
 impl Bases {
-    pub(super) fn find(&mut self, leadership: Leadership, head: Head) {
+    pub(super) fn find(&mut self, leadership: Leadership, question: Question) {
         self.running.remove(&leadership.partition);
-        self.wanted.insert(leadership.partition, (leadership, head));
+        self.wanted
+            .insert(leadership.partition, (leadership, question));
     }
 
     pub(super) fn go_on(&mut self, cx: &mut Context<'_>) {
         while self.running.len() < MAX_RUNNING
-            && let Some((partition, (leadership, head))) = self.wanted.pop_first()
+            && let Some((partition, (leadership, question))) = self.wanted.pop_first()
         {
-            let job = inspect::base(partition, head, cx.shared.config.patience);
+            let job = ending(
+                partition,
+                question,
+                Base::unmarked,
+                cx.shared.config.patience,
+            );
             self.running.insert(partition, (leadership, job));
             self.step(partition, Input::Time, cx);
         }

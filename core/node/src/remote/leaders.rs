@@ -122,9 +122,10 @@ impl Leaders {
 
     fn begin_rounds(&mut self, cx: &mut Context<'_>) {
         let view = cx.view;
-        let line_of = |partition| match view.image.heads(partition) {
-            Some(_) => Line::Later,
-            None => Line::First,
+        let registry = view.image.topic_by_name(view.registry_topic());
+        let line_of = |partition: TopicPartition| match view.image.heads(partition) {
+            Some(_) if registry.is_none_or(|it| it.id != partition.topic_id) => Line::Later,
+            Some(_) | None => Line::First,
         };
         while let Some(partition) = self.schedule.next(cx.now.mono, line_of) {
             let led = self.led(partition);
@@ -260,7 +261,7 @@ impl Leaders {
                 return cx.ask_controller(Some(token), TierRequest::Commit { partition, commit });
             }
             Ask::BeginPass(_) => 0,
-            Ask::Base(_) => {
+            Ask::Base(_) | Ask::Schemas => {
                 let input = TierInput::Ask(leadership, token, Box::new(ask));
                 return cx.tell_shard_of(partition, input);
             }

@@ -8,6 +8,7 @@ use chronik_model::{Mono, TopicPartition};
 pub(super) const MAX_ROUNDS: usize = 32;
 
 /// The round that commits a first head makes no request to the store. So it must not wait behind those that hang there.
+/// Nor must a round of the registry's topic, for which the others may be waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Line {
     First,

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use chronik_messages::{Leadership, Message, TierNews};
 use chronik_model::config::{TopicConfig, TopicTiering};
 use chronik_model::tier::Piece;
-use chronik_model::{Mono, Now, Offset};
+use chronik_model::{Form, Mono, Now, Offset};
 use chronik_storage::log::PartitionLog;
 use chronik_storage::store::{Transfer, TransferError};
 use chronik_tier::Token;
 use chronik_tier::ask::{Ask, Reply};
-use chronik_tier::manifest::Aborted;
+use chronik_tier::manifest::{Aborted, Base};
 use chronik_tier::round::{Compaction, Facts, Local, Retention, Settings};
 
 use super::bases::base_below;
@@ -51,7 +51,7 @@ impl Shard {
             stable_end: log.last_stable_offset(led.replica.high_watermark()),
             waiting_bytes: log.least_bytes_from(uploaded_end),
             waiting: waiting(log, uploaded_end, eviction.wall_ms),
-            is_urgent: is_urgent(&eviction, log, uploaded_end),
+            is_urgent: is_urgent(&eviction, log, uploaded_end) || self.holds_schemas(partition),
             is_compacted: log.was_compacted(),
         };
         let view = self.replicas.view();
@@ -60,6 +60,7 @@ impl Shard {
             .compaction
             .filter(|_| view.broker.log_cleaner_enable && !self.replicas.is_leaving(partition));
         settings.is_leaving = self.replicas.is_leaving(partition);
+        settings.awaits_schemas = self.awaits_schemas(partition);
         Some(Facts {
             heads,
             is_admitted: eviction.is_admitted,
@@ -72,6 +73,7 @@ impl Shard {
     /// Answers a question of a round, or asks the disk.
     pub(super) fn answer_round(
         &mut self,
+        now: Mono,
         leadership: Leadership,
         token: Token,
         ask: &Ask,
@@ -87,7 +89,8 @@ impl Shard {
                 store.read_upload(slot, offsets.clone(), *max_bytes, token.0);
                 return;
             }
-            (Some((_, log)), Ask::Base(end)) => base_below(log, *end).map_or_else(
+            (Some(_), Ask::Schemas) => return self.await_schemas(now, token, out),
+            (Some((_, log)), Ask::Base(end)) => self.base_of_root(log, *end).map_or_else(
                 || Reply::Failed(format!("the log ends before offset {end}")),
                 Reply::Base,
             ),
@@ -95,6 +98,14 @@ impl Shard {
         };
         let news = TierNews::Reply(token, Box::new(reply));
         out.messages.push(Message::Tier(news));
+    }
+
+    fn base_of_root(&self, log: &PartitionLog, end: Offset) -> Option<Base> {
+        let mut base = base_below(log, end)?;
+        if Form::Field("longest transaction").level() <= self.replicas.view().image.level() {
+            base.note_transaction(log.longest_transaction());
+        }
+        Some(base)
     }
 
     /// Whether reads of rounds or downloads are under way.

@@ -1,29 +1,38 @@
 //! The bucket is part of the log. A node that is elected with a log that does not continue the head begins anew behind it.
+//! A log that lacks the marker of a transaction in the bucket gets it, as no coordinator sends it again.
 //!
 //! Only such a leader waits for the store. Until then it answers as a node that does not lead.
 
 use std::sync::Arc;
 
 use chronik_messages::{Leadership, Message, TierNews};
+use chronik_model::batch::{ControlKind, Marker};
 use chronik_model::tier::Head;
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, TopicPartition};
+use chronik_model::{
+    ErrorCode, LeaderEpoch, Mono, Now, Offset, ProducerId, TopicPartition, mutant,
+};
 use chronik_storage::LogSlot;
+use chronik_storage::log::{self, PartitionLog};
 use chronik_tier::Failure;
 use chronik_tier::manifest::Base;
+use chronik_tier::outcomes::{Ending, Question};
 use chronik_tier::replica::{Takeover, takeover};
 
 use super::log_start::start_of;
 use super::outline;
+use crate::replicas::Replicas;
 use crate::{Shard, ShardOutputs};
 
 /// The pause after the store has failed to give a base.
 const RETRY_MS: i64 = 1_000;
 
-/// A leader epoch that begins with the base of the head.
+/// A leader epoch that begins with the ending of the head.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Taking {
     epoch: LeaderEpoch,
     stage: Stage,
+    /// Otherwise the log stays, and only lacks markers.
+    begins_anew: bool,
     has_warned: bool,
 }
 
@@ -59,22 +68,28 @@ impl Shard {
         };
         let tiered = self.tiering.replicas.get_mut(&partition);
         let tiered = tiered.expect("the partition is tiered");
-        if let Some(taking) = tiered.taking.take().filter(|it| it.epoch == epoch) {
-            tiered.taking = Some(taking).filter(|it| it.stage != Stage::Done);
-            return tiered.taking.is_none();
+        let taking = tiered.taking.take().filter(|it| it.epoch == epoch);
+        if taking.is_some_and(|it| it.stage != Stage::Done) {
+            tiered.taking = taking;
+            return false;
         }
         let found = takeover(&head, &outline(log, log.log_end));
+        let begins_anew = taking.is_none() && matches!(found, Takeover::BeginAnew(_));
+        // The producers in a root are of no use if the log start has passed it.
+        let asks = taking.is_none()
+            && head.has_records()
+            && (begins_anew || !self.replicas.unmarked(slot, &head).is_empty());
         match found {
-            Takeover::BeginAnew(_) => {
-                // The producers in a root are of no use if the log start has passed it.
-                tiered.taking = head.has_records().then_some(Taking {
+            _ if asks || begins_anew => {
+                tiered.taking = asks.then_some(Taking {
                     epoch,
                     stage: Stage::AskAt(now),
+                    begins_anew,
                     has_warned: false,
                 });
                 self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
                 self.following.unfollow(partition);
-                if head.has_records() {
+                if asks {
                     self.ask_for_base(now, partition, out);
                     return false;
                 }
@@ -87,7 +102,7 @@ impl Shard {
                     to = log.local_start,
                 ));
             }
-            Takeover::Gap(_) | Takeover::Keep => {}
+            Takeover::BeginAnew(_) | Takeover::Gap(_) | Takeover::Keep => {}
         }
         // All that was uploaded had been committed.
         let log = self.replicas.held_log(slot);
@@ -116,8 +131,14 @@ impl Shard {
             }
             Stage::AskAt(at) if at <= now => {
                 taking.stage = Stage::Asked;
-                let epoch = taking.epoch;
-                let news = TierNews::FindBase(Leadership { partition, epoch }, Box::new(head));
+                let (epoch, begins_anew) = (taking.epoch, taking.begins_anew);
+                let kept = self.replicas.slot_of(partition).filter(|_| !begins_anew);
+                let question = Question {
+                    head,
+                    unmarked: kept.map(|slot| self.replicas.unmarked(slot, &head)),
+                    max_timeout_ms: self.replicas.view().broker.transactions.max_timeout_ms,
+                };
+                let news = TierNews::FindBase(Leadership { partition, epoch }, Box::new(question));
                 out.messages.push(Message::Tier(news));
             }
             Stage::AskAt(at) => self.tiering.arm(at),
@@ -130,7 +151,7 @@ impl Shard {
         &mut self,
         now: Now,
         Leadership { partition, epoch }: Leadership,
-        base: Result<Base, Failure>,
+        ending: Result<Ending, Failure>,
         out: &mut ShardOutputs,
     ) {
         let is_stopping = self.maintenance.is_stopping();
@@ -141,12 +162,17 @@ impl Shard {
         let Some(((taking, head), (slot, directory))) = taking.zip(log) else {
             return;
         };
-        match base {
-            Ok(base) => {
+        match ending {
+            Ok(ending) => {
                 taking.stage = Stage::Done;
-                self.begin_behind(slot, &head, &base, out);
+                if taking.begins_anew {
+                    self.begin_behind(slot, &head, &base_of(&ending), out);
+                }
                 let view = Arc::clone(self.replicas.view());
                 self.take_role(now, &view, partition, out);
+                if self.leader_epoch(slot) == Some(epoch) {
+                    self.write_lost_markers(now, (slot, epoch), &head, &ending, out);
+                }
                 // The lease may be over.
                 self.review_lease(now, true, out);
             }
@@ -170,6 +196,36 @@ impl Shard {
         let state = view.image.partition(partition)?;
         taking.take_if(|it| (state.leader, state.leader_epoch) != (Some(view.node_id), it.epoch));
         taking.as_mut().zip(self.replicas.head(partition))
+    }
+
+    /// The markers are the first batches of the leader epoch. If this node dies before they are copied, the next leader lacks them too.
+    fn write_lost_markers(
+        &mut self,
+        now: Now,
+        (slot, epoch): (LogSlot, LeaderEpoch),
+        head: &Head,
+        ending: &Ending,
+        out: &mut ShardOutputs,
+    ) {
+        let log = self.replicas.held_log(slot);
+        let lacking = self.replicas.unmarked(slot, head).into_iter();
+        let markers = Vec::from_iter(lacking.filter_map(|it| marker_of(log, it.0, ending)));
+        if markers.is_empty() {
+            return;
+        }
+        out.notes.push(format!(
+            "{}: the markers of {} transactions in the bucket are lost, and are written again",
+            log.directory,
+            markers.len()
+        ));
+        let store = &mut self.replicas.store;
+        store.end_run();
+        for marker in markers {
+            let appended = store.append_marker(slot, &marker, epoch, now.wall_ms);
+            appended.expect("the marker has the epochs that the log knows");
+        }
+        store.end_run();
+        store.end_turn();
     }
 
     fn begin_behind(&mut self, slot: LogSlot, head: &Head, base: &Base, out: &mut ShardOutputs) {
@@ -197,4 +253,46 @@ impl Shard {
             taken.expect("the offsets of a head are those of a log");
         }
     }
+}
+
+impl Replicas {
+    /// The transactions that the bucket has decided, and that lack a marker in a log. A mirror gets all markers from its source.
+    fn unmarked(&self, slot: LogSlot, head: &Head) -> Vec<(ProducerId, Offset)> {
+        let log = self.held_log(slot);
+        let topic = self.view().image.topic(log.partition.topic_id);
+        let is_own = topic.is_some_and(|it| !it.is_mirrored());
+        let mut found = log.unmarked(head.start..head.all.end);
+        found.retain(|_| is_own && !mutant!(RecoveryWritesNoMarkers));
+        found
+    }
+}
+
+/// A base that has each producer whose marker is lost. Followers get those with their base.
+fn base_of(ending: &Ending) -> Base {
+    let batches = Vec::from_iter(ending.outcomes.values().map(|it| it.0));
+    let Base { epochs, producers } = ending.base.clone();
+    let producers = log::Base::with_batches(producers, &batches);
+    Base { epochs, producers }
+}
+
+/// The marker has the newest epochs that the log knows, so it fences neither the producer nor its coordinator.
+fn marker_of(log: &PartitionLog, producer_id: ProducerId, ending: &Ending) -> Option<Marker> {
+    let is_on_disk = || {
+        log.open_transactions()
+            .any(|it| it.producer_id == producer_id)
+    };
+    let kind = match ending.outcomes.get(&producer_id) {
+        Some((_, kind)) => *kind,
+        // Nothing says that the records on this disk were committed.
+        None if is_on_disk() || !log.knows_transactions() => ControlKind::Abort,
+        // Compaction has passed the transaction, and leaves only committed records.
+        None => ControlKind::Commit,
+    };
+    Some(Marker {
+        producer_id,
+        producer_epoch: log.producers.epoch(producer_id)?,
+        kind,
+        coordinator_epoch: log.producers.coordinator_epoch(producer_id).unwrap_or(0),
+        transaction_version: 1,
+    })
 }

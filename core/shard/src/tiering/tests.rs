@@ -1,6 +1,7 @@
 //! The shards of two nodes under a real controller, with real rounds and a real cache over a bucket in memory.
 
 mod bench;
+mod markers;
 mod returns;
 
 use chronik_controller::ControllerRequest;

@@ -6,9 +6,15 @@
 //!     |---------------- leader epochs ----------------|
 //! ```
 
-use bytes::Bytes;
-use chronik_model::{LeaderEpoch, Offset};
+use std::collections::BTreeMap;
+use std::ops::Range;
 
+use bytes::Bytes;
+use chronik_model::batch::BatchHeader;
+use chronik_model::{LeaderEpoch, Offset, ProducerId};
+
+use super::partition_log::sequenced;
+use super::producers::ProducerTable;
 use super::{EpochHistory, PartitionLog, Segment};
 
 /// Producers in a base: those that wrote last.
@@ -50,6 +56,29 @@ pub struct ClosedSegment {
     pub locally_newest_ms: i64,
 }
 
+impl Base {
+    /// Those of the `producers` of a base that may lack a marker, each with the last offset of its last batch.
+    #[must_use]
+    pub fn unmarked(producers: &[u8]) -> Vec<(ProducerId, Offset)> {
+        ProducerTable::from_base(producers)
+            .unwrap_or_default()
+            .in_transaction()
+    }
+
+    /// The `producers` of a base, with these batches too. Damaged bytes stay as they are.
+    #[must_use]
+    pub fn with_batches(producers: Bytes, batches: &[BatchHeader]) -> Bytes {
+        let Ok(mut table) = ProducerTable::from_base(&producers) else {
+            return producers;
+        };
+        for (header, batch) in batches.iter().filter_map(|it| Some((it, sequenced(it)?))) {
+            let offsets = (header.base_offset(), header.last_offset());
+            table.record(&batch, offsets, Offset::ZERO);
+        }
+        table.to_base()
+    }
+}
+
 impl PartitionLog {
     /// The epochs and producers below `end`; `None` if the log does not reach it.
     ///
@@ -60,6 +89,29 @@ impl PartitionLog {
             epochs: self.epochs.pairs().filter(|it| it.1 < end).collect(),
             producers: self.producers.below(end, MAX_BASE_PRODUCERS).to_base(),
         })
+    }
+
+    /// The transactions that the other tier has decided, as it has the offsets `elsewhere`, and whose markers this log lacks. Each
+    /// is its producer, and the offset of one of its records.
+    #[must_use]
+    pub fn unmarked(&self, elsewhere: Range<Offset>) -> Vec<(ProducerId, Offset)> {
+        let is_restored = |offset| {
+            (self.epochs.of_offset(offset)).is_some_and(|it| self.transactions.is_restored(it))
+        };
+        // Of a transaction below its base, a log knows only the producer's last batches.
+        let mut found = BTreeMap::from_iter(self.producers.in_transaction());
+        found.retain(|_, last| elsewhere.contains(last) && !is_restored(*last));
+        let open = self
+            .open_transactions()
+            .map(|it| (it.producer_id, it.first_offset));
+        found.extend(open.filter(|it| it.1 < elsewhere.end && !elsewhere.is_empty()));
+        found.into_iter().collect()
+    }
+
+    /// Most offsets that ever lay between the first record of a transaction and its marker.
+    #[must_use]
+    pub const fn longest_transaction(&self) -> i64 {
+        self.transactions.ledger.longest()
     }
 
     /// The closed segments at wall time `now_ms`, oldest first.

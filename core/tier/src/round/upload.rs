@@ -34,6 +34,9 @@ impl Turn<'_> {
         if !self.wants_upload(&last) {
             return Ok(());
         }
+        if self.facts.settings.awaits_schemas {
+            self.io.ask(Ask::Schemas).await?;
+        }
         let result = self.upload_objects(draft).await;
         if self.is_first_of_compacted(&last) {
             // Another leader could add a range in which its own compaction has dropped the tombstones of these values.

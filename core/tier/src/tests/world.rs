@@ -457,6 +457,7 @@ impl World {
             }
             Ask::Read { .. }
             | Ask::Base(_)
+            | Ask::Schemas
             | Ask::BeginPass(_)
             | Ask::Learn(_)
             | Ask::Filter(_) => nodes[who.node].answer(ask),
@@ -546,6 +547,7 @@ impl Node {
                 epochs: Many::default(),
                 producers: end.to_string().into(),
             }),
+            Ask::Schemas => Reply::Done,
             Ask::BeginPass(offsets) => {
                 self.compactor = Compactor::new(offsets.start);
                 Reply::Done

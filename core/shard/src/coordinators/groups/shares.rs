@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_coordinator::{GroupCoordinator, Intention, SharePosition, StateAction, StateOrder};
-use chronik_messages::{Asker, CallKind, Errand, OFFSETS_TOPIC, PartitionAnswer};
+use chronik_messages::{Asker, CallKind, Errand, OFFSETS_TOPIC};
 use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
 use chronik_protocol::calls;
@@ -195,13 +195,7 @@ impl Shard {
 
     /// A leader has named its high watermarks, or can not be reached.
     pub(crate) fn ends_answered(&mut self, now: Now, looks: &[Look], answer: CallAnswer<'_>) {
-        let ends = match answer {
-            CallAnswer::Frame(frame) => calls::end_results(frame, looks.len()),
-            CallAnswer::Errand(PartitionAnswer::Offset { offset, .. }) => vec![Ok(offset)],
-            CallAnswer::Errand(PartitionAnswer::Failed(error)) => vec![Err(error)],
-            CallAnswer::Errand(_) => vec![Err(ErrorCode::UnknownServerError)],
-        };
-        for (look, end) in looks.iter().zip(ends) {
+        for (look, end) in looks.iter().zip(answer.ends(looks.len())) {
             self.end_look(now, look, end);
         }
     }

@@ -23,14 +23,15 @@ use chronik_protocol::fetch::{
 };
 use chronik_protocol::markers::Dispatch;
 use chronik_sim_disk::SimDisk;
-use chronik_storage::log::PartitionLog;
+use chronik_storage::log::{Base, PartitionLog};
 use chronik_storage::request::{DiskDone, DiskRequest};
 use chronik_test_cluster::Cluster;
 use chronik_tier::ask::{Ask, Batches, Reply};
 use chronik_tier::memory_bucket::MemoryBucket;
+use chronik_tier::outcomes::{Question, ending};
 use chronik_tier::reads::{Limits, Reads};
 use chronik_tier::round::{Leader, Round};
-use chronik_tier::{Input, Outbox, Patience, inspect};
+use chronik_tier::{Input, Outbox, Patience};
 
 use crate::testing::{committed, config, fetch, first_partition, part, ticket};
 use crate::{Shard, ShardConfig, ShardOutputs};
@@ -84,7 +85,7 @@ pub(super) struct Bench {
     now: Now,
     outbox: Outbox,
     mail: VecDeque<(usize, Message)>,
-    wanted_bases: Vec<(usize, Leadership, Head)>,
+    wanted_bases: Vec<(usize, Leadership, Question)>,
     warnings: Vec<String>,
     requests: u64,
 }
@@ -269,6 +270,19 @@ impl Bench {
         self.show_view();
     }
 
+    /// The leader's log is as short as that of a replica out of sync, and it takes over anew.
+    pub(super) fn lose_records_from(&mut self, end: i64) {
+        let mut out = ShardOutputs::default();
+        let shard = &mut self.nodes[LEADER].shard;
+        let slot = shard.replicas.slot_of(self.partition).unwrap();
+        shard.resign(self.partition, ErrorCode::NotLeaderOrFollower, &mut out);
+        shard.replicas.store.truncate(slot, Offset(end), None);
+        self.take(LEADER, out);
+        self.step(LEADER, ShardInput::Tick);
+        self.run();
+        self.show_view();
+    }
+
     /// The answer to the follower, if its log ended at `offset` with this epoch.
     pub(super) fn fetch_as_follower(&mut self, offset: i64, last_epoch: i32) -> FetchedPart {
         let id = self.nodes[FOLLOWER].id;
@@ -340,7 +354,11 @@ impl Bench {
         let (time, producer) = match written {
             Written::At(time) => (time, None),
             Written::Sequence(sequence) => (5, Some((IDEMPOTENT, sequence))),
-            Written::InTransaction(id) | Written::Marker(id, _) => (5, Some((id, 0))),
+            Written::InTransaction(id) | Written::Marker(id, _) => {
+                let mut known = self.log(self.leading()).describe_producers().into_iter();
+                let last = known.find(|it| it.producer_id == id);
+                (5, Some((id, last.map_or(0, |it| it.last_sequence + 1))))
+            }
         };
         let mut builder = BatchBuilder::new(BatchSpec {
             producer: producer.map(|(id, base_sequence)| ProducerState {
@@ -593,8 +611,8 @@ impl Bench {
                 let reply = Reply::Batches(Batches { bytes, aborted });
                 self.step_round(Input::Reply(token, reply));
             }
-            TierNews::FindBase(leadership, head) => {
-                self.wanted_bases.push((node, leadership, *head));
+            TierNews::FindBase(leadership, question) => {
+                self.wanted_bases.push((node, leadership, *question));
             }
             TierNews::Read(wanted) => {
                 let (reads, out) = (&mut self.nodes[node].reads, &mut self.outbox);
@@ -648,8 +666,8 @@ impl Bench {
         if self.is_store_paused {
             return false;
         }
-        if let Some((node, leadership, head)) = self.wanted_bases.pop() {
-            let job = inspect::base(leadership.partition, head, PATIENCE);
+        if let Some((node, leadership, question)) = self.wanted_bases.pop() {
+            let job = ending(leadership.partition, question, Base::unmarked, PATIENCE);
             self.tell(node, TierInput::Base(leadership, self.bucket.inspect(job)));
             return true;
         }
@@ -731,7 +749,7 @@ pub(super) fn offsets(found: &FetchedPart) -> Vec<i64> {
     all.collect()
 }
 
-fn records(found: &FetchedPart) -> Bytes {
+pub(super) fn records(found: &FetchedPart) -> Bytes {
     Pieces::Many(found.records.clone()).joined().unwrap()
 }
 

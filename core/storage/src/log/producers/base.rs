@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use chronik_model::Offset;
+use chronik_model::{Offset, ProducerId};
 
 use super::ProducerTable;
 use super::producer::Producer;
@@ -42,6 +42,15 @@ impl ProducerTable {
         table
     }
 
+    /// The producers whose newest entry is a batch of a transaction, by id, each with the last offset of that batch.
+    pub(crate) fn in_transaction(&self) -> Vec<(ProducerId, Offset)> {
+        let open = self.producers.iter().filter(|it| it.1.is_in_transaction());
+        let lasts = open.filter_map(|(id, it)| Some((ProducerId(*id), it.newest()?.last_offset())));
+        let mut lasts = Vec::from_iter(lasts);
+        lasts.sort_unstable();
+        lasts
+    }
+
     /// The bytes for a base.
     pub(crate) fn to_base(&self) -> Bytes {
         let mut out = BytesMut::new();
@@ -68,8 +77,6 @@ impl ProducerTable {
 
 #[cfg(test)]
 mod tests {
-    use chronik_model::ProducerId;
-
     use super::super::Sequenced;
     use super::super::tests::batch;
     use super::*;

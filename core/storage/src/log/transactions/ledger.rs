@@ -167,6 +167,10 @@ impl Ledger {
         !self.aborted.is_empty()
     }
 
+    pub(crate) const fn longest(&self) -> i64 {
+        self.longest
+    }
+
     /// A list of the log has a transaction with so many offsets between its first record and its marker.
     pub(crate) fn note_span(&mut self, offsets: i64) {
         self.longest = self.longest.max(offsets);

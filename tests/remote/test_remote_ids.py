@@ -1,0 +1,180 @@
+"""What a client has seen keeps its meaning after a recovery: schema ids, producer ids, leader epochs, and how transactions ended."""
+
+import json
+import struct
+from collections.abc import Callable
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+from backups import logs_of, orders, produce
+from clusters import Cluster
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import NewTopic
+from registries import call, fixed, register
+from remotes import LAST_UPLOADED, configure, edge, remote, status_of, wait_trouble, wait_uploaded, watch, with_bucket
+from statuses import command, output_of
+from test_remote_recover import KEPT, go_back, save, upload, wait_stopped
+from test_remote_transactions import TRANSACTIONS, Writer
+
+from clients.harness import Broker
+from clients.reading import create_topic, messages
+
+pytestmark = pytest.mark.chronik_only
+
+# Only full objects are uploaded, as by default.
+PATIENT = {"chronik.remote.upload.ms": "3600000"}
+# Its records are uploaded at once all the same.
+URGENT = KEPT | {"local.retention.ms": "1"}
+
+
+def tier_schemas(bootstrap: str, *more: str) -> None:
+    configure(bootstrap, "--topic=_schemas", "remote.storage.enable=true", *more)
+    wait_uploaded(bootstrap, "_schemas", is_evicted=bool(more))
+
+
+def recovered(old: Broker, started: Callable[..., Broker], bucket: Path) -> tuple[Broker, str]:
+    """The broker that takes the place of one that has lost its disk, and the notes of the recovery."""
+    old.kill9()
+    new = started(bucket, PATIENT)
+    return new, " ".join(remote("recover", bucket, brokers=new.bootstrap)["notes"])
+
+
+def test_records_come_back_with_their_schemas(started, tmp_path):
+    old = started(tmp_path, PATIENT)
+    register(old, "first", fixed(1))
+    tier_schemas(old.bootstrap)
+    create_topic(old.bootstrap, "orders", 1, URGENT)
+    number = register(old, "orders-value", fixed(2))
+    upload(old.bootstrap, 0)
+    new, _ = recovered(old, started, tmp_path)
+    answer = watch("the registry", lambda: call(new, f"GET /schemas/ids/{number}"), lambda it: it[0] != 503)[1]
+    assert answer.get("schema") == fixed(2)["schema"]
+
+
+def test_records_wait_for_the_schemas_of_another_node_and_the_finding_leads_out(cluster: Cluster, tmp_path):
+    cluster.start(with_bucket(tmp_path) | PATIENT)
+    cluster.create(NewTopic("_schemas", 1, replica_assignment=[[3]], config=KEPT | {"cleanup.policy": "compact"}))
+    cluster.create(NewTopic("orders", 1, replica_assignment=[[1]], config=URGENT))
+    node = cluster.leader("orders")
+    register(node, "orders-value", fixed(1))
+    upload(node.bootstrap, 0)
+    cluster.leader("_schemas").kill9()
+    produce(node.bootstrap, "orders", orders(100, 100))
+    told = " ".join(wait_trouble(node.bootstrap, "wait for their schemas"))
+    assert edge(node, "orders", LAST_UPLOADED) == 99
+    # The return itself stands still until that node is back.
+    command(node.bootstrap, *told.split("`chronik ")[1].split("`")[0].split())
+    watch("the upload", lambda: edge(node, "orders", LAST_UPLOADED), lambda it: it == 199)
+
+
+@pytest.mark.parametrize("is_tiered", [False, True])
+def test_no_schema_id_is_given_twice_after_two_recoveries(started, tmp_path, is_tiered):
+    broker = started(tmp_path)
+    given = [register(broker, "first", fixed(1))]
+    if is_tiered:
+        # An import has an id beyond any gap.
+        assert call(broker, "PUT /mode/imported", {"mode": "IMPORT"})[0] == 200
+        given.append(register(broker, "imported", fixed(2) | {"id": 50_000_000}))
+        tier_schemas(broker.bootstrap)
+    create_topic(broker.bootstrap, "orders", 1, KEPT)
+    upload(broker.bootstrap, 0)
+    given.append(register(broker, "lost", fixed(3)))
+    in_context, told = [register(broker, ":.lost:a", fixed(3))], ""
+    for size in (4, 5):
+        broker, notes = recovered(broker, started, tmp_path)
+        told += notes
+        given.append(register(broker, f"new-{size}", fixed(size)))
+        in_context.append(register(broker, ":.lost:a", fixed(size)))
+    # However many the bucket has lost.
+    assert all(later - earlier > 900_000 for ids in (given[-3:], in_context) for earlier, later in pairwise(ids))
+    assert "new schemas get ids above" in told
+
+
+@pytest.mark.parametrize(
+    "loss",
+    [
+        "remote return _schemas --accept-data-loss",
+        "config set --topic _schemas remote.storage.enable=false remote.log.delete.on.disable=true",
+    ],
+    ids=["abandoned", "switched-off"],
+)
+def test_a_registry_that_gives_up_its_bucket_gives_no_id_twice(started, tmp_path, loss):
+    broker = started(tmp_path)
+    number = register(broker, "first", fixed(1))
+    tier_schemas(broker.bootstrap, "local.retention.ms=1")
+    output_of(broker.bootstrap, *loss.split())
+    watch("the deletion", lambda: list(tmp_path.glob("*/0/log/*")), lambda found: not found)
+    broker.stop()
+    broker.start()
+    assert register(broker, "second", fixed(2)) > number
+
+
+def test_doctor_warns_of_tiered_records_whose_schemas_are_not(started, tmp_path):
+    broker = started(tmp_path)
+
+    def warnings() -> list[dict]:
+        findings = json.loads(command(broker.bootstrap, "doctor", "--output=json").stdout)
+        return [it for it in findings if it["check"] == "registry" and it["level"] != "ok"]
+
+    register(broker, "orders-value", fixed(1))
+    assert warnings() == []
+    create_topic(broker.bootstrap, "orders", 1, KEPT)
+    (warning,) = warnings()
+    output_of(broker.bootstrap, *warning["advice"].split("`")[1].split()[1:])
+    assert warnings() == []
+
+
+@pytest.mark.parametrize(("commits", "level"), [(True, 1), (True, 2), (False, 2)])
+def test_a_mirror_of_a_recovered_cluster_learns_how_a_long_transaction_ended(started, tmp_path, commits, level):
+    """The bucket ends an object behind its first record. A root of level 1 does not say how long it can be."""
+    bucket, first_level = tmp_path / "bucket", {"chronik.version.initial": "1"}
+    old = started(bucket, TRANSACTIONS | (first_level if level == 1 else {}))
+    create_topic(old.bootstrap, "orders", 1, KEPT)
+    writer, end = Writer(old.bootstrap, "long"), 191
+    writer.write(b"first")
+    produce(old.bootstrap, "orders", [(None, "x" * 100_000)] * (end - 1))
+    Writer(old.bootstrap, "open").write(b"ends the uploads")
+    # The log now forgets the producer's first batch.
+    for _ in range(8):
+        writer.write(b"more")
+    writer.end(commits)
+    watch("the upload", lambda: status_of(old.bootstrap, "orders")["waiting"], lambda waiting: waiting == 10)
+    new, _ = recovered(old, started, bucket)
+    produce(new.bootstrap, "orders", [(None, "newer")])
+
+    copy = started(tmp_path / "other")
+    output_of(copy.bootstrap, "mirror", "create", "old", "--from", new.bootstrap)
+    watch("the copy", lambda: edge(copy, "orders", -1), lambda it: it == edge(new, "orders", -1))
+    output_of(copy.bootstrap, "mirror", "failover", "old", "--accept-data-loss")
+    remote("return", "orders", brokers=new.bootstrap)
+    for broker in (copy, new):
+        read = messages(broker.bootstrap, [TopicPartition("orders", 0, 0)], isolation_level="read_committed")
+        assert [it.offset() for it in read] == [*range(0 if commits else 1, end), end + 1]
+
+
+def test_a_cluster_that_has_gone_back_gives_no_producer_id_or_leader_epoch_twice(started, tmp_path):
+    broker = started(tmp_path)
+    write = lambda topic, value: produce(broker.bootstrap, topic, [(None, value)])
+    create_topic(broker.bootstrap, "orders", 1, KEPT)
+    create_topic(broker.bootstrap, "other")
+    write("orders", "first")
+    wait_uploaded(broker.bootstrap, "orders", is_evicted=False)
+    broker.stop()
+    save([broker])
+    broker.start()
+    for _ in range(4):
+        write("orders", "before")
+    wait_uploaded(broker.bootstrap, "orders", is_evicted=False)
+    broker.stop()
+    go_back([broker])
+    broker.start()
+    wait_stopped(broker.bootstrap)
+    # The node now has the block of ids that it had in its other life.
+    write("other", "meanwhile")
+    remote("recover", tmp_path, brokers=broker.bootstrap)
+    for _ in range(4):
+        write("orders", "after")
+    batches = logs_of([broker], "orders")[0].batches
+    epochs, producers = zip(*(struct.unpack_from(">12xi27xq", it) for it in batches), strict=True)
+    assert len(set(producers)) == 9 and epochs[5] >= epochs[4] + 1_000
