@@ -17,6 +17,7 @@ NEW_SEEDS = 2_000
 NEW_DRILLS = 300
 NEW_MIRRORS = 600
 NEW_REGISTRIES = 600
+NEW_DISASTERS = 2_000
 NEW_TIERS = 600
 NEW_QUEUES = 600
 NEW_FLAPPING_DISKS = 8
@@ -74,10 +75,11 @@ def seeds(shell: Shell) -> None:
     flapping = (simulator, "drill", "--seeds", f"{first}..{first + NEW_FLAPPING_DISKS}", "--case", "flapping-disk")
     mirrors = (simulator, "mirror", "--seeds", f"{first}..{first + NEW_MIRRORS}")
     registries = (simulator, "registry", "--seeds", f"{first}..{first + NEW_REGISTRIES}")
+    disasters = (simulator, "disaster", "--seeds", f"{first}..{first + NEW_DISASTERS}")
     tiered = (simulator, "run", "--seeds", f"{first}..{first + NEW_TIERS}", "--tiering", "always")
     queues = (simulator, "run", "--seeds", f"{first}..{first + NEW_QUEUES}", "--queues", "always")
     ranges = [it for alone in (simulate, tiered, queues) for it in (alone, (*alone, "--brokers", "3..5"))]
-    _run_all(shell, [*ranges, drills, flapping, mirrors, registries, hostile])
+    _run_all(shell, [*ranges, drills, flapping, mirrors, registries, disasters, hostile])
 
 
 def month(shell: Shell) -> None:

@@ -4,6 +4,7 @@
 //! something never happened; 2, the command line or a scenario makes no sense.
 
 mod check;
+mod disaster;
 mod drill;
 #[cfg(mutants)]
 mod hunt;
@@ -54,6 +55,8 @@ enum Command {
     Drill(drill::DrillArgs),
     /// Runs two clusters with a mirror between them, and moves their clients
     Mirror(mirror::MirrorArgs),
+    /// Loses the disks or the bucket of a cluster with a standby, and follows the advice of the commands
+    Disaster(disaster::DisasterArgs),
     /// Runs the schema registries of a cluster, which register, read and delete at once
     Registry(registry::RegistryArgs),
     /// Runs a cluster for 30 days, and checks that memory, files, sockets and latency are flat
@@ -307,6 +310,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Scenario(args) => scenarios::run(&args),
         Command::Drill(args) => Ok(drill::run(&args)),
         Command::Mirror(args) => Ok(mirror::run(&args)),
+        Command::Disaster(args) => Ok(disaster::run(&args)),
         Command::Registry(args) => Ok(registry::run(&args)),
         Command::Soak(args) => Ok(soak::run(&args)),
         Command::Hash { seed } => {

@@ -26,7 +26,7 @@ use crate::plan::{Fault, FaultKind};
 use crate::world::{Trace, Tracer, Watch, World};
 
 pub use drill::{Case, Drilled, drill};
-pub use mirror::{MirrorCase, mirror};
+pub use mirror::{Disaster, MirrorCase, disaster, mirror};
 pub use queues::QueueSetup;
 pub use registry::registry;
 pub use script::{Options, Script, Share};

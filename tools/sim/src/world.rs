@@ -31,6 +31,7 @@ use crate::run::{Setup, TierSetup};
 pub use counters::Counters;
 pub use event::Event;
 pub use stage::Stage;
+pub(crate) use stage::StoreRequest;
 pub use trace::{Note, Trace, Tracer};
 
 /// An actor that does not do what it wanted to wake for is not asked again at once.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use chronik_sim::launch::Launch;
 use chronik_sim::random::Seed;
-use chronik_sim::run::{MirrorCase, Options, Share, mirror, registry};
+use chronik_sim::run::{Disaster, MirrorCase, Options, Share, disaster, mirror, registry};
 use chronik_sim::scenario::Scenario;
 
 const SEEDS: u64 = 20;
@@ -62,6 +62,17 @@ fn clients_move_between_two_clusters_and_the_seed_decides_how() {
             "chronik-sim mirror --seed {seed} --case {case}"
         );
         assert_eq!(first.hash, second.hash, "seed {seed}");
+    }
+}
+
+#[test]
+fn each_disaster_has_a_way_out_and_the_seed_decides_which() {
+    for seed in 0..6 {
+        let play = |()| disaster(Seed(seed), Disaster::of_seed(seed), true, None);
+        let [first, second] = [(), ()].map(play);
+        assert_eq!(first.violation, None, "chronik-sim disaster --seed {seed}");
+        assert_eq!(first.hash, second.hash, "seed {seed}");
+        assert_eq!(first.last, second.last, "seed {seed}");
     }
 }
 

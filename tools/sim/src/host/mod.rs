@@ -183,6 +183,10 @@ impl Host {
         }
     }
 
+    pub(crate) fn cluster_id(&self) -> String {
+        cluster_id(self.setup.cluster)
+    }
+
     pub(crate) const fn life(&self) -> u32 {
         self.life
     }

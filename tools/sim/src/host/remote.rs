@@ -9,8 +9,8 @@ use chronik_tier::{ObjectDone, ObjectError};
 use super::mail::Class;
 use super::node::{From, Moment, Node};
 use super::steps::follow;
-use super::{Host, HostEvent, Machine, State, cluster_id};
-use crate::world::Stage;
+use super::{Host, HostEvent, Machine, State};
+use crate::world::{Stage, StoreRequest};
 
 /// A write may arrive after the sweep that its failure has called for.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ impl Host {
         Some(Remote::new(RemoteConfig {
             shard_count: self.setup.shards,
             seed: self.product_rng.next_u64(),
-            cluster_id: cluster_id(self.setup.site),
+            cluster_id: self.cluster_id(),
             upload_bytes: tiering.reads.memory_bytes,
             rounds: tiering.rounds,
             reads: tiering.reads,
@@ -86,14 +86,23 @@ impl Node {
         let mut out = RemoteOutput::default();
         remote.step(moment.now, input, &mut out);
         let deadline = remote.deadline();
-        let bucket = stage.bucket.as_mut().expect("the machine has a bucket");
-        stage
-            .counters
-            .add("bucket-requests", out.objects.len() as u64);
-        for request in out.objects {
-            bucket.submit(stage.now, (moment.broker, moment.life), request);
+        let sender = (moment.broker, moment.life);
+        let own = out.objects.into_iter().map(|it| (None, it));
+        let others = out.attached.into_iter().map(|it| (Some(it.0), it.1));
+        for (attached, request) in own.chain(others) {
+            stage.count("bucket-requests");
+            match &mut stage.bucket {
+                Some(bucket) => bucket.submit(stage.now, sender, request),
+                None => stage.store_requests.push(StoreRequest {
+                    sender,
+                    attached,
+                    request,
+                }),
+            }
         }
-        bucket.arm(&mut stage.schedule);
+        if let Some(bucket) = &mut stage.bucket {
+            bucket.arm(&mut stage.schedule);
+        }
         self.deliver(stage, moment, From::Remote, out.messages);
         self.arm(stage, moment, Machine::Remote, deadline);
     }

@@ -81,7 +81,7 @@ pub(super) fn prepare(
 pub(super) fn identity(broker: BrokerId, setup: &Setup) -> Identity {
     Identity {
         node_id: node_id(broker),
-        cluster_id: cluster_id(setup.site),
+        cluster_id: cluster_id(setup.cluster),
         listeners: endpoints(broker, setup),
         rack: setup.joining.map(|_| (broker.0 / 2).to_string()),
         nodes: usize::from(setup.brokers),
@@ -103,9 +103,9 @@ fn endpoints(broker: BrokerId, setup: &Setup) -> Vec<Endpoint> {
     listeners.map(endpoint).collect()
 }
 
-/// See [`Setup::site`].
-pub(crate) fn cluster_id(site: u8) -> String {
-    format!("simulated-cluster-{site:03}")
+/// See [`Setup::cluster`].
+pub(crate) fn cluster_id(number: u8) -> String {
+    format!("simulated-cluster-{number:03}")
 }
 
 /// Where clients without a login reach a broker, as `host:port`.
@@ -180,7 +180,7 @@ fn create_meta(
     chance: &mut Rng,
 ) -> Result<MetaProperties, String> {
     let meta = MetaProperties {
-        cluster_id: cluster_id(setup.site),
+        cluster_id: cluster_id(setup.cluster),
         node_id: node_id(broker).0,
         directory_id: chance.bytes16(),
         journal_files: setup.journal_files,

@@ -6,6 +6,7 @@ mod audit;
 mod caller;
 mod case;
 mod desk;
+mod disaster;
 mod groups;
 mod ledger;
 mod operator;
@@ -25,6 +26,7 @@ use chronik_model::Mono;
 pub use self::case::MirrorCase;
 use self::case::Terms;
 use self::desk::{Desk, Site};
+pub use self::disaster::{Disaster, disaster};
 use self::pair::Pair;
 use super::{Report, panics};
 use crate::checker::{Excuses, Judge, Rule};
@@ -42,13 +44,12 @@ pub fn mirror(seed: Seed, case: MirrorCase, has_faults: bool, tracer: Option<Tra
             (MirrorCase::Unclean, Site::Old) => Box::new(Unwatched),
             _ => Box::new(Judge::default().of_brokers(setup.brokers).with_mirrors()),
         };
-        let tracer = tracer.clone().map(|tracer| {
-            let tell = move |at: Mono, what: &dyn Display| {
-                tracer.borrow_mut()(at, &format_args!("{site} {what}"));
-            };
-            Box::new(tell) as Tracer
-        });
-        World::new(terms.seed_of(site), &setup, Trace::new(tracer), watch)
+        World::new(
+            terms.seed_of(site),
+            &setup,
+            trace_of(site, tracer.as_ref()),
+            watch,
+        )
     });
     let desk = Rc::new(RefCell::new(Desk::new(terms, worlds)));
     let played = panics::caught(|| {
@@ -60,6 +61,16 @@ pub fn mirror(seed: Seed, case: MirrorCase, has_faults: bool, tracer: Option<Tra
         desk.accuse(Rule::Panicked, words);
     }
     report(seed, desk)
+}
+
+/// The trace of one site, which tells the tracer of both.
+fn trace_of(site: Site, tracer: Option<&Rc<RefCell<Tracer>>>) -> Trace {
+    Trace::new(tracer.cloned().map(|tracer| {
+        let tell = move |at: Mono, what: &dyn Display| {
+            tracer.borrow_mut()(at, &format_args!("{site} {what}"));
+        };
+        Box::new(tell) as Tracer
+    }))
 }
 
 fn report(seed: Seed, desk: &mut Desk) -> Report {

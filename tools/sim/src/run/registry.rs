@@ -2,7 +2,7 @@
 //!
 //! Each runs `Replica`, `Write` and `decide` of `chronik_registry`, and reaches the topic through its own node.
 
-mod ledger;
+pub(super) mod ledger;
 mod registrar;
 mod topic;
 

@@ -17,8 +17,10 @@ use crate::random::{Purpose, Seed};
 pub struct Setup {
     /// Brokers there are.
     pub brokers: u16,
-    /// Which of two clusters this is, counted from 0. It is part of the cluster id and of the names of hosts.
+    /// Which of two clusters this is, counted from 0. It is part of the names of hosts.
     pub site: u8,
+    /// The number in the cluster id.
+    pub cluster: u8,
     /// Shards of each.
     pub shards: u16,
     /// Frontends of each.
@@ -121,6 +123,7 @@ impl Setup {
         Self {
             brokers: 1,
             site: 0,
+            cluster: 0,
             shards: pick(&mut rng, &[2, 2, 3]),
             frontends: pick(&mut rng, &[1, 2, 2, 3]),
             max_pipelined: pick(&mut rng, &[1, 2, 5, 16, 256]),

@@ -215,7 +215,7 @@ fn any_broker(rng: &mut Rng, brokers: u16) -> BrokerId {
 }
 
 /// One time in eight the store is away.
-fn faults(rng: &mut Rng, calm: Faults) -> Faults {
+pub(super) fn faults(rng: &mut Rng, calm: Faults) -> Faults {
     let is_away = rng.below(8) == 0;
     let late_by = Duration::from_millis(pick(rng, &[200, 4_000]));
     let mut chance = || pick(rng, &[0, 0, 0, 5, 30]);

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use chronik_model::{LogId, Mono, TopicPartition};
 use chronik_node::ClusterView;
+use chronik_tier::ObjectRequest;
 
 use crate::actor::{ActorId, BrokerId};
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, Sender};
 use crate::history::{Entry, Event as HistoryEvent, Fact, Happening};
 use crate::network::{Network, Times};
 use crate::random::{Purpose, Seed};
@@ -23,6 +24,8 @@ pub struct Stage {
     pub(crate) schedule: Schedule<Event>,
     pub(crate) network: Network,
     pub(crate) bucket: Option<Bucket>,
+    /// Without that bucket: the requests to buckets that several worlds share. The run takes them from here.
+    pub(crate) store_requests: Vec<StoreRequest>,
     pub(crate) trace: Trace,
     pub(crate) counters: Counters,
     /// Those that hosts and faults have used. The watch counts its own.
@@ -35,6 +38,15 @@ pub struct Stage {
     pub(crate) fileless: BTreeMap<(BrokerId, LogId), TopicPartition>,
 }
 
+/// A request of a broker to an object store.
+#[derive(Debug)]
+pub(crate) struct StoreRequest {
+    pub(crate) sender: Sender,
+    /// The place of the bucket in `chronik.remote.attach.urls`; `None` for the broker's own.
+    pub(crate) attached: Option<usize>,
+    pub(crate) request: ObjectRequest,
+}
+
 impl Stage {
     pub(super) fn new(seed: Seed, network: Network, trace: Trace, watch: Box<dyn Watch>) -> Self {
         Self {
@@ -44,6 +56,7 @@ impl Stage {
             excuses: Excuses::default(),
             network,
             bucket: None,
+            store_requests: Vec::new(),
             trace,
             watch,
             violation: None,

@@ -316,7 +316,7 @@ fn mirrored(desk: &Desk, site: Site, part: Part) -> Option<(Phase, Option<Seam>)
 }
 
 /// The log start and the log end at a partition's leader.
-fn span(desk: &Desk, site: Site, part: Part) -> Option<(i64, i64)> {
+pub(super) fn span(desk: &Desk, site: Site, part: Part) -> Option<(i64, i64)> {
     let topic = desk.image(site)?.topic_by_name(part.0)?;
     let leader = topic
         .partitions
@@ -352,7 +352,7 @@ impl Logs for Both<'_> {
 }
 
 /// Where records are set aside.
-const ASIDE: [Part; 4] = [
+pub(super) const ASIDE: [Part; 4] = [
     Part("plain.aside", 0),
     Part("deals.aside", 0),
     Part("keys.aside", 0),

@@ -13,8 +13,8 @@ use super::case::Terms;
 use super::desk::{Desk, Shared, Site};
 use crate::actor::BrokerId;
 use crate::checker::Rule;
-use crate::client::dice::Dice;
-use crate::host::{client_address, cluster_id};
+use crate::client::dice::{Dice, MS};
+use crate::host::client_address;
 
 /// One client. It has connections of its own.
 #[derive(Debug)]
@@ -81,7 +81,7 @@ impl Caller {
         Source {
             bootstrap,
             config: None,
-            cluster_id: cluster_id(site as u8),
+            cluster_id: self.desk().worlds[site as usize].hosts()[0].cluster_id(),
         }
     }
 
@@ -129,6 +129,17 @@ impl Caller {
         self.handle.sleep_until(at).await;
     }
 
+    /// The same between two pieces of work. See [`Desk::slows_at`].
+    pub(super) async fn rest(&mut self, low_ms: u64, high_ms: u64) {
+        let late_ns = self.now().0.saturating_sub(self.desk().slows_at.0);
+        for _ in 0..=late_ns.div_ceil(500 * MS).min(MOST_RESTS) {
+            self.pause(low_ms, high_ms).await;
+            if !self.is_working() || self.now() < self.desk().slows_at {
+                return;
+            }
+        }
+    }
+
     /// Tries until there is a result. After two minutes the run is stuck, for the last reason that `attempt` gave.
     pub(super) async fn until<T>(
         &mut self,
@@ -168,6 +179,8 @@ pub(super) fn unless(holds: bool, why: impl FnOnce() -> String) -> Result<(), St
     holds.then_some(()).ok_or_else(why)
 }
 
+/// The pauses that a slow producer adds to its usual one.
+const MOST_RESTS: u64 = 6;
 const TIMEOUT: Duration = Duration::from_millis(800);
 const PATIENCE: Duration = Duration::from_secs(120);
 const PASSING: [ErrorCode; 14] = [

@@ -63,6 +63,8 @@ pub(super) struct Desk {
     pub(super) members: BTreeMap<&'static str, Site>,
     /// Whether clients begin new work.
     pub(super) is_working: bool,
+    /// From this time on producers pause longer with each second, so that a run which waits costs little.
+    pub(super) slows_at: Mono,
     /// Whether the mirrors' requests are delayed, and their nodes killed around them.
     pub(super) is_stormy: bool,
     /// Whether the nodes of one cluster can not reach the other.
@@ -86,6 +88,7 @@ impl Desk {
             groups_at: Site::Old,
             members: BTreeMap::new(),
             is_working: true,
+            slows_at: Mono::MAX,
             is_stormy: false,
             is_apart: false,
             is_misled: false,

@@ -232,7 +232,8 @@ impl Ledger {
         Err((Rule::ExactlyOnce, what))
     }
 
-    fn end(&self, sent: &Sent) -> Option<End> {
+    /// How the transaction of a record has ended, if it has one.
+    pub(super) fn end(&self, sent: &Sent) -> Option<End> {
         sent.transaction.map(|it| self.transactions[it])
     }
 

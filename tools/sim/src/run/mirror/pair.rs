@@ -1,11 +1,12 @@
 //! Steps both worlds and all machines in the order of time, and makes the faults that aim at a mirror.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use chronik_mirror::runtime::{Input, Machine, Output, Peer, Request};
+use chronik_mirror::runtime::{Handle, Input, Machine, Output, Peer, Request, Task};
 use chronik_model::{Mono, Now};
 use chronik_node::ClusterView;
 use chronik_protocol::ApiKey;
@@ -21,6 +22,7 @@ use crate::client::dice::{Dice, MS};
 use crate::clock::Clocks;
 use crate::host::{Host, resolve};
 use crate::plan::FaultKind;
+use crate::world::World;
 
 /// The two worlds with their machines.
 #[derive(Debug)]
@@ -34,6 +36,17 @@ pub(super) struct Pair {
     /// By site and broker: the number of its machine, and the life that it belongs to.
     seats: [Vec<Option<(u32, u32)>>; 2],
     storm: Storm,
+    /// Of the story's machine.
+    handle: Rc<OnceCell<Handle>>,
+}
+
+/// What [`Pair::advance`] has done.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Advance {
+    Stepped,
+    NothingDue,
+    /// A promise is broken, or a world has given up as nothing is promised any more.
+    Ended,
 }
 
 #[derive(Debug)]
@@ -84,6 +97,7 @@ impl Pair {
             wires: Wires::new(desk),
             runners: BTreeMap::new(),
             started: 0,
+            handle: Rc::default(),
             seats: desk.terms.brokers.map(|it| vec![None; it.into()]),
             storm: Storm {
                 late_percent: dice.pick(&[0, 1, 3]),
@@ -99,33 +113,78 @@ impl Pair {
 
     /// Until the story has ended, or a promise is broken.
     pub(super) fn play(&mut self) {
-        while !(self.runners.get(&STORY)).is_some_and(|it| it.machine.is_done()) {
-            let shared = Rc::clone(&self.desk);
-            let mut desk = shared.borrow_mut();
-            let next = self.next(&desk).filter(|(at, _)| at.0 < LONGEST_NS);
-            let (Some((at, turn)), None) = (next, desk.violation()) else {
-                if desk.violation().is_none() {
-                    desk.accuse(Rule::Stuck, "the story does not end".to_owned());
+        let mut told: Option<Task<()>> = None;
+        while !told.as_ref().is_some_and(Task::is_done) {
+            if let (None, Some(handle)) = (&told, self.handle.get()) {
+                told = Some(self.spawn(story::run(handle.clone(), Rc::clone(&self.desk))));
+            }
+            match self.advance(Mono(LONGEST_NS)) {
+                Advance::Stepped => {}
+                Advance::Ended => return,
+                Advance::NothingDue => {
+                    let what = "the story does not end".to_owned();
+                    return self.desk.borrow_mut().accuse(Rule::Stuck, what);
                 }
-                return;
-            };
-            desk.now = desk.now.max(at);
-            match turn {
-                Turn::World(site) => {
-                    // The world has given up, as nothing is promised any more.
-                    if !desk.worlds[site as usize].step() {
-                        return;
-                    }
-                    self.look_after(&mut desk, site);
-                }
-                Turn::Machine(number) => {
-                    drop(desk);
-                    self.step(number);
-                }
-                Turn::LateRequest => self.wires.send_late(&mut desk),
-                Turn::Kill => self.kill(&mut desk),
             }
         }
+    }
+
+    /// Lets the next thing happen, if it is due before `limit`.
+    pub(super) fn advance(&mut self, limit: Mono) -> Advance {
+        let shared = Rc::clone(&self.desk);
+        let mut desk = shared.borrow_mut();
+        if desk.violation().is_some() {
+            return Advance::Ended;
+        }
+        let Some((at, turn)) = self.next(&desk).filter(|(at, _)| *at < limit) else {
+            return Advance::NothingDue;
+        };
+        desk.now = desk.now.max(at);
+        match turn {
+            Turn::World(site) => {
+                if !desk.worlds[site as usize].step() {
+                    return Advance::Ended;
+                }
+                self.look_after(&mut desk, site);
+            }
+            Turn::Machine(number) => {
+                drop(desk);
+                self.step(number);
+            }
+            Turn::LateRequest => self.wires.send_late(&mut desk),
+            Turn::Kill => self.kill(&mut desk),
+        }
+        Advance::Stepped
+    }
+
+    /// The handle of the story's machine, which starts with the first broker.
+    pub(super) fn handle(&self) -> Option<&Handle> {
+        self.handle.get()
+    }
+
+    /// Begins a task on that machine.
+    pub(super) fn spawn<T: 'static>(&mut self, work: impl Future<Output = T> + 'static) -> Task<T> {
+        let story = self.runners.get_mut(&STORY).zip(self.handle.get());
+        let (runner, handle) = story.expect("a broker has started");
+        runner.waiting.push_back(Input::Time);
+        handle.spawn(work)
+    }
+
+    /// Gives a site a world whose brokers are not started yet. Returns the former one, whose machines and connections end.
+    pub(super) fn replace(&mut self, desk: &mut Desk, site: Site, world: World) -> World {
+        for (number, _) in std::mem::take(&mut self.seats[site as usize])
+            .into_iter()
+            .flatten()
+        {
+            self.runners.remove(&number);
+            self.wires.close_all(desk, number);
+        }
+        self.seats[site as usize] = vec![None; world.hosts().len()];
+        self.storm.kill = None;
+        let former = std::mem::replace(&mut desk.worlds[site as usize], world);
+        self.wires.replace(desk, site);
+        self.look_after(desk, site);
+        former
     }
 
     fn next(&self, desk: &Desk) -> Option<(Mono, Turn)> {
@@ -149,7 +208,7 @@ impl Pair {
     }
 
     /// Starts and ends machines with their processes, and hands them what is new.
-    fn look_after(&mut self, desk: &mut Desk, site: Site) {
+    pub(super) fn look_after(&mut self, desk: &mut Desk, site: Site) {
         for broker in (0..desk.terms.brokers[site as usize]).map(BrokerId) {
             self.seat(desk, (site, broker));
         }
@@ -196,8 +255,8 @@ impl Pair {
         let seed = self.storm.dice.between(0, u64::MAX - 1);
         if self.started == STORY {
             // Its clients know nothing from this view.
-            let shared = Rc::clone(&self.desk);
-            let story = async move |handle| story::run(handle, shared).await;
+            let kept = Rc::clone(&self.handle);
+            let story = async move |handle| kept.set(handle).expect("a run has one story");
             let machine = Machine::running(now, Arc::clone(view), !seed, story);
             self.runners.insert(STORY, runner(machine, None));
         }

@@ -176,7 +176,8 @@ pub(super) fn topic(part: Part) -> TopicName {
     TopicName(StrBytes::from_static_str(part.0))
 }
 
-fn id(record: &RecordView<'_>) -> Option<RecordId> {
+/// Which record of the ledger this is. A marker is none.
+pub(super) fn id(record: &RecordView<'_>) -> Option<RecordId> {
     let value = header(record, ID_HEADER)?;
     usize::try_from(u32::from_be_bytes(value.try_into().ok()?)).ok()
 }

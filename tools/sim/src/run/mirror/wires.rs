@@ -12,6 +12,7 @@ use chronik_protocol::{Reader, RequestHeader};
 
 use super::desk::{Desk, Site};
 use crate::actor::{Actor, ActorInput, ActorOutputs, BrokerId, Link, LinkOp, Listener};
+use crate::world::World;
 
 /// Whose line a link is: a machine by its number, which no later machine has.
 pub(super) type Owner = (u32, LineId);
@@ -20,7 +21,7 @@ pub(super) type Owner = (u32, LineId);
 #[derive(Debug)]
 pub(super) struct Wires {
     /// By site.
-    posts: [Rc<RefCell<Post>>; 2],
+    gates: [Gate; 2],
     wires: BTreeMap<Link, Wire>,
     links: BTreeMap<Owner, Link>,
     opened: u32,
@@ -49,18 +50,14 @@ struct Post {
     leaving: Vec<LinkOp>,
 }
 
-#[derive(Debug)]
-struct Gate(Rc<RefCell<Post>>);
+/// An actor that holds links for clients outside of its world.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Gate(Rc<RefCell<Post>>);
 
 impl Wires {
     pub(super) fn new(desk: &mut Desk) -> Self {
-        let posts = Site::BOTH.map(|site| {
-            let post = Rc::default();
-            desk.world(site).enter(Box::new(Gate(Rc::clone(&post))));
-            post
-        });
         Self {
-            posts,
+            gates: Site::BOTH.map(|site| Gate::enter(desk.world(site))),
             wires: BTreeMap::new(),
             links: BTreeMap::new(),
             opened: 0,
@@ -123,6 +120,15 @@ impl Wires {
         }
     }
 
+    /// A site has a new world. Each line to the former one is lost.
+    pub(super) fn replace(&mut self, desk: &mut Desk, site: Site) {
+        let gate = Gate::enter(desk.world(site));
+        let lost = self.wires.iter().filter(|(_, it)| it.called.0 == site);
+        gate.0.borrow_mut().arrived = lost.map(|(link, _)| ActorInput::Lost(*link)).collect();
+        self.gates[site as usize] = gate;
+        self.late.retain(|_, (to, _)| *to != site);
+    }
+
     /// When the next late request leaves.
     pub(super) fn next_at(&self) -> Option<Mono> {
         self.late.keys().next().map(|(at, _)| *at)
@@ -136,7 +142,7 @@ impl Wires {
 
     /// What a world has brought for machines, with their numbers.
     pub(super) fn collect(&mut self, desk: &mut Desk, site: Site) -> Vec<(u32, Input)> {
-        let arrived = std::mem::take(&mut self.posts[site as usize].borrow_mut().arrived);
+        let arrived = self.gates[site as usize].take_arrived();
         let heard = arrived.into_iter().filter_map(|it| self.hear(desk, it));
         heard.collect()
     }
@@ -174,9 +180,7 @@ impl Wires {
     }
 
     fn operate(&self, desk: &mut Desk, site: Site, operation: LinkOp) {
-        let post = &self.posts[site as usize];
-        post.borrow_mut().leaving.push(operation);
-        desk.world(site).tell_all(&ActorInput::Tick);
+        self.gates[site as usize].operate(desk.world(site), operation);
     }
 }
 
@@ -194,6 +198,23 @@ impl Wire {
         let mut reader = Reader::new(&frame, self.is_flexible);
         reader.skip_tags().expect("a reply has its header");
         Some(reader.into_rest())
+    }
+}
+
+impl Gate {
+    pub(super) fn enter(world: &mut World) -> Self {
+        let gate = Self::default();
+        world.enter(Box::new(gate.clone()));
+        gate
+    }
+
+    pub(super) fn operate(&self, world: &mut World, operation: LinkOp) {
+        self.0.borrow_mut().leaving.push(operation);
+        world.tell_all(&ActorInput::Tick);
+    }
+
+    pub(super) fn take_arrived(&self) -> Vec<ActorInput> {
+        std::mem::take(&mut self.0.borrow_mut().arrived)
     }
 }
 

@@ -63,7 +63,7 @@ impl Producer {
     /// Writes to a partition until the work is over. It sends a batch until it is acknowledged.
     pub(super) async fn write_on(mut self, part: Part) {
         while self.caller.is_working() {
-            self.caller.pause(30, 300).await;
+            self.caller.rest(30, 300).await;
             if self.id.is_none() && self.init(false).await.is_err() {
                 continue;
             }
@@ -98,7 +98,7 @@ impl Producer {
     /// Commits and aborts transactions over several partitions.
     pub(super) async fn deal(mut self) {
         while self.caller.is_working() {
-            self.caller.pause(20, 400).await;
+            self.caller.rest(20, 400).await;
             let mut parts = DEALS.to_vec();
             parts.extend(self.caller.dice.chance(50).then_some(KEYS));
             parts.extend((self.caller.terms.case == MirrorCase::Outrun).then_some(FRAIL));

@@ -197,7 +197,7 @@ impl Rights for SuperUser {
 }
 
 /// Each schema can read all others.
-fn decide_on(
+pub(in crate::run) fn decide_on(
     image: &Image,
     method: &str,
     path: &str,
@@ -229,7 +229,7 @@ fn shared(subject: u64) -> String {
 }
 
 /// The name of a schema's only field, in quotes.
-fn field(schema: u64) -> String {
+pub(in crate::run) fn field(schema: u64) -> String {
     format!("\"f{schema}\"")
 }
 
