@@ -240,9 +240,6 @@ impl Round<'_> {
                 part.progress.source_end = Some(facts.source.1);
                 part.source_start = before.source_start;
                 let verdict = with_tombstones(part, &facts, facts.verdict()?)?;
-                let verdict = part
-                    .question
-                    .settle(verdict, &copier.name, key.0.as_str())?;
                 if let Some(at_least) = higher_epoch(part, &verdict) {
                     let raise = TopicChange::RaiseEpoch {
                         partition: part.id,
@@ -251,7 +248,8 @@ impl Round<'_> {
                     raises.push((key.clone(), part.turn, raise));
                     return Ok(());
                 }
-                match verdict {
+                let topic = key.0.as_str();
+                match part.question.settle(verdict, &copier.name, topic)? {
                     Verdict::Flow => {
                         // A tombstone that we lack is newer than our last batch, or was still there when the log began.
                         let last_ms = facts.last.map_or(0, |it| it.max_timestamp().min(asked_ms));
@@ -373,7 +371,7 @@ fn higher_epoch(part: &Part, verdict: &Verdict) -> Option<LeaderEpoch> {
     if newest >= part.epoch {
         return Some(LeaderEpoch(newest.0.saturating_add(EPOCH_LEAD)));
     }
-    let is_cut = matches!(verdict, Verdict::Cut(_));
+    let is_cut = matches!(verdict, Verdict::Cut(_) | Verdict::Loss(..));
     (is_cut && part.in_doubt > 0).then_some(LeaderEpoch(part.epoch.0.saturating_add(1)))
 }
 

@@ -230,7 +230,7 @@ fn undecided(
     if patterns.is_empty() {
         return Ok(Vec::new());
     }
-    let status = Status::until(admin, name, Duration::ZERO, |_| true)?;
+    let status = Status::until(admin, name, COMPARISON, Status::is_compared)?;
     let named = status
         .undecided()
         .filter(|topic| patterns.iter().any(|it| matches(it, topic)));
@@ -375,3 +375,5 @@ const CONFIG_DIR: &str = "chronik.mirror.config.dir";
 const BROKER: i8 = 4;
 /// How long `create` waits for the nodes to reach the source.
 const FIRST_LOOK: Duration = Duration::from_secs(20);
+/// How long a decision waits for partitions that are being compared again.
+const COMPARISON: Duration = Duration::from_secs(5);

@@ -171,6 +171,12 @@ impl Status {
             .map(|it| plain(it).to_string())
     }
 
+    /// Whether each partition that follows has been compared with the source. A new leader epoch repeats that.
+    pub(super) fn is_compared(&self) -> bool {
+        self.following()
+            .all(|it| !matches!(it.progress.state, State::Starting | State::Waiting))
+    }
+
     /// The topics that wait for a decision about records that the source has lost.
     pub(super) fn undecided(&self) -> impl Iterator<Item = &str> {
         let notes = self.notes();
