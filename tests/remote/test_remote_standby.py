@@ -70,6 +70,26 @@ def test_a_standby_keeps_the_records_of_a_lost_bucket_until_it_is_told(mirror, t
     wait_edge(standby, NAME, START, 320)
 
 
+@pytest.mark.parametrize("level", ["1", "2"])
+def test_a_trim_is_a_loss_from_level_2_on(started, target, tmp_path, level):  # noqa: F811
+    mirror = Mirror(NAME, source := started(tmp_path, {"chronik.version.initial": level}), target)
+    create_topic(source.bootstrap, NAME, 1, TIERED)
+    upload(source, 0, 100)
+    lost = list(tmp_path.glob("*/0/log/*"))
+    upload(source, 100, 100)
+    mirror.create()
+    mirror.wait_for(end=200)
+    for path in lost:
+        path.unlink(missing_ok=True)
+
+    remote("trim", tmp_path, "--accept-data-loss", brokers=source.bootstrap)
+
+    if level == "2":
+        wait_status(mirror, "Offsets 0 to 99 (100)")
+        follow_advice(mirror, "--discard")
+    wait_edge(target, NAME, START, 100)
+
+
 def test_a_deletion_is_followed_across_a_return_and_a_restart(mirror):
     mirror.run("pause")
     remote("return", NAME, brokers=mirror.source.bootstrap)

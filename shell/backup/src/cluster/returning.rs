@@ -1,12 +1,13 @@
-//! What `remote return` asks of a cluster.
+//! What `remote return` and `remote trim` ask of a cluster.
 
 use std::collections::BTreeMap;
 
 use chronik_client::{ClientResult, Target, Topic, wire_name};
-use chronik_model::NodeId;
 use chronik_model::tier::ReturnStep;
-use chronik_protocol::messages::DescribeLogDirsRequest;
+use chronik_model::{Form, Level, NodeId, TopicId, TopicName};
 use chronik_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use chronik_protocol::messages::{ApiVersionsRequest, DescribeLogDirsRequest};
+use chronik_protocol::own::OWN_CLIENT;
 use chronik_protocol::own::remote::RemoteRequest;
 
 use super::Cluster;
@@ -21,8 +22,11 @@ pub(crate) struct Disk {
 }
 
 impl Cluster {
-    pub(crate) fn take_return_step(&mut self, topic: &Topic, step: ReturnStep) -> ClientResult<()> {
-        let (topic_id, name) = (topic.id, &topic.name);
+    pub(crate) fn take_return_step(
+        &mut self,
+        (topic_id, name): (TopicId, &TopicName),
+        step: ReturnStep,
+    ) -> ClientResult<()> {
         let what = match step {
             ReturnStep::Begin | ReturnStep::Abandon => format!("return topic {name}"),
             ReturnStep::Cancel => format!("cancel the return of topic {name}"),
@@ -30,6 +34,19 @@ impl Cluster {
         };
         let answer = self.ask_remote(&RemoteRequest::Return { topic_id, step }, &what);
         answer.map(drop)
+    }
+
+    /// Whether the cluster's level has [`ReturnStep::Trim`]. An older node would close the connection.
+    pub(crate) fn takes_trims(&mut self) -> ClientResult<bool> {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(OWN_CLIENT.into())
+            .with_client_software_version(env!("CARGO_PKG_VERSION").into());
+        let features = self
+            .patiently(None, |it| it.client.call(Target::Any, &request))?
+            .finalized_features;
+        let level = features.iter().find(|it| &*it.name == Level::FEATURE);
+        let level = level.and_then(|it| it.max_version_level.try_into().ok());
+        Ok(level.map(Level) >= Some(Form::Field("trim").level()))
     }
 
     /// `None` if the node does not tell.

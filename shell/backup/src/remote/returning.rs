@@ -55,13 +55,13 @@ pub(super) fn run(args: &ReturnArgs, globals: &GlobalArgs) -> Result<(), BackupE
         None if args.cancel => return Err(Usage(format!("topic {name} is not tiered"))),
         None => ("untiered", format!("Topic {name} is not tiered")),
         Some(_) if args.cancel => {
-            cluster.take_return_step(&topic, ReturnStep::Cancel)?;
+            cluster.take_return_step((topic.id, &topic.name), ReturnStep::Cancel)?;
             ("cancelled", format!("Topic {name} stays tiered"))
         }
         Some(tiered) if args.accept_data_loss => {
             let loss = only_in_bucket(&mut cluster, &topic, &tiered);
             crate::tell(&format_args!("topic {name} gives up {loss}"));
-            cluster.take_return_step(&topic, ReturnStep::Abandon)?;
+            cluster.take_return_step((topic.id, &topic.name), ReturnStep::Abandon)?;
             let line = "is tiered no more. Each partition starts where its leader's disk does";
             ("abandoned", format!("Topic {name} {line}"))
         }
@@ -69,7 +69,7 @@ pub(super) fn run(args: &ReturnArgs, globals: &GlobalArgs) -> Result<(), BackupE
             if !matches!(tiered.leaving, Some((Keep::All, _))) {
                 check_disks(&mut cluster, &topic, &tiered)?;
             }
-            cluster.take_return_step(&topic, ReturnStep::Begin)?;
+            cluster.take_return_step((topic.id, &topic.name), ReturnStep::Begin)?;
             watch(&mut cluster, name, 3 * globals.request_timeout())?;
             let line = "is tiered no more. Every replica has all its records";
             ("returned", format!("Topic {name} {line}"))

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_cli::GlobalArgs;
+use chronik_model::tier::ReturnStep;
 use chronik_model::{Offset, TopicName};
 use clap::Args;
 use serde_json::json;
@@ -59,7 +60,7 @@ pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> Result<(), BackupErr
     let topics = BTreeSet::from_iter(cuts.iter().map(|it| &it.0.topic));
     if !cuts.is_empty() && !args.accept_data_loss {
         return Err(Usage(format!(
-            "{}. A mirror of this cluster deletes them too, so promote a standby instead if you have one. A backup with --allow-missing saves the readable ones. To delete them, run `chronik remote trim {} --topic {} --accept-data-loss`",
+            "{}. If a standby has them, promote it instead: below level 2 it would delete them too. A backup with --allow-missing saves the readable ones. To delete them, run `chronik remote trim {} --topic {} --accept-data-loss`",
             lines.join("; "),
             bucket.url,
             Vec::from_iter(topics.iter().map(|it| it.as_str())).join(",")
@@ -68,9 +69,7 @@ pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> Result<(), BackupErr
     topics
         .iter()
         .try_for_each(|it| check_policy(&mut cluster, it))?;
-    for (tiered, end) in &cuts {
-        cluster.delete_records(tiered.named(), *end)?;
-    }
+    move_starts(&mut cluster, &cuts)?;
     lines.extend(to_return.iter().map(|it| {
         format!("the disks have records of {it} that the bucket has lost. Before they are evicted, run `chronik remote return {it}`, and then tier it again")
     }));
@@ -84,6 +83,22 @@ pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> Result<(), BackupErr
         fault: (!to_return.is_empty()).then(|| format!("{} still lacks objects", bucket.url)),
     };
     report.print(globals.output)
+}
+
+/// Mirrors follow a DeleteRecords, so that is only for a cluster that can not mark a loss.
+fn move_starts(cluster: &mut Cluster, cuts: &[(&Tiered, Offset)]) -> Result<(), BackupError> {
+    let marks_loss = cluster.takes_trims()?;
+    for &(tiered, start) in cuts {
+        let (topic, partition) = (
+            (tiered.partition.topic_id, &tiered.topic),
+            tiered.partition.partition,
+        );
+        match marks_loss {
+            true => cluster.take_return_step(topic, ReturnStep::Trim { partition, start })?,
+            false => cluster.delete_records(tiered.named(), start)?,
+        }
+    }
+    Ok(())
 }
 
 fn selected(args: &TrimArgs, cluster: &mut Cluster) -> Result<Vec<Tiered>, BackupError> {
