@@ -66,7 +66,7 @@ fn of_tiering(client: &mut Client) -> Option<Finding> {
         Finding::warning(
             CHECK,
             format!("other topics are tiered, and {name} is not: a recovery from the bucket would bring their records back without the schemas"),
-            "Tier it with `chronik config set --topic _schemas remote.storage.enable=true`, or under its name in registry.topic.",
+            format!("Run `chronik config set --topic {name} remote.storage.enable=true`."),
         )
     })
 }
