@@ -1,4 +1,4 @@
-"""What a client has seen keeps its meaning after a recovery: schema ids, producer ids, leader epochs, and how transactions ended."""
+"""Schema ids, producer ids, leader epochs and the outcomes of transactions keep their meaning after a recovery."""
 
 import json
 import struct

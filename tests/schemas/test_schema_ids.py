@@ -90,7 +90,9 @@ def test_the_commands_hide_and_spare_internal_topics_without_a_flag(started):
     register(broker, "a", fixed(1))
     create_topic(broker.bootstrap, "orders")
     commit(broker.bootstrap, "billing", [TopicPartition("orders", 0, 0)])
-    listed = lambda *more: {it["topic"] for it in json.loads(output_of(broker.bootstrap, "topic", "list", "-ojson", *more))}
+    listed = lambda *more: {
+        it["topic"] for it in json.loads(output_of(broker.bootstrap, "topic", "list", "-ojson", *more))
+    }
     assert (listed(), listed("--internal")) == ({"orders"}, {"orders", "_schemas", offsets})
     harms = [
         ("config", "set", "--topic", offsets, "cleanup.policy=delete", "retention.ms=1000"),

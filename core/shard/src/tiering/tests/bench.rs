@@ -381,7 +381,10 @@ impl Bench {
             claim: None,
         };
         self.request(self.leading(), ShardRequest::Produce(part));
-        let Some(ShardReply::Produced { result, .. }) = self.replies.pop() else {
+        // It may also have woken a Fetch.
+        let is_answer = |it: &mut ShardReply| matches!(it, ShardReply::Produced { .. });
+        let answer = self.replies.extract_if(.., is_answer).last();
+        let Some(ShardReply::Produced { result, .. }) = answer else {
             panic!("the produce has no answer");
         };
         result.map(|it| it.base_offset.0)

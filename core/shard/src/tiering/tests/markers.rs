@@ -30,10 +30,16 @@ fn cut_within_transactions() -> Bench {
 }
 
 fn markers_behind_head(bench: &mut Bench) -> Vec<(ProducerId, ControlKind)> {
-    let records = bench::records(&bench.fetch(LEADER, END, false));
-    let all = batches(&records).map(Result::unwrap);
-    all.filter_map(|it| Some((it.header().producer_id(), EndTxnMarker::of_batch(&it)?.kind)))
-        .collect()
+    let marker_at = |bench: &mut Bench, offset| {
+        let records = bench::records(&bench.fetch(LEADER, offset, false));
+        let batch = batches(&records).next().unwrap().unwrap();
+        Some((
+            batch.header().producer_id(),
+            EndTxnMarker::of_batch(&batch)?.kind,
+        ))
+    };
+    let offsets = END..bench.log(LEADER).log_end.0;
+    offsets.filter_map(|it| marker_at(bench, it)).collect()
 }
 
 #[test]
