@@ -270,7 +270,7 @@ def test_a_name_that_a_share_group_has_taken_is_left_out(started, tmp_path):
     create_topic(new.bootstrap, "jobs")
     reset = ["group", "reset-offsets", "billing", "--share", "--topic", "jobs", "--to-earliest", "--execute"]
     subprocess.run([server_binary(), "--brokers", new.bootstrap, *reset], check=True, timeout=PATIENCE_S)
-    report = remote("recover", tmp_path, brokers=new.bootstrap)
+    report = remote("recover", tmp_path, "--take-over", brokers=new.bootstrap)
     assert "group billing is a share group now, so its offsets were not restored" in report["notes"]
     assert report["groups"] == 1 and committed(new.bootstrap, "shipping")
 

@@ -55,7 +55,17 @@ pub fn inventory(
             let mut lists = entry.aborted.iter();
             lists.try_for_each(|it| check(Kind::Aborted.of(partition, it.id), it.bytes.into()))
         };
-        let holes = find(&io, (partition, head), head.start, usize::MAX, is_listed).await?;
+        // A directory that is gone has an empty listing, and answers no read.
+        let root = head.root.filter(|_| head.has_records());
+        let holes = match root.map(|it| check(Kind::Root.of(partition, it.id), it.bytes.into())) {
+            Some(Err(failure)) => vec![Hole {
+                offsets: head.start..head.all.end,
+                failure,
+            }],
+            Some(Ok(())) | None => {
+                find(&io, (partition, head), head.start, usize::MAX, is_listed).await?
+            }
+        };
         let unknown = sizes.iter().filter(|(Name { kind, id, .. }, _)| {
             let is_newer = id.stamp >= head.floor || id.first >= head.all.end;
             *kind == Kind::Log && (is_newer || head.root.is_none())

@@ -168,7 +168,7 @@ fn check_lost_topics(
         return Ok(());
     }
     Err(Usage(format!(
-        "{} lacks the objects of {}. Check that a directory is mounted, or copy or restore them. If they are lost, promote a standby if you have one. Otherwise end the tiering, and claim the bucket again: {}",
+        "{} lacks the objects of {}. Check the address and that a directory is mounted, or copy or restore them. If they are lost, promote a standby if you have one. Otherwise end the tiering, and claim the bucket again: {}",
         bucket.url,
         count(lines.len(), "topic"),
         lines.join("; ")
