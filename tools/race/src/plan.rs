@@ -27,8 +27,8 @@ pub(crate) struct Plan {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Shown {
+    /// In the chart too.
     Table,
-    /// In the table too.
     Chart,
 }
 

@@ -1,6 +1,5 @@
 //! The figures of README.md: a table, its chart, and the rows of the page in which Kafka's default is ahead.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use crate::names::{Metric, Subject};
@@ -35,11 +34,6 @@ impl Row<'_> {
         }
     }
 
-    /// What tells it from the other rows: its number of nodes, workload and figure.
-    fn key(&self) -> (u16, &str, Metric) {
-        (self.report.nodes, self.id, self.metric)
-    }
-
     /// `None` unless both were measured.
     fn is_kafka_ahead(&self) -> Option<bool> {
         let [ours, _, theirs] = self.medians();
@@ -62,39 +56,28 @@ pub(crate) fn publish(reports: &[Report]) -> Result<(), String> {
 }
 
 fn put_in(readme: &str, reports: &[Report]) -> Result<String, String> {
-    let (mut all, mut ahead) = (headlines(reports, Shown::Table), kafka_ahead(reports));
-    let mut out = format!(
-        "![Bar chart of Chronik beside Kafka, syncing and with its defaults. \
-         The table below has the same figures.]({CHART})\n\n{}\n",
-        table(&all)
-    );
     let compared = on_page(reports).filter_map(|it| it.is_kafka_ahead());
-    let _infallible = writeln!(
-        out,
-        "Kafka's default is ahead in {} of the {} figures that the benchmarks page compares with it \
-         for one node and for three.",
+    let ahead = Vec::from_iter(kafka_ahead(reports).iter().map(Row::words));
+    let mut out = format!(
+        "![Bar chart of Chronik beside Kafka, syncing and with its defaults]({CHART})\n\n{}\n\
+         Kafka {KAFKA_VERSION} with its defaults is ahead in {} of {} figures:\n\n",
+        table(&headlines(reports, Shown::Table)),
         ahead.len(),
         compared.count()
     );
-    ahead.retain(|row| all.iter().all(|it| it.key() != row.key()));
-    if !ahead.is_empty() {
-        out += "Those that the table above leaves out are:\n\n";
-        out += &table(&ahead);
-    }
-    out += "\n";
-    all.extend(ahead);
-    page::replace(readme, "race", &(out + &origin(&all)))
+    out.extend(ahead.iter().map(|it| format!("- {it}\n")));
+    page::replace(readme, "race", &out)
 }
 
 fn chart_of(reports: &[Report]) -> String {
     chart::render(&headlines(reports, Shown::Chart))
 }
 
-/// The figures that the plan chooses. The table has those of the chart too.
+/// The figures that the plan chooses. The chart has those of the table too.
 fn headlines(reports: &[Report], place: Shown) -> Vec<Row<'_>> {
     let chosen = reports.iter().flat_map(|report| {
         let chosen = Plan::of(report.nodes).readme.iter();
-        let chosen = chosen.filter(move |it| place == Shown::Table || it.2 == place);
+        let chosen = chosen.filter(move |it| place == Shown::Chart || it.2 == place);
         chosen.map(move |&(ref id, metric, _)| Row { report, id, metric })
     });
     chosen.collect()
@@ -126,47 +109,9 @@ fn table(rows: &[Row<'_>]) -> String {
     out
 }
 
-/// The commits that these rows were measured on, and whether those of one node are older.
-fn origin(rows: &[Row<'_>]) -> String {
-    let [one, three] = [1, 3].map(|nodes| {
-        let rows = rows.iter().filter(|it| it.report.nodes == nodes);
-        rows.map(|it| it.report.run_of(it.id))
-            .collect::<BTreeSet<_>>()
-    });
-    let is_earlier = |[date, commit, _]: &&[String; 3]| {
-        three
-            .iter()
-            .all(|[later, other, _]| date < later && commit != other)
-    };
-    let age = match one.iter().filter(is_earlier).count() {
-        0 => "",
-        count if count == one.len() => {
-            " The figures of one node are from an earlier commit than those of three."
-        }
-        _ => " Some figures of one node are from an earlier commit than those of three.",
-    };
-    let rounds: BTreeSet<_> = one
-        .union(&three)
-        .map(|[.., rounds]| rounds.as_str())
-        .collect();
-    let rounds = Vec::from_iter(rounds).join(" or ");
-    let [one, three] = [&one, &three].map(|runs| {
-        let runs = runs
-            .iter()
-            .map(|[date, commit, _]| format!("{commit} on {date}"));
-        runs.collect::<Vec<_>>().join(" and ")
-    });
-    format!(
-        "Figures are medians of {rounds}, beside Kafka {KAFKA_VERSION}.{age}\n\
-         One node was measured at commit {one}; three nodes at {three}.\n"
-    )
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
-    use super::{Metric, Report, Shown, chart_of, headlines, kafka_ahead, on_page, origin};
+    use super::{Metric, Report, Row, Shown, chart_of, headlines, kafka_ahead, on_page};
     use super::{Plan, publish, put_in};
     use crate::figures::{Figures, Sample, tests::sample};
     use crate::names::System;
@@ -182,8 +127,9 @@ mod tests {
         let [readme, chart] = [README, CHART].map(|it| read(&root().join(it)).unwrap());
         let is_fresh = put_in(&readme, &reports).unwrap() == readme && chart_of(&reports) == chart;
         assert!(is_fresh, "run: cargo xtask race --from {FIGURES} --write");
-        for row in headlines(&reports, Shown::Table) {
-            let is_on_page = on_page(&reports).any(|it| it.key() == row.key());
+        let key = |it: &Row<'_>| (it.report.nodes, it.id.to_owned(), it.metric);
+        for row in headlines(&reports, Shown::Chart) {
+            let is_on_page = on_page(&reports).any(|it| key(&it) == key(&row));
             assert!(is_on_page, "{}", row.id);
         }
         for plan in [1, 3].map(Plan::of) {
@@ -212,34 +158,5 @@ mod tests {
         check(Metric::P99Ms, 2.0, (System::Kafka, 3.0), 0);
         check(Metric::P99Ms, 2.0, (System::Kafka, 1.0), 1);
         check(Metric::P99Ms, 2.0, (System::KafkaSync, 1.0), 0);
-    }
-
-    #[test]
-    fn figures_of_an_earlier_commit_are_called_so() {
-        let said = |date: &str, commit: &str, renewed: &[&str]| {
-            let one = Report {
-                machine: json!({ "date": date, "commit": commit }),
-                renewed: renewed.iter().map(|it| (*it).to_owned()).collect(),
-                ..report()
-            };
-            let three = Report {
-                nodes: 3,
-                machine: json!({ "date": "2026-02-02", "commit": "new" }),
-                ..report()
-            };
-            origin(&headlines(&[one, three], Shown::Table))
-        };
-        assert!(
-            said("2026-02-01", "old", &[]).contains("The figures of one node are from an earlier")
-        );
-        assert!(!said("2026-02-01", "new", &[]).contains("earlier"));
-        assert!(!said("2026-02-03", "newer", &[]).contains("earlier"));
-        let mixed = said(
-            "2026-02-01",
-            "old",
-            &["P1 c=1: 2026-02-02, commit new, 5 rounds"],
-        );
-        assert!(mixed.contains("Some figures of one node are from an earlier"));
-        assert!(mixed.contains("commit old on 2026-02-01 and new on 2026-02-02; three"));
     }
 }

@@ -128,17 +128,6 @@ impl Report {
         Some(run)
     }
 
-    /// The date, the commit and the rounds, in words, of the run that the figures of this workload come from.
-    pub(crate) fn run_of(&self, id: &str) -> [String; 3] {
-        let later = self.later_run_of(id).and_then(|run| {
-            let (date, rest) = run.split_once(", commit ")?;
-            let (commit, rounds) = (rest.split(", ").next()?, rest.rsplit(", ").next()?);
-            Some([date, commit, rounds].map(str::to_owned))
-        });
-        let rounds = format!("{} rounds", self.rounds);
-        later.unwrap_or_else(|| [self.fact("date"), self.fact("commit"), rounds])
-    }
-
     /// The beginning of each problem, once: rounds repeat them, and the progress lines had all of each.
     pub(crate) fn problem_lines(&self) -> Vec<String> {
         let line = |problem: &String| {
