@@ -1,4 +1,4 @@
-//! Which nodes belong to a cluster, and which of them vote. `docs/operate/membership.md` has the rules.
+//! Which nodes belong to a cluster, and which of them vote. `docs/operate/membership.md` is the guide for operators.
 
 pub(crate) mod founding;
 pub(crate) mod hello;

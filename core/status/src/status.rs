@@ -1,4 +1,4 @@
-//! The status. Its fields are the keys of the JSON; `docs/operate/status.md` explains them.
+//! The status. Its fields are the keys of the JSON; `docs/reference/interfaces.md` lists the main ones.
 
 use std::fmt;
 
