@@ -72,20 +72,27 @@ pub(crate) fn run(
     Ok(writeln!(out, "{outcome}")?)
 }
 
-/// The first node that knows levels, its status, and the level. Any other node drops what the reports say of them.
+/// The first node that runs the newest version, its status, and the level. An earlier version knows no settings of the next
+/// level, and refuses it without naming the nodes that lack it. So it is taken only if no such node answers.
 fn survey(client: &mut Client) -> ClientResult<(NodeId, ClusterStatus, u8)> {
-    let mut failure = None;
+    let (mut earlier, mut failure) = (None, None);
     for (node, address) in client.brokers()? {
         let connection = Connection::open(&address, client.login(), client.timeout());
         match connection
             .and_then(|mut it| chronik_client::ask_status(&mut it, &address, client.timeout()))
         {
-            Ok(Some(status)) if let Some(level) = status.level => return Ok((node, status, level)),
+            Ok(Some(status)) if let Some(level) = status.level => {
+                let own = status.own_report().map(|it| it.highest_level);
+                if own >= status.builds().iter().map(|it| it.highest_level).max() {
+                    return Ok((node, status, level));
+                }
+                earlier = Some((node, status, level));
+            }
             Ok(_) => {}
             Err(error) => failure = Some(error),
         }
     }
-    Err(failure.unwrap_or_else(|| {
+    earlier.ok_or_else(|| failure.unwrap_or_else(|| {
         ClientError::Usage("no node knows chronik.version: restart the nodes in turn with the new version of Chronik first".to_owned())
     }))
 }
