@@ -17,26 +17,35 @@ use crate::report::Reporter;
 use crate::seat::OwnNode;
 
 /// Where metrics are counted and sampled.
-pub(super) fn sources(
+pub(super) struct Metrics {
+    pub(super) sources: Sources,
+    /// It is seated as a service, to hear the notes of other nodes.
+    lags: Arc<dyn Service>,
+}
+
+/// `seed` is another number with every start.
+pub(super) fn metrics(
     hub: &Arc<Hub>,
-    lags: &Arc<Lags>,
     config: &ServerConfig,
     meta: &MetaProperties,
-) -> Sources {
+    seed: u64,
+) -> Metrics {
+    let lags = Arc::new(Lags::new(hub, seed));
     let (clock, listeners) = (hub.clock, &config.listeners);
     let of_loop = |_| Arc::new(LoopCounters::new(listeners.len()));
-    Sources {
+    let sources = Sources {
         loops: hub.shard_numbers().map(of_loop).collect(),
         listeners: listeners.iter().map(|it| it.name.clone()).collect(),
         journal: Arc::new(JournalCounters::default()),
         partitions: Arc::new(health::Partitions(Arc::clone(hub))),
         groups: Arc::new(groups::Groups {
             hub: Arc::clone(hub),
-            lags: Arc::clone(lags),
+            lags: Arc::clone(&lags),
         }),
         store: health::store_sampler(hub, config, meta),
         clock: Arc::new(move || clock.mono()),
-    }
+    };
+    Metrics { sources, lags }
 }
 
 /// Has the program make its services, and seats them with the broker's own. `seed` is another number with every start.
@@ -44,7 +53,7 @@ pub(super) fn seat(
     hub: &Arc<Hub>,
     config: &ServerConfig,
     program: &Program,
-    (sources, lags): (Sources, Arc<dyn Service>),
+    Metrics { sources, lags }: Metrics,
     id: NodeId,
     seed: u64,
 ) -> Vec<Port> {

@@ -26,7 +26,6 @@ use chronik_storage::journal::ring::RING_DIRECTORY;
 use chronik_storage::store::StoreLimits;
 
 use super::directory::{DataDirectory, adopt_cluster_id};
-use super::lags::Lags;
 use super::listeners::{self, Sockets};
 use super::open_files::OpenFiles;
 use super::ports::own_files;
@@ -78,14 +77,13 @@ impl Startup<'_> {
         let pool = start_pool(&hub, config, open_files.segments);
         hub.set_pool(pool.map_err(|error| disk_failure(&error))?);
         let seed = seed(data.incarnation);
-        let lags = Arc::new(Lags::new(&hub, seed));
-        let sources = ports::sources(&hub, &lags, config, &data.meta);
-        let counters = sources.loops.clone();
+        let metrics = ports::metrics(&hub, config, &data.meta, seed);
+        let counters = metrics.sources.loops.clone();
         let journal = Journal::new(
             Arc::clone(&hub),
             started.ring,
             journal_files,
-            Arc::clone(&sources.journal),
+            Arc::clone(&metrics.sources.journal),
             config.data_dir.clone(),
             spare,
         );
@@ -95,8 +93,7 @@ impl Startup<'_> {
         let (events, timeout) = (self.events, config.shutdown_timeout);
         let mut process = Process::start(Arc::clone(&hub), directory, journal, events, timeout)?;
         process.set_retirement(Retirement::of(config, identity.node_id.0, &self.sockets));
-        let own = (sources, lags as _);
-        let all = ports::seat(&hub, config, program, own, identity.node_id, seed);
+        let all = ports::seat(&hub, config, program, metrics, identity.node_id, seed);
         let (early, late) = all.into_iter().partition(|it| it.is_early);
         start_freeze_detector(Arc::clone(&hub))?;
         let mut bound = ports::open(&hub, early, &identity)?;
