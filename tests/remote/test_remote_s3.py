@@ -109,6 +109,6 @@ def test_the_platform_is_asked_for_keys_only_where_the_settings_allow_it(new_bro
     monkeypatch.setenv("CHRONIK_REMOTE_CREDENTIALS", "platform")
     assert remote("verify", url)["faults"] == []
     broker.kill9()
-    new = started(url)
+    new = started(url, {"chronik.remote.credentials": "platform"})
     remote("recover", url, brokers=new.bootstrap)
     assert len(read_partitions(new.bootstrap, "orders", 1)[0]) == 100
