@@ -46,7 +46,6 @@ def test_a_standby_keeps_the_records_of_a_lost_bucket_until_it_is_told(mirror, t
     source, standby = mirror.source, mirror.target
     keep_on_disk(mirror)
     logs = logs_of([standby], NAME)
-    assert "waits for a decision" in mirror.run("resume", "--discard", NAME, status=2)
     shutil.rmtree(tmp_path)
 
     remote("return", NAME, "--accept-data-loss", brokers=source.bootstrap)
@@ -62,6 +61,7 @@ def test_a_standby_keeps_the_records_of_a_lost_bucket_until_it_is_told(mirror, t
         return
     wait_edge(standby, NAME, START, 300)
     assert set_aside(standby) == list(range(300 if way == "--set-aside" else 0))
+    assert "waits for a decision" in mirror.run("resume", "--discard", NAME, status=2)
     mirror.run("pause")
     Logs(source).delete_before(NAME, 310)
     mirror.run("resume")

@@ -73,7 +73,9 @@ def test_two_tiered_clusters_change_places_without_a_new_copy(mirror, source, tm
     producer.produce(NAME, "aborted")
     producer.flush(PATIENCE_S)
     producer.abort_transaction(PATIENCE_S)
-    objects = list(tmp_path.glob("source/*/0/log/*"))
+    # A new copy would add an object at offset 0. Those that a larger one has replaced may go.
+    first_objects = lambda: set(tmp_path.glob(f"source/*/0/log/{0:020}.*"))
+    before = first_objects()
 
     mirror.run("promote", "--all", "--reverse")
 
@@ -81,7 +83,7 @@ def test_two_tiered_clusters_change_places_without_a_new_copy(mirror, source, tm
     assert_tiered(back := Mirror(NAME, mirror.target, source))
     back.run("promote", "--all")
     assert len(Side(source).read(NAME)) == len(Side(mirror.target).read(NAME)) == 350
-    assert min(objects).exists()
+    assert set() < first_objects() <= before
 
 
 def test_the_way_back_after_a_failover_asks_before_it_empties_a_bucket(mirror, source):
@@ -160,7 +162,9 @@ def test_a_compacted_copy_with_gaps_is_tiered(started, tmp_path):
     wait_uploaded(copy.bootstrap, NAME)
     copy.restart()
     upload(source, 50, 100)
-    becomes("the compacted copy", lambda: [it.offset for it in Side(copy).read(NAME)], [*range(200, 250), *range(300, 400)])
+    becomes(
+        "the compacted copy", lambda: [it.offset for it in Side(copy).read(NAME)], [*range(200, 250), *range(300, 400)]
+    )
     mirror.run("verify")
 
 

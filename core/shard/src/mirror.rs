@@ -101,7 +101,7 @@ impl Shard {
     /// Takes what a copier has for a partition. The answer to batches waits for the high watermark.
     pub(super) fn append_mirrored(
         &mut self,
-        now: Mono,
+        now: Now,
         asker: Asker,
         slot: LogSlot,
         append: &Append,
@@ -111,7 +111,7 @@ impl Shard {
         let continues =
             self.replicas.held_log(slot).log_end == append.at || mutant!(CopierAppendsAnywhere);
         // Deleting comes first: it may be what a full disk needs.
-        self.follow_log_start(now, slot, continues.then_some(append.start), out);
+        self.follow_log_start(now.mono, slot, continues.then_some(append.start), out);
         if continues && self.replicas.append_source_batches(slot, append)? {
             self.show(slot, out);
         }

@@ -129,9 +129,7 @@ impl Shard {
             PartitionOp::Producers => self.replicas.producers(slot),
             PartitionOp::WriteMarker(_) => panic!("a marker finds its partition by itself"),
             PartitionOp::Restore(batches) => self.replicas.restore(asker, slot, &batches),
-            PartitionOp::Mirror(append) => {
-                self.append_mirrored(now.mono, asker, slot, &append, out)
-            }
+            PartitionOp::Mirror(append) => self.append_mirrored(now, asker, slot, &append, out),
             PartitionOp::Ends => {
                 let ends = self.replicas.ends(slot)?;
                 Ok(Some(PartitionAnswer::Ends(Box::new(ends))))
