@@ -91,12 +91,12 @@ pub fn decode_request<T: Decodable>(body: &Bytes, version: i16) -> Result<T, Dec
 }
 
 /// Reads the body of an answer that a broker got from another cluster. It may hold records, and lists that grow with that
-/// cluster. So each MiB of it allows as many further parts as a request may have.
+/// cluster. So each MiB of it allows as many parts as a request may have, and a small one as many as five.
 ///
 /// # Errors
 /// A malformed or unfinished message, or one with too many parts.
 pub fn decode_answer<T: Decodable>(body: &Bytes, version: i16) -> Result<T, DecodeError> {
-    decode_bounded(body, version, 5 + (body.len() >> 20))
+    decode_bounded(body, version, body.len().div_ceil(1 << 20).max(5))
 }
 
 fn decode_bounded<T: Decodable>(
