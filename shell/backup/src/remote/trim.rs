@@ -66,9 +66,7 @@ pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> Result<(), BackupErr
             Vec::from_iter(topics.iter().map(|it| it.as_str())).join(",")
         )));
     }
-    topics
-        .iter()
-        .try_for_each(|it| check_policy(&mut cluster, it))?;
+    check_topics(&mut cluster, &cuts)?;
     move_starts(&mut cluster, &cuts)?;
     lines.extend(to_return.iter().map(|it| {
         format!("the disks have records of {it} that the bucket has lost. Before they are evicted, run `chronik remote return {it}`, and then tier it again")
@@ -116,6 +114,24 @@ fn selected(args: &TrimArgs, cluster: &mut Cluster) -> Result<Vec<Tiered>, Backu
     }
     let topics = tiers.topics.iter().filter(|it| args.topics.has(&it.name));
     Ok(topics.flat_map(Tiered::committed_of).collect())
+}
+
+/// The registry's topic can not get another cleanup policy. It is trimmed only if that keeps more schemas than its disk has.
+fn check_topics(cluster: &mut Cluster, cuts: &[(&Tiered, Offset)]) -> Result<(), BackupError> {
+    let (registry, mut checked) = (cluster.registry_topic(), BTreeSet::new());
+    for (tiered, start) in cuts.iter().filter(|it| checked.insert(&it.0.topic)) {
+        if tiered.topic.as_str() != registry {
+            check_policy(cluster, &tiered.topic)?;
+            continue;
+        }
+        let on_disk = cluster.offset(tiered.named(), LOCAL_START)?;
+        if on_disk < start.0 || !cluster.takes_trims()? {
+            return Err(Usage(format!(
+                "topic {registry} holds the schema registry, and its leader's disk has the offsets from {on_disk} on. To keep those and give up any before them, run `chronik remote return {registry} --accept-data-loss`, and then tier it again"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// As in Kafka, a topic that is only compacted refuses DeleteRecords.
