@@ -372,6 +372,9 @@ impl World {
             return false;
         };
         self.happen(event);
+        while let Some(question) = self.stage.status_questions.pop() {
+            question.answer(&mut self.hosts, &mut self.stage);
+        }
         true
     }
 

@@ -67,7 +67,7 @@ fn clients_move_between_two_clusters_and_the_seed_decides_how() {
 
 #[test]
 fn each_disaster_has_a_way_out_and_the_seed_decides_which() {
-    for seed in 0..6 {
+    for seed in 0..7 {
         let play = |()| disaster(Seed(seed), Disaster::of_seed(seed), true, None);
         let [first, second] = [(), ()].map(play);
         assert_eq!(first.violation, None, "chronik-sim disaster --seed {seed}");

@@ -223,7 +223,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "sim",
         &[
             "model", "protocol", "storage", "security", "mirror", "registry", "node", "sim-disk",
-            "tier", "backup", "cli", "client",
+            "tier", "status", "backup", "cli", "client",
         ],
     ),
     (

@@ -226,11 +226,29 @@ impl ClusterChecker {
         Ok(())
     }
 
+    /// Only a recovery moves the end of a head while the cluster is stopped.
+    fn note_recovery(&mut self, old: &ClusterView, new: &ClusterView) {
+        if !(old.image.catalogs().is_stopped && new.image.catalogs().is_stopped) {
+            return;
+        }
+        for (id, heads) in new.image.all_heads() {
+            let end = heads.committed.end();
+            if old
+                .image
+                .heads(id)
+                .is_none_or(|it| it.committed.end() != end)
+            {
+                self.partitions.entry(id.into()).or_default().recovered_end = end.0;
+            }
+        }
+    }
+
     /// The metadata has gone further than any broker knew.
     fn advance(&mut self, at: Mono, old: &ClusterView, new: &ClusterView) -> Result<(), Violation> {
         asides::advance(at, (&old.image, &new.image), &mut self.elections)?;
         self.partitions
             .retain(|place, _| new.image.topic(place.topic).is_some());
+        self.note_recovery(old, new);
         let is_live = |node| new.image.broker(node).is_some_and(|it| it.is_live());
         for (topic, id) in new.partitions() {
             let (place, before) = (Place::from(id), old.image.partition(id));

@@ -80,6 +80,8 @@ pub(super) struct Partition {
     shortened_in: i32,
     /// Whether it follows a mirror, which may begin it anew at any offset.
     pub(super) is_mirrored: bool,
+    /// A recovery has given it the records below this offset. They are in the bucket, and no replica needs to have them.
+    pub(super) recovered_end: i64,
     /// Whether it has had an unclean election. A leader that was alone in sync does not resign (rule L2).
     pub(super) was_unclean: bool,
     /// Committed records were lost as Kafka allows it, and the history has not been told yet.
@@ -142,7 +144,8 @@ impl Partition {
             }
             // A restore begins an empty log at any offset. That commits no record.
             let is_unused = self.committed.end == 0 && self.shortened_in == 0;
-            let begins = (is_unused || self.is_mirrored) && end == replica.log_start;
+            let begins = ((is_unused || self.is_mirrored) && end == replica.log_start)
+                || end == self.recovered_end;
             let moves = end > self.committed.end && epoch >= self.shortened_in && !begins;
             if moves || epoch >= self.committed.by_epoch {
                 self.check_leader(broker, epoch)?;

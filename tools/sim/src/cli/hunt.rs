@@ -5,7 +5,7 @@ use std::ops::{Range, RangeInclusive};
 use chronik_model::mutant::{self, Mutant};
 use chronik_sim::launch::Launch;
 use chronik_sim::random::Seed;
-use chronik_sim::run::{MirrorCase, Options, Report, Share, mirror, registry};
+use chronik_sim::run::{Disaster, MirrorCase, Options, Report, Share, disaster, mirror, registry};
 use clap::Args;
 
 use super::{Outcome, parse_range};
@@ -84,6 +84,16 @@ const CASES: &[(Mutant, MirrorCase)] = &[
     (Mutant::BusyGroupOpened, MirrorCase::Promote),
 ];
 
+/// Wherever these stand in the list, they need a disaster.
+const DISASTERS: &[(Mutant, Disaster)] = &[
+    (Mutant::LossTakenForDeletion, Disaster::Bucket),
+    (Mutant::LostCatalogStopsForEver, Disaster::Catalogs),
+    (Mutant::RecoverTakesForeignBucket, Disaster::Shared),
+    (Mutant::RecordsPublishedBeforeSchemas, Disaster::Disks),
+    (Mutant::SchemaIdsWithoutGap, Disaster::Disks),
+    (Mutant::RecoveryWritesNoMarkers, Disaster::Disks),
+];
+
 /// The last line says what became of it; `xtask mutants` reads that.
 pub(super) fn run(args: &HuntArgs) -> Outcome {
     if args.list {
@@ -97,6 +107,29 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
         "none" => None,
         name => Some(name.parse::<Mutant>()?),
     };
+    let worlds = worlds(chosen);
+    let seeds = args.seeds.clone().unwrap_or(0..1);
+    let count = seeds.end - seeds.start;
+    let mut reached = 0;
+    for (seed, play) in seeds.flat_map(|seed| worlds.iter().map(move |it| (seed, it))) {
+        mutant::set(chosen);
+        let report = play(seed);
+        reached += mutant::reached();
+        if let Some(violation) = report.violation {
+            println!("{violation}");
+            println!("killed\t{seed}\t{}\t{}", violation.rule, mutant::reached());
+            return Ok(true);
+        }
+    }
+    println!("survived\t{count}\t{reached}");
+    Ok(true)
+}
+
+/// The runs that may find a mutant; without one, all.
+fn worlds(chosen: Option<Mutant>) -> Vec<World> {
+    if let Some(&(_, case)) = DISASTERS.iter().find(|it| Some(it.0) == chosen) {
+        return vec![Box::new(move |seed| disaster(Seed(seed), case, true, None))];
+    }
     let has_mirrors = chosen.is_none_or(|it| OF_MIRRORS.contains(&it));
     let has_registry = chosen.is_none_or(|it| (FIRST_OF_REGISTRY..FIRST_OF_QUEUES).contains(&it));
     let mut worlds: Vec<World> = Vec::new();
@@ -123,21 +156,12 @@ pub(super) fn run(args: &HuntArgs) -> Outcome {
     if chosen.is_none() || !(has_mirrors || has_registry || has_bucket) {
         worlds.extend(options(chosen).into_iter().map(launch));
     }
-    let seeds = args.seeds.clone().unwrap_or(0..1);
-    let count = seeds.end - seeds.start;
-    let mut reached = 0;
-    for (seed, play) in seeds.flat_map(|seed| worlds.iter().map(move |it| (seed, it))) {
-        mutant::set(chosen);
-        let report = play(seed);
-        reached += mutant::reached();
-        if let Some(violation) = report.violation {
-            println!("{violation}");
-            println!("killed\t{seed}\t{}\t{}", violation.rule, mutant::reached());
-            return Ok(true);
-        }
+    if chosen.is_none() {
+        worlds.push(Box::new(|seed| {
+            disaster(Seed(seed), Disaster::of_seed(seed), true, None)
+        }));
     }
-    println!("survived\t{count}\t{reached}");
-    Ok(true)
+    worlds
 }
 
 /// Short runs with a bucket.

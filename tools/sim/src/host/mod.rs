@@ -22,6 +22,7 @@ mod rot;
 mod sickness;
 mod start;
 mod steps;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod tunnels;
@@ -31,6 +32,7 @@ pub(crate) use faults::harms_both_checkpoints;
 pub use logs::Span;
 pub use rot::Rot;
 pub(crate) use start::{client_address, cluster_id, resolve};
+pub(crate) use survey::StatusQuestion;
 
 use std::rc::Rc;
 

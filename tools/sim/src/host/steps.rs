@@ -11,7 +11,7 @@ use chronik_node::{
 
 use super::mail::Class;
 use super::node::{From, Moment, Node};
-use super::{HostEvent, Machine};
+use super::{HostEvent, Machine, StatusQuestion};
 use crate::actor::BrokerId;
 use crate::world::{Note, QuorumStep, ShardStep, Stage};
 
@@ -256,6 +256,13 @@ impl Node {
             FrontendOutput::Audit(_) | FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Tunnel(id, order) => {
                 self.order_tunnel(stage, moment, frontend, (id, order));
+            }
+            FrontendOutput::Status(ticket, None) if self.remote.is_some() => {
+                stage.status_questions.push(StatusQuestion {
+                    broker: moment.broker,
+                    frontend,
+                    ticket,
+                });
             }
             FrontendOutput::Volume(ticket)
             | FrontendOutput::Status(ticket, _)

@@ -10,6 +10,7 @@ use chronik_tier::ObjectRequest;
 use crate::actor::{ActorId, BrokerId};
 use crate::bucket::{Bucket, Sender};
 use crate::history::{Entry, Event as HistoryEvent, Fact, Happening};
+use crate::host::StatusQuestion;
 use crate::network::{Network, Times};
 use crate::random::{Purpose, Seed};
 use crate::schedule::Schedule;
@@ -26,6 +27,8 @@ pub struct Stage {
     pub(crate) bucket: Option<Bucket>,
     /// Without that bucket: the requests to buckets that several worlds share. The run takes them from here.
     pub(crate) store_requests: Vec<StoreRequest>,
+    /// The world answers them, as one host does not see the others.
+    pub(crate) status_questions: Vec<StatusQuestion>,
     pub(crate) trace: Trace,
     pub(crate) counters: Counters,
     /// Those that hosts and faults have used. The watch counts its own.
@@ -56,6 +59,7 @@ impl Stage {
             excuses: Excuses::default(),
             network,
             bucket: None,
+            status_questions: Vec::new(),
             store_requests: Vec::new(),
             trace,
             watch,

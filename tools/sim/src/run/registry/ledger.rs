@@ -117,7 +117,7 @@ impl Ledger {
     /// Holds an image to some promises. All of them were given before its node asked for the log's end.
     pub(super) fn check(&mut self, rule: Rule, now: Mono, image: &Image, promises: Range<usize>) {
         let broken = self.promises[promises].iter().find_map(|promise| {
-            let answer = decide_on(image, "GET", &promise.path, None, 0).answer;
+            let answer = decide_on(image, "GET", &promise.path, None, (0, 0)).answer;
             let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
             let is_kept = match (promise.schema, answer.status) {
                 (Some(schema), 200) => body["schema"].as_str()?.contains(&field(schema)),
@@ -177,7 +177,13 @@ impl Change {
             Self::DeleteSoftly(schema) => ("DELETE", format!("own-{schema}"), None),
             Self::DeleteForGood(schema) => ("DELETE", format!("own-{schema}?permanent=true"), None),
         };
-        decide_on(image, method, &format!("/subjects/{path}"), schema, now_ms)
+        decide_on(
+            image,
+            method,
+            &format!("/subjects/{path}"),
+            schema,
+            (now_ms, 0),
+        )
     }
 
     /// What its client asks next.
@@ -202,7 +208,7 @@ pub(in crate::run) fn decide_on(
     method: &str,
     path: &str,
     schema: Option<u64>,
-    now_ms: i64,
+    (now_ms, id_floor): (i64, i32),
 ) -> Decision {
     let body = schema.map(|schema| {
         let field = format!(r#"{{"name":{},"type":"int","default":0}}"#, field(schema));
@@ -218,7 +224,7 @@ pub(in crate::run) fn decide_on(
         rights: &SuperUser,
         cluster_id: "sim",
         now_ms,
-        id_floor: 0,
+        id_floor,
     };
     let request = Request::parse(&call).expect("the route exists");
     decide(image, occasion, &request)

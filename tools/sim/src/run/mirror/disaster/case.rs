@@ -30,21 +30,23 @@ pub enum Disaster {
     Move,
     /// The other cluster gets its bucket by mistake.
     Shared,
+    /// Its bucket loses a few objects.
+    Objects,
 }
 
 impl Disaster {
-    /// The disasters take turns. Those that lose records come twice as often.
+    /// The disasters take turns. The first three come twice as often.
     #[must_use]
     pub fn of_seed(seed: u64) -> Self {
         let all = Self::value_variants();
-        all[usize::try_from(seed % 9).unwrap_or(0) % all.len()]
+        all[usize::try_from(seed % 10).unwrap_or(0) % all.len()]
     }
 
     /// Of a hundred clusters, those that have a standby before this disaster.
     pub(super) const fn standby_percent(self) -> u64 {
         match self {
             Self::Site => 100,
-            Self::Disks | Self::Bucket => 60,
+            Self::Disks | Self::Bucket | Self::Objects => 60,
             Self::Catalogs | Self::Move | Self::Shared => 25,
         }
     }

@@ -35,6 +35,8 @@ pub(super) struct Operator<'a> {
     pub(super) kills_left: u32,
     /// Whether the records that only a standby has are deleted, and not set aside.
     discards: bool,
+    /// Whether a standby tiers its copies.
+    tiers_copies: bool,
     next_look: Mono,
 }
 
@@ -47,6 +49,7 @@ impl<'a> Operator<'a> {
             has_lost_objects: false,
             kills_left: 0,
             discards: stand.chance(20),
+            tiers_copies: stand.chance(20),
             next_look: Mono(0),
         }
     }
@@ -103,6 +106,15 @@ impl<'a> Operator<'a> {
         }
     }
 
+    /// Runs `remote verify`, and does what it advises if objects are lost.
+    pub(super) fn verify(&mut self, site: Site) -> Result<(), String> {
+        let verified = self.run(site, &format!("remote verify {}", self.stand.url(site)));
+        if let (Err(faults), true) = (&verified, self.has_lost_objects) {
+            self.follow(site, faults, 0);
+        }
+        verified.map(drop)
+    }
+
     /// Runs `mirror status`, and does what it advises.
     pub(super) fn look_at_mirror(&mut self, site: Site) {
         let (Ok(text) | Err(text)) = self.run(site, &format!("mirror status {MIRROR}"));
@@ -126,7 +138,8 @@ impl<'a> Operator<'a> {
     pub(super) fn create_mirror(&mut self, site: Site) -> Result<(), Broken> {
         let from = self.stand.addresses(site.other());
         let from = Vec::from_iter(from.iter().map(ToString::to_string)).join(",");
-        self.insist(site, &format!("mirror create {MIRROR} --from {from}"))
+        let tier = if self.tiers_copies { " --tier *" } else { "" };
+        self.insist(site, &format!("mirror create {MIRROR} --from {from}{tier}"))
     }
 
     /// Runs the commands that a text names, and those that their refusals name.

@@ -1,11 +1,13 @@
 //! The schemas of the producers. A record has the id of the schema that was registered last when it was made.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::admin::topics::{self, NewTopic};
 use chronik_client::{Client, EARLIEST, Fetched, Isolation, Reader, Target, list_offset, now_ms};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
+use chronik_node::ClusterView;
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::registry::{
@@ -45,6 +47,8 @@ struct Topic {
     name: TopicName,
     /// Any broker while there is no topic.
     leader: Target,
+    /// Of the node whose registry this is.
+    view: Arc<ClusterView>,
 }
 
 impl Schemas {
@@ -53,8 +57,10 @@ impl Schemas {
         let (number, mut write) = (self.0.len() as u64, Write::default());
         let id = stand.until("a registration", || {
             let (mut topic, replica) = Topic::load(stand, site)?;
+            let floor = topic.view.broker.registry.id_floor;
             let path = format!("/subjects/subject-{number}/versions");
-            let decide = |image: &Image| decide_on(image, "POST", &path, Some(number), now_ms());
+            let decide =
+                |image: &Image| decide_on(image, "POST", &path, Some(number), (now_ms(), floor));
             let decision = write.attempt(&mut topic, &replica, now_ms(), decide)?;
             let body = body(&decision.ok_or("the log has changed")?);
             body["id"].as_i64().ok_or_else(|| body.to_string())
@@ -120,31 +126,30 @@ impl Schemas {
 impl Schema {
     fn text_in(&self, image: &Image) -> Option<String> {
         let path = format!("/schemas/ids/{}", self.id);
-        let body = body(&decide_on(image, "GET", &path, None, 0));
+        let body = body(&decide_on(image, "GET", &path, None, (0, 0)));
         body["schema"].as_str().map(str::to_owned)
     }
 }
 
 impl Topic {
-    /// Reads it from its start, as a registry does that has just started.
+    /// Reads it from its start, as the registry of a node does that has just started.
     fn load(stand: &Stand, site: Site) -> Result<(Self, Replica), String> {
-        let leader = {
-            let desk = stand.desk();
-            let topic = desk
-                .image(site)
-                .ok_or("no broker serves")?
-                .topic_by_name(SCHEMAS.0);
-            topic
-                .map(|it| it.partitions[0].leader.ok_or("it has no leader"))
-                .transpose()?
-        };
+        let brokers = stand.desk().terms.brokers[site as usize];
+        let node = (site, stand.desk().dice.index(brokers.into()));
+        let known = view(stand, node)?;
+        let topic = known.image.topic_by_name(SCHEMAS.0);
+        let leader = topic
+            .map(|it| it.partitions[0].leader.ok_or("it has no leader"))
+            .transpose()?;
         let mut topic = Self {
             client: stand.client(site),
             name: TopicName::new(SCHEMAS.0).map_err(words)?,
             leader: leader.map_or(Target::Any, Target::Broker),
+            view: known,
         };
         let skipped = &mut |offset, why| panic!("replay skips offset {offset}: {why}");
         let replica = Replica::default().caught_up(&mut topic, true, skipped)?;
+        topic.view = view(stand, node)?;
         Ok((topic, replica))
     }
 
@@ -181,7 +186,10 @@ impl Log for Topic {
     }
 
     fn obstacle(&mut self) -> Result<Option<String>, String> {
-        Ok(None)
+        let topic = self.view.image.topic_by_name(SCHEMAS.0);
+        Ok(topic
+            .filter(|it| it.is_mirrored())
+            .map(|_| "a mirror fills the topic".to_owned()))
     }
 
     fn create(&mut self) -> Result<(), String> {
@@ -203,6 +211,13 @@ impl Log for Topic {
             Err(code) => Err(words(code)),
         }
     }
+}
+
+fn view(stand: &Stand, (site, broker): (Site, usize)) -> Result<Arc<ClusterView>, String> {
+    let view = stand.desk().world(site).hosts()[broker]
+        .shared_view()
+        .cloned();
+    view.ok_or_else(|| format!("broker {broker} does not serve"))
 }
 
 fn body(decision: &Decision) -> Value {

@@ -90,6 +90,11 @@ impl Stores {
         (self.buckets[url.0].objects_mut()).retain(|name, _| !name.starts_with(prefix));
     }
 
+    /// A bucket loses one object in five.
+    pub(super) fn lose_some(&mut self, url: Url) {
+        (self.buckets[url.0].objects_mut()).retain(|_, _| self.rng.below(5) > 0);
+    }
+
     /// The cluster of a site is gone. Its requests still take effect, and nobody gets their answers.
     pub(super) const fn forget(&mut self, site: Site) {
         self.generations[site as usize] += 1;

@@ -85,10 +85,7 @@ impl<'a> Story<'a> {
             self.suffer(second)?;
         }
         self.settle()?;
-        let url = stand.url(self.primary);
-        self.operator
-            .insist(self.primary, &format!("remote verify {url}"))?;
-        Ok(())
+        stand.until("remote verify", || self.operator.verify(self.primary))
     }
 
     fn begin(&mut self) -> Result<(), Broken> {
@@ -118,7 +115,7 @@ impl<'a> Story<'a> {
         self.work()?;
         stand.tell(format!("DISASTER at {}: {disaster}", self.primary));
         self.operator.hit = Some(self.primary);
-        self.operator.has_lost_objects = disaster == Disaster::Bucket;
+        self.operator.has_lost_objects = matches!(disaster, Disaster::Bucket | Disaster::Objects);
         let url = stand.url(self.primary);
         match disaster {
             Disaster::Disks => self.recover()?,
@@ -129,6 +126,7 @@ impl<'a> Story<'a> {
                     self.change_bucket()?;
                 }
             }
+            Disaster::Objects => stand.stores().lose_some(url),
             Disaster::Catalogs => stand.stores().lose(url, CATALOGS),
             Disaster::Move => {
                 for Part(topic, _) in [PLAIN[0], DEALS[0], KEYS, SCHEMAS] {
@@ -140,7 +138,7 @@ impl<'a> Story<'a> {
             Disaster::Shared => self.share_bucket()?,
         }
         self.await_uploads(self.primary, &TIERED, &PRODUCERS)?;
-        if disaster == Disaster::Bucket {
+        if std::mem::take(&mut self.operator.has_lost_objects) {
             self.schemas.accept_losses(stand, self.primary)?;
         }
         self.schemas.register(stand, self.primary)
@@ -331,7 +329,11 @@ impl<'a> Story<'a> {
             if let Some(standby) = self.standby().filter(|_| stand.chance(30)) {
                 self.operator.look_at_mirror(standby);
             }
-            status.and(self.tier(site, parts)).and(works)
+            status.and(self.tier(site, parts)).and(works)?;
+            match self.operator.has_lost_objects {
+                true => self.operator.verify(site),
+                false => Ok(()),
+            }
         })
     }
 
