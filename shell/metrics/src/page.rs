@@ -44,7 +44,6 @@ In a cluster, scrape every node:
 - The leader of a partition reports its replicas and its in-sync replicas. Sum these series over all nodes.
 - Every node reports the number of brokers, topics, partitions and offline partitions for the whole cluster. Do not sum these.
 - The coordinator of a group reports its committed offsets and its lag. It asks the leaders of partitions that it does not have, and leaves out those that do not answer within a second.
-  If you have more nodes than replicas, subtract `kafka_consumergroup_current_offset` from `kafka_topic_partition_current_offset`, as the dashboard does.
 
 To get fewer series, set `metrics.kafka.names.enable=false`, which drops Kafka's names, or `metrics.partition.level=false`, which drops
 the series of single partitions. With more than MOST_APART partitions, the series that have the same value for nearly all of them are summed by topic.

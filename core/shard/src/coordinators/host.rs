@@ -91,13 +91,12 @@ impl<C: Kind> Host<C> {
         cx: &mut Context<'_>,
     ) {
         let (asker, request) = (asked.asker, *asked.request);
-        let has_followers = |slot| cx.replicas.led(slot).replica.has_followers();
-        let barrier = C::barrier(&request).filter(|_| {
-            cx.replicas
-                .led_slot(asked.partition)
-                .is_some_and(has_followers)
-        });
+        let slot = cx.replicas.led_slot(asked.partition);
+        let replica = slot.map(|slot| &cx.replicas.led(slot).replica);
+        let barrier = C::barrier(&request).filter(|_| replica.is_some_and(|it| it.has_followers()));
         let appends = match barrier {
+            // A full disk must not keep consumers from starting. Below min ISR the barrier would never be committed.
+            Some(_) if replica.is_some_and(|it| it.has_min_isr()) => Appends::Little,
             Some(_) => Appends::Records,
             None => C::appends(&request),
         };
