@@ -126,6 +126,14 @@ def test_a_cluster_with_the_prefix_of_another_takes_nothing_and_gets_its_own(sta
     add(theirs).check()
 
 
+def test_a_cluster_on_the_prefix_of_another_stays_a_stranger_without_its_topic(started, tmp_path):
+    filled(started(tmp_path).bootstrap)
+    create_topic(at := started(tmp_path).bootstrap, "orders", 1, TIERED)
+    wait_stopped_with(at, "belongs to cluster")
+    assert command(at, "topic", "delete", "orders").returncode == 0
+    assert "--take-over" in refusal(2, "recover", tmp_path, brokers=at)
+
+
 def test_an_old_copy_is_told_what_it_would_delete_from_a_bucket_without_catalogs(started, new_broker, tmp_path):
     original, copy = started(tmp_path), new_broker(properties=with_bucket(tmp_path))
     create_topic(original.bootstrap, "orders", 1, TIERED)

@@ -31,8 +31,20 @@ pub struct OwnTopic<'a> {
     pub name: &'a str,
     /// Its id.
     pub id: TopicId,
-    /// Whether it is tiered.
+    /// Whether it is tiered, or still has heads.
     pub is_tiered: bool,
+}
+
+impl OwnTopic<'_> {
+    /// A tiered topic that was deleted. A cluster does not become an empty one by deleting the topic that has stopped it.
+    #[must_use]
+    pub const fn deleted(id: TopicId) -> Self {
+        Self {
+            name: "",
+            id,
+            is_tiered: true,
+        }
+    }
 }
 
 /// Whether the bucket has the catalog that `catalogs` has published. Until a node has seen that with its own settings, it uploads,

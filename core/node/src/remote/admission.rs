@@ -144,8 +144,13 @@ impl Admission {
         let topics = image.topics().map(|it| OwnTopic {
             name: it.name.as_str(),
             id: it.id,
-            is_tiered: image.is_tiered(it),
+            is_tiered: image.is_tiered(it) || it.identities().any(|it| image.heads(it).is_some()),
         });
+        let topics = topics.chain(
+            image
+                .deleted_tiered_topics()
+                .map(|it| OwnTopic::deleted(it.0)),
+        );
         let other = newest.filter(|it| it.prevents_claim(id, image.catalogs()));
         self.is_claimable = other.is_none();
         self.other_owner = other.map(|it| OtherOwner {

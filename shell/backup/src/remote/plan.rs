@@ -272,12 +272,13 @@ pub(super) fn check_not_foreign(
         id: it.id,
         is_tiered: tiered.contains(&it.id),
     });
+    let own = own.chain(tiers.deleted.iter().map(|it| OwnTopic::deleted(*it)));
     if !catalog.is_foreign_to(cluster_id, &Vec::from_iter(own)) {
         return Ok(());
     }
     let theirs = catalog.contents.topics.0.iter().flat_map(Tiered::all_of);
     Err(Usage(format!(
-        "{} belongs to cluster {}, whose newest catalog is from {}, and this cluster has topics of its own. Give it a prefix of its own in chronik.remote.url. Only if the other cluster is gone for good, add --take-over: this one then owns its {} in the bucket, and can delete them",
+        "{} belongs to cluster {}, whose newest catalog is from {}, and this cluster has or had topics of its own. Give it a prefix of its own in chronik.remote.url. Only if the other cluster is gone for good, add --take-over: this one then owns its {} in the bucket, and can delete them",
         bucket.url,
         plain(&catalog.contents.cluster_id),
         calendar::format(catalog.written_ms),
