@@ -21,7 +21,7 @@ use crate::backup::Backup;
 use crate::cluster::{Cluster, Owner};
 use crate::error::BackupError;
 use crate::report::{Report, count, size};
-use crate::snapshot::{BACKUP_FORMAT_VERSION, Partition, Snapshot, Topic};
+use crate::snapshot::{Partition, Snapshot, Topic};
 use crate::work::Work;
 use copy::{Copier, Job};
 use groups::Groups;
@@ -44,7 +44,6 @@ pub(crate) fn run(
     let extents = extents(cluster, &found, &registry_topic);
     let topics = found.iter().map(|topic| describe(cluster, topic));
     let mut snapshot = Snapshot {
-        format: BACKUP_FORMAT_VERSION,
         number,
         time_ms,
         cluster_id,
@@ -92,6 +91,7 @@ pub(crate) fn run(
         *place = copied.partition;
         notes.extend(copied.notes);
     }
+    snapshot.format = snapshot.needed_format();
     for (topic, marks) in snapshot.topics.iter_mut().zip(high_watermarks) {
         for (partition, mark) in topic.partitions.iter_mut().zip(marks) {
             let behind = mark.ok().filter(|_| partition.missing.is_none());

@@ -11,8 +11,8 @@ use crate::data_file::DataFile;
 use crate::digest::{SHA256_CHARACTERS, sha256_hex};
 use crate::report::count;
 
-/// Version of a backup's files. Every later version of Chronik reads it.
-pub(crate) const BACKUP_FORMAT_VERSION: u32 = 1;
+/// Newest version of a backup's files. Every later version of Chronik reads it.
+const BACKUP_FORMAT_VERSION: u32 = 2;
 
 /// The stored file is these three around the hash and the snapshot, so the hash covers bytes that need no parser.
 const ENVELOPE: [&str; 3] = ["{\"sha256\":\"", "\",\"snapshot\":", "}\n"];
@@ -164,6 +164,16 @@ impl ShareRange {
 }
 
 impl Snapshot {
+    /// The oldest format that says all of it. A reader of format 1 would overlook holes, and prune the last whole snapshot.
+    pub(crate) fn needed_format(&self) -> u32 {
+        let mut partitions = self.topics.iter().flat_map(|it| &it.partitions);
+        if partitions.all(|it| it.holes.is_empty()) {
+            1
+        } else {
+            BACKUP_FORMAT_VERSION
+        }
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let body = serde_json::to_string(self).expect("all keys are strings");
         let [open, between, close] = ENVELOPE;
@@ -184,7 +194,7 @@ impl Snapshot {
         let body = unwrap(bytes).ok_or("is damaged: its checksum does not match")?;
         let unreadable = |error| format!("is no snapshot: {error}");
         let Version { format } = serde_json::from_slice(body).map_err(unreadable)?;
-        if format != BACKUP_FORMAT_VERSION {
+        if !(1..=BACKUP_FORMAT_VERSION).contains(&format) {
             return Err(format!(
                 "has the format {format}: use a newer chronik-server"
             ));
@@ -392,7 +402,7 @@ mod tests {
     #[test]
     fn a_snapshot_with_a_right_checksum_is_still_not_believed() {
         for (old, new, why) in [
-            (r#""format":1"#, r#""format":2"#, "use a newer"),
+            (r#""format":1"#, r#""format":3"#, "use a newer"),
             (r#""name":"orders""#, r#""name":"../x""#, "impossible"),
             (r#""id":"AQ"#, r#""id":"/../AQ"#, "impossible"),
             (r#""sha256":"e3"#, r#""sha256":"/."#, "impossible"),
