@@ -9,6 +9,7 @@ from clusters import Cluster
 from confluent_kafka.admin import NewTopic
 from flows import Flow
 from members import unregister
+from registries import fixed, register
 from remotes import (
     START,
     STORAGE_ERROR,
@@ -17,6 +18,7 @@ from remotes import (
     configure,
     follow,
     refusal,
+    remote,
     wait_edge,
     wait_no_trouble,
     wait_stopped_with,
@@ -75,11 +77,38 @@ def test_a_compacted_topic_gives_up_the_records_of_a_lost_root_and_uploads_again
     assert "old versions" in finding and "DeleteRecords" in finding
     cost = follow(at, finding, 2)
     assert "loses the offsets 0 to 9" in cost
-    follow(at, follow(at, cost, 2))
     follow(at, cost)
     wait_uploaded(at, "orders")
     wait_no_trouble(at)
     assert offsets(broker) == list(range(10, 20))
+
+
+def test_a_partition_that_is_recovered_without_its_root_is_trimmed_and_served(started, tmp_path):
+    lost = started(tmp_path)
+    create_topic(lost.bootstrap, "orders", 1, TIDY)
+    upload(lost, 1)
+    lost.kill9()
+    lose_roots(tmp_path)
+    broker = started(tmp_path)
+    remote("recover", tmp_path, "--accept-data-loss", brokers=(at := broker.bootstrap))
+    finding = watch("the finding", lambda: command(at, "doctor").stdout, lambda said: "does not serve" in said)
+    (advice,) = (line for line in finding.splitlines() if "remote trim" in line)
+    follow(at, follow(at, advice, 2))
+    upload(broker, 1)
+    wait_no_trouble(at)
+    assert offsets(broker) == list(range(10, 20))
+
+
+def test_the_registry_is_trimmed_and_gives_no_lost_id_again(started, tmp_path):
+    broker = started(tmp_path)
+    register(broker, "lost", fixed(1))
+    configure(at := broker.bootstrap, "--topic=_schemas", "remote.storage.enable=true", "local.retention.ms=1")
+    wait_uploaded(at, "_schemas")
+    lose_roots(tmp_path)
+    follow(at, refusal(2, "trim", tmp_path, brokers=at))
+    broker.restart()
+    assert register(broker, "new", fixed(2)) > 1_000_000
+    wait_uploaded(at, "_schemas")
 
 
 def test_a_trim_deletes_nothing_that_the_disk_still_has(started, tmp_path):
@@ -108,6 +137,7 @@ def test_each_missing_object_is_named_and_the_records_around_them_are_saved(star
 
     report = backup("create", saved, "--allow-missing", "--timeout=3s", brokers=at)
     assert not report["complete"] and "lacks the offsets 30 to 39" in str(report["notes"])
+    assert any(b'"format":2' in it.read_bytes() for it in saved.rglob("*.json"))
     backup("restore", saved, brokers=empty.bootstrap)
     assert offsets(empty) == [*range(10), *range(20, 30), *range(40, 50)]
     objects[1].write_bytes(lost[objects[1]])

@@ -89,7 +89,10 @@ fn of_store(id: Node, status: &RemoteStatus) -> impl Iterator<Item = Finding> {
                 "node {id} does not serve {} before the bucket has answered: it lacks records that were uploaded",
                 status.unserved.join(", ")
             ),
-            "Check the object store, and this node's address and keys for it. If the objects are lost, `chronik remote return --help` says how to go on without them.",
+            format!(
+                "Check the object store, and this node's address and keys for it. If objects are lost, `chronik remote trim {}` says which records you have to give up.",
+                stops::url(status)
+            ),
         )
     });
     [without, overwrites, unserved].into_iter().flatten()

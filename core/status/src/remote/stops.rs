@@ -100,6 +100,6 @@ fn of_object(id: Node, url: &str, object: &BadObject) -> Finding {
 }
 
 /// A node of an older release does not report it.
-fn url(status: &RemoteStatus) -> &str {
+pub(super) fn url(status: &RemoteStatus) -> &str {
     status.url.as_deref().unwrap_or("URL")
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_cli::GlobalArgs;
+use chronik_client::LogMark;
 use chronik_model::tier::ReturnStep;
 use chronik_model::{Offset, TopicName};
 use clap::Args;
@@ -14,6 +15,8 @@ use crate::args::Selection;
 use crate::cluster::{Cluster, Owner};
 use crate::error::BackupError::{self, Usage};
 use crate::report::{Report, count};
+
+const FINALIZE: &str = "`chronik cluster upgrade --finalize`";
 
 /// Arguments of `remote trim`.
 #[derive(Debug, Clone, Args)]
@@ -38,9 +41,7 @@ pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> Result<(), BackupErr
         .iter()
         .filter_map(|it| Some((it, holes.get(&it.partition)?)))
     {
-        // What the leader reads from its disk is not lost.
-        let on_disk =
-            Offset(cluster.offset(tiered.named(), LOCAL_START)?).max(tiered.head.exclusive_end);
+        let on_disk = first_on_disk(&mut cluster, tiered)?;
         let lost = holes.iter().map(|it| it.start..it.end.min(on_disk));
         let lost = Vec::from_iter(lost.filter(|it| !it.is_empty()));
         if let Some(last) = lost.last() {
@@ -60,13 +61,12 @@ pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> Result<(), BackupErr
     let topics = BTreeSet::from_iter(cuts.iter().map(|it| &it.0.topic));
     if !cuts.is_empty() && !args.accept_data_loss {
         return Err(Usage(format!(
-            "{}. If a standby has them, promote it instead: below level 2 it would delete them too. A backup with --allow-missing saves the readable ones. To delete them, run `chronik remote trim {} --topic {} --accept-data-loss`",
+            "{}. A compacted topic loses each key without a newer record. If a standby has them, promote it instead: below level 2 it would delete them too. A backup with --allow-missing saves the readable ones. To delete them, run `chronik remote trim {} --topic {} --accept-data-loss`",
             lines.join("; "),
             bucket.url,
             Vec::from_iter(topics.iter().map(|it| it.as_str())).join(",")
         )));
     }
-    check_topics(&mut cluster, &cuts)?;
     move_starts(&mut cluster, &cuts)?;
     lines.extend(to_return.iter().map(|it| {
         format!("the disks have records of {it} that the bucket has lost. Before they are evicted, run `chronik remote return {it}`, and then tier it again")
@@ -83,9 +83,44 @@ pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> Result<(), BackupErr
     report.print(globals.output)
 }
 
+/// From where on the leader reads its own disk, so that no record is lost with an object.
+fn first_on_disk(cluster: &mut Cluster, tiered: &Tiered) -> Result<Offset, BackupError> {
+    if !is_unserved(cluster, tiered)? {
+        let local_start = Offset(cluster.offset(tiered.named(), LOCAL_START)?);
+        return Ok(local_start.max(tiered.head.exclusive_end));
+    }
+    // A new leader that waits for a lost root serves nothing, not even DeleteRecords.
+    if !cluster.takes_trims()? {
+        return Err(Usage(format!(
+            "{tiered} is not served. To trim it, first run {FINALIZE}"
+        )));
+    }
+    Ok(tiered.head.all.end)
+}
+
+/// Whether its leader waits for the bucket. Nodes name only their first such partitions, so the leader is asked too.
+fn is_unserved(cluster: &mut Cluster, tiered: &Tiered) -> Result<bool, BackupError> {
+    let nodes = cluster.remote_nodes()?;
+    if nodes.reports().all(|it| it.1.unserved.is_empty()) {
+        return Ok(false);
+    }
+    let mut topics = cluster.topics()?;
+    topics.retain(|it| it.name == tiered.topic);
+    let starts = cluster.offsets(&topics, LogMark::uncommitted(LOCAL_START), false);
+    let partitions = topics.iter().flat_map(|it| &it.partitions);
+    let mut answers = partitions.zip(starts.iter().flatten());
+    Ok(answers.any(|(it, start)| {
+        it.index == tiered.partition.partition && it.leader.is_some() && start.is_err()
+    }))
+}
+
 /// Mirrors follow a DeleteRecords, so that is only for a cluster that can not mark a loss.
 fn move_starts(cluster: &mut Cluster, cuts: &[(&Tiered, Offset)]) -> Result<(), BackupError> {
     let marks_loss = cluster.takes_trims()?;
+    if !marks_loss {
+        cuts.iter()
+            .try_for_each(|it| check_policy(cluster, &it.0.topic))?;
+    }
     for &(tiered, start) in cuts {
         let (topic, partition) = (
             (tiered.partition.topic_id, &tiered.topic),
@@ -116,24 +151,6 @@ fn selected(args: &TrimArgs, cluster: &mut Cluster) -> Result<Vec<Tiered>, Backu
     Ok(topics.flat_map(Tiered::committed_of).collect())
 }
 
-/// The registry's topic can not get another cleanup policy. It is trimmed only if that keeps more schemas than its disk has.
-fn check_topics(cluster: &mut Cluster, cuts: &[(&Tiered, Offset)]) -> Result<(), BackupError> {
-    let (registry, mut checked) = (cluster.registry_topic(), BTreeSet::new());
-    for (tiered, start) in cuts.iter().filter(|it| checked.insert(&it.0.topic)) {
-        if tiered.topic.as_str() != registry {
-            check_policy(cluster, &tiered.topic)?;
-            continue;
-        }
-        let on_disk = cluster.offset(tiered.named(), LOCAL_START)?;
-        if on_disk < start.0 || !cluster.takes_trims()? {
-            return Err(Usage(format!(
-                "topic {registry} holds the schema registry, and its leader's disk has the offsets from {on_disk} on. To keep those and give up any before them, run `chronik remote return {registry} --accept-data-loss`, and then tier it again"
-            )));
-        }
-    }
-    Ok(())
-}
-
 /// As in Kafka, a topic that is only compacted refuses DeleteRecords.
 fn check_policy(cluster: &mut Cluster, topic: &TopicName) -> Result<(), BackupError> {
     const KEY: &str = "cleanup.policy";
@@ -141,7 +158,7 @@ fn check_policy(cluster: &mut Cluster, topic: &TopicName) -> Result<(), BackupEr
     let policy = own.get(KEY).or_else(|| inherited.get(KEY));
     if policy.is_some_and(|it| it.contains("compact") && !it.contains("delete")) {
         return Err(Usage(format!(
-            "topic {topic} is compacted, so it refuses DeleteRecords, and would lose each key without a newer record. To allow that, run `chronik config set --topic {topic} {KEY}=compact,delete retention.ms=-1 retention.bytes=-1`, and trim it again"
+            "topic {topic} is compacted, so it refuses DeleteRecords. To trim it, first run {FINALIZE}"
         )));
     }
     Ok(())
