@@ -116,6 +116,9 @@ impl Reading {
 
     /// Tells the shards whose readers can go on.
     pub(super) fn go_on(&mut self, cx: &mut Context<'_>) {
+        // A topic that has given its objects up needs none of them, also if it is tiered again.
+        let heads = |it: &FailedRead| cx.view.image.heads(it.partition);
+        (self.failure).take_if(|it| heads(it).is_some_and(|it| it.committed.root.is_none()));
         let mut woken = self.reads.take_woken();
         let limit = cx.view.broker.remote.fetch_bytes_per_second;
         let blocked = self.rate.blocks_until(cx.now.mono, limit);
