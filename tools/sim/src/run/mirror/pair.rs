@@ -227,11 +227,10 @@ impl Pair {
     }
 
     fn seat(&mut self, desk: &mut Desk, node: (Site, BrokerId)) {
-        let (seat, now) = (usize::from(node.1.0), clock(desk.now));
         let life = Some(host(desk, node))
             .filter(|it| it.is_up())
             .map(Host::life);
-        let seat = &mut self.seats[node.0 as usize][seat];
+        let seat = &mut self.seats[node.0 as usize][usize::from(node.1.0)];
         if let Some((number, _)) = seat.take_if(|(_, own)| Some(*own) != life) {
             self.runners.remove(&number);
             self.wires.close_all(desk, number);
@@ -252,7 +251,7 @@ impl Pair {
             view: Arc::clone(view),
             waiting: VecDeque::new(),
         };
-        let seed = self.storm.dice.between(0, u64::MAX - 1);
+        let (seed, now) = (self.storm.dice.between(0, u64::MAX - 1), clock(desk.now));
         if self.started == STORY {
             // Its clients know nothing from this view.
             let kept = Rc::clone(&self.handle);

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::LeaderEpoch;
+use chronik_model::mirror::Phase;
 
 use super::stand::Stand;
 use crate::checker::Rule;
@@ -114,13 +115,30 @@ pub(super) fn records<'a>(
     logs.into_iter().flat_map(Log::records).map(|it| it.1)
 }
 
-/// Each of these partitions ends at the same offset in both clusters.
-pub(super) fn compare_ends(desk: &Desk, parts: &[Part]) -> Result<(), String> {
+/// Each of these partitions follows its source at the site `copy`, and ends at the same offset.
+pub(super) fn compare_ends(desk: &Desk, copy: Site, parts: &[Part]) -> Result<(), String> {
     parts.iter().try_for_each(|part| {
+        let phase = desk
+            .image(copy)
+            .and_then(|it| it.topic_by_name(part.0)?.phase());
+        unless(phase == Some(Phase::Following), || {
+            format!("{part} is {phase:?}")
+        })?;
         let [old, new] = Site::BOTH.map(|site| span(desk, site, *part).map(|it| it.1));
         unless(old == new, || {
             format!("{part} ends at {old:?} in old, and at {new:?} in new")
         })
+    })
+}
+
+/// The last batch of a partition is the same in both clusters. A copy that has diverged may end at the same offset.
+pub(super) fn compare_last(stand: &Stand, part: Part) -> Result<(), String> {
+    let last = |site| {
+        read_all(stand, site, &[part])
+            .map(|logs| logs[&part].batches.last().map(|it| it.bytes.clone()))
+    };
+    unless(last(Site::Old)? == last(Site::New)?, || {
+        format!("{part} ends with another batch in each cluster")
     })
 }
 

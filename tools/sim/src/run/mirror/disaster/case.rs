@@ -61,11 +61,11 @@ impl fmt::Display for Disaster {
 /// A run costs by its number of brokers, so most clusters are small.
 pub(super) fn terms(seed: Seed, has_faults: bool) -> Terms {
     let brokers = match seed.stream(Purpose::Mirror, 0).below(100) {
-        0..76 => [1, 1],
-        76..90 => [3, 1],
-        90..95 => [1, 3],
-        95..96 => [3, 3],
-        96..99 => [5, 1],
+        0..85 => [1, 1],
+        85..93 => [3, 1],
+        93..96 => [1, 3],
+        96 => [3, 3],
+        97..99 => [5, 1],
         _ => [4, 5],
     };
     Terms {

@@ -99,7 +99,9 @@ impl<'a> Operator<'a> {
             }
         }
         let text = status?;
-        if text.contains("PROBLEM") {
+        // A node tells of a read that an outage has failed for a minute. Consumers show whether reads work again.
+        let is_problem = |line: &str| line.starts_with("PROBLEM") && !line.contains("a read of");
+        if text.lines().any(is_problem) {
             Err(text)
         } else {
             Ok(())

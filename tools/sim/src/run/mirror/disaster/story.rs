@@ -329,7 +329,8 @@ impl<'a> Story<'a> {
             if let Some(standby) = self.standby().filter(|_| stand.chance(30)) {
                 self.operator.look_at_mirror(standby);
             }
-            status.and(self.tier(site, parts)).and(works)?;
+            let tiered = self.tier(site, parts);
+            status.and(tiered).and(works)?;
             match self.operator.has_lost_objects {
                 true => self.operator.verify(site),
                 false => Ok(()),
@@ -362,7 +363,12 @@ impl<'a> Story<'a> {
             if self.operator.is_due() {
                 self.operator.look_at_mirror(site.other());
             }
-            audit::compare_ends(&stand.desk(), &[&PARTS[..], &[SCHEMAS]].concat())?;
+            audit::compare_ends(
+                &stand.desk(),
+                site.other(),
+                &[&PARTS[..], &[SCHEMAS]].concat(),
+            )?;
+            audit::compare_last(stand, SCHEMAS)?;
             let copy = audit::read_all(stand, site.other(), &PARTS)?;
             // A request that was late may have changed the source.
             if !std::mem::take(&mut is_current) {
