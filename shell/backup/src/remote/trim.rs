@@ -67,6 +67,7 @@ pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> Result<(), BackupErr
             Vec::from_iter(topics.iter().map(|it| it.as_str())).join(",")
         )));
     }
+    check_registry(&mut cluster, &cuts)?;
     move_starts(&mut cluster, &cuts)?;
     lines.extend(to_return.iter().map(|it| {
         format!("the disks have records of {it} that the bucket has lost. Before they are evicted, run `chronik remote return {it}`, and then tier it again")
@@ -149,6 +150,24 @@ fn selected(args: &TrimArgs, cluster: &mut Cluster) -> Result<Vec<Tiered>, Backu
     }
     let topics = tiers.topics.iter().filter(|it| args.topics.has(&it.name));
     Ok(topics.flat_map(Tiered::committed_of).collect())
+}
+
+/// The registry's topic is trimmed only if that keeps more schemas than its leader's disk has.
+fn check_registry(cluster: &mut Cluster, cuts: &[(&Tiered, Offset)]) -> Result<(), BackupError> {
+    let registry = cluster.registry_topic();
+    let Some((tiered, start)) = cuts.iter().find(|it| it.0.topic.as_str() == registry) else {
+        return Ok(());
+    };
+    if is_unserved(cluster, tiered)? {
+        return Ok(());
+    }
+    let on_disk = cluster.offset(tiered.named(), LOCAL_START)?;
+    if on_disk < start.0 || !cluster.takes_trims()? {
+        return Err(Usage(format!(
+            "topic {registry} holds the schema registry, and its leader's disk has the offsets from {on_disk} on. To keep those and give up any before them, run `chronik remote return {registry} --accept-data-loss`, and then tier it again"
+        )));
+    }
+    Ok(())
 }
 
 /// As in Kafka, a topic that is only compacted refuses DeleteRecords.
