@@ -150,6 +150,10 @@ impl<'a> Operator<'a> {
             if refusals > MOST_REFUSALS || !self.is_wanted(line) {
                 continue;
             }
+            // While no node runs, the ledger can not know what such a command gives up. The next status advises it again.
+            if line.contains("--accept-data-loss") && self.stand.desk().image(site).is_none() {
+                return;
+            }
             self.stand.desk().count("commands-advised");
             if line.starts_with("mirror create") {
                 // The desk knows if that is stuck.
