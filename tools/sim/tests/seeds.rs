@@ -66,9 +66,10 @@ fn clients_move_between_two_clusters_and_the_seed_decides_how() {
 }
 
 /// Seed 6 loses an object of the registry's topic. In seed 99 a read fails before its topic is returned and tiered again.
+/// In seed 216 only a follower needs the lost object.
 #[test]
 fn each_disaster_has_a_way_out_and_the_seed_decides_which() {
-    for seed in (0..7).chain([99]) {
+    for seed in (0..7).chain([99, 216]) {
         let play = |()| disaster(Seed(seed), Disaster::of_seed(seed), true, None);
         let [first, second] = [(), ()].map(play);
         assert_eq!(first.violation, None, "chronik-sim disaster --seed {seed}");

@@ -10,6 +10,7 @@ use chronik_client::{LogMark, Topic, plain, system};
 use chronik_model::NodeId;
 use chronik_model::tier::{Head, Keep, ReturnStep};
 use chronik_protocol::own::remote::TieredTopic;
+use chronik_tier::ObjectError;
 use clap::Args;
 use serde_json::json;
 
@@ -174,6 +175,12 @@ fn watch(cluster: &mut Cluster, name: &str, patience: Duration) -> Result<(), Ba
                     "topic {name} does not come back whole: {why}"
                 )));
             }
+            Some(progress) if is_stuck && progress.lacks_object() => {
+                let loss = only_in_bucket(cluster, &topic, &tiered);
+                return Err(Faulty(format!(
+                    "the return of topic {name} stands still: {progress}. Restore that object from the store's old versions. Otherwise `chronik remote return {name} --accept-data-loss` gives up {loss}, and more if a replica with fewer records leads later"
+                )));
+            }
             Some(progress) if is_stuck => {
                 return Err(Faulty(format!(
                     "the return of topic {name} stands still: {progress}. It goes on by itself once that is mended. Give it up with --cancel, or with --accept-data-loss if the bucket is lost"
@@ -223,6 +230,12 @@ impl Progress {
             }
         }
         Some(progress)
+    }
+
+    /// Whether a replica waits for an object that the bucket does not have.
+    pub(super) fn lacks_object(&self) -> bool {
+        let absent = ObjectError::Absent.to_string();
+        self.obstacles.iter().any(|it| it.ends_with(&absent))
     }
 }
 

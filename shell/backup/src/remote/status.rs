@@ -225,10 +225,11 @@ fn notes(tiers: &RemoteResponse, known: &[Topic]) -> Vec<String> {
     for tiered in &tiers.topics {
         let topic = known.iter().find(|it| it.id == tiered.id);
         if let Some(progress) = topic.and_then(|it| Progress::of(it, tiered)) {
-            notes.push(format!(
-                "Topic {} leaves the bucket: {progress}",
-                tiered.name
-            ));
+            let name = &tiered.name;
+            notes.push(format!("Topic {name} leaves the bucket: {progress}"));
+            notes.extend(progress.lacks_object().then(|| {
+                format!("`chronik remote return {name}` says what it costs to go on without it")
+            }));
         } else if !tiered.is_tiered {
             let name = &tiered.name;
             notes.push(format!(
