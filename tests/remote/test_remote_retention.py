@@ -1,0 +1,39 @@
+"""When tiered records leave the disk and the bucket."""
+
+import time
+
+import pytest
+from confluent_kafka import Producer
+from nodes import PATIENCE_S
+from remotes import LAST_UPLOADED, LOCAL_START, START, TIERED, configure, wait_edge
+
+from clients.harness import Broker
+from clients.reading import create_topic
+
+pytestmark = pytest.mark.chronik_only
+
+MINUTE_MS = 60_000
+
+
+def upload(broker: Broker, ages_ms: list[int]) -> None:
+    """Writes a record of each age to the empty topic `orders`, each once the bucket has the one before."""
+    producer = Producer({"bootstrap.servers": broker.bootstrap})
+    for offset, age_ms in enumerate(ages_ms):
+        producer.produce("orders", b"order", timestamp=int(time.time() * 1_000) - age_ms)
+        assert producer.flush(PATIENCE_S) == 0
+        wait_edge(broker, "orders", LAST_UPLOADED, offset)
+
+
+def test_a_record_from_the_future_leaves_the_disk(started, tmp_path):
+    broker = started(tmp_path)
+    create_topic(broker.bootstrap, "orders", 1, TIERED)
+    upload(broker, [-30 * MINUTE_MS, 0])
+    wait_edge(broker, "orders", LOCAL_START, 2)
+
+
+def test_a_record_expires_without_waiting_for_those_after_segment_ms(started, tmp_path):
+    broker = started(tmp_path)
+    create_topic(broker.bootstrap, "orders", 1, {"remote.storage.enable": "true", "segment.ms": str(MINUTE_MS)})
+    upload(broker, [60 * MINUTE_MS, 0])
+    configure(broker.bootstrap, "--topic", "orders", f"retention.ms={30 * MINUTE_MS}")
+    wait_edge(broker, "orders", START, 1)
