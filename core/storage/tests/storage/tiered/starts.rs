@@ -4,12 +4,12 @@ use chronik_model::batch::{BatchHeader, BatchMut};
 use chronik_model::{LeaderEpoch, Mono, Now, Offset};
 use chronik_sim_disk::Losses;
 use chronik_storage::log::partition_log::sequenced;
-use chronik_storage::log::producers::SequenceCheck;
+use chronik_storage::log::producers::{SequenceCheck, SequenceError};
 use chronik_storage::log::{Base, BaseError, LogConfig, MAX_BASE_PRODUCERS};
 use chronik_storage::{LogStore, store::StoreLimits};
 
 use super::super::model::{COMPACTION, partition};
-use super::truth::{TRUTH, data, producers_of};
+use super::truth::{TRUTH, data, headers, producers_of};
 use super::{DURABLE, LAZY, Replica, tiered};
 
 const ZERO: Offset = Offset::ZERO;
@@ -105,13 +105,18 @@ fn a_checkpoint_that_is_ahead_of_the_journal_has_the_whole_base() {
     replica.shell.checkpoint_now().unwrap();
     let replica = replica.crashed();
     assert_eq!(replica.starts(), (ZERO, TRUTH.end_of(70)));
-    let batches = TRUTH.from(TRUTH.end_of(66)).take(4);
-    let batches = batches.filter_map(|it| sequenced(&BatchHeader::parse(it).unwrap()));
-    let checks: Vec<_> = batches
-        .map(|it| replica.log().producers.check(&it))
-        .collect();
-    let is_duplicate = |it| matches!(it, &Ok(SequenceCheck::Duplicate(_)));
-    assert!(!checks.is_empty() && checks.iter().all(is_duplicate));
+    let last = headers(&TRUTH.bytes(TRUTH.end_of(66)..replica.log().log_end));
+    assert!(last[..4].iter().any(|it| !it.is_control()));
+    for (index, header) in last.iter().enumerate().filter(|it| !it.1.is_control()) {
+        let batch = sequenced(header).unwrap();
+        let check = replica.log().producers.check(&batch);
+        let mut later = last[index..].iter();
+        if later.any(|it| it.is_control() && it.producer_id() == batch.producer_id) {
+            assert_eq!(check, Err(SequenceError::Reused(batch.first_sequence)));
+        } else {
+            assert!(matches!(check, Ok(SequenceCheck::Duplicate(_))));
+        }
+    }
 }
 
 #[test]
