@@ -72,6 +72,9 @@ class Logs:
         wanted = {"name": topic, "partitions": [{"partitionIndex": partition, "timestamp": time}]}
         return self.must("ListOffsets", replicaId=-1, topics=[wanted])["topics"][0]["partitions"][0]["offset"]
 
+    def wait_readable(self, topic: str, end: int, partition: int) -> None:
+        wait_until(f"high watermark {end}", PATIENCE_S, lambda: self.offset(topic, LATEST, partition) >= end)
+
     def delete_before(self, topic: str, offset: int, partition: int = 0) -> None:
         wanted = {"name": topic, "partitions": [{"partitionIndex": partition, "offset": offset}]}
         self.must("DeleteRecords", topics=[wanted], timeoutMs=30_000)
@@ -134,11 +137,13 @@ class Mirror:
 
     def assert_equal_logs(self, topic: str = "") -> None:
         """Once the copy has reached the source's ends, both sides must have the same batches, byte for byte."""
-        topic, source = topic or self.name, Logs(self.source)
+        topic, source, target = topic or self.name, Logs(self.source), Logs(self.target)
         for index in range(len(source.described(topic)["partitions"])):
-            expected = source.batches(topic, index)
-            self.wait_for(topic, index, state="copying", end=source.offset(topic, LATEST, index))
-            assert_same(Logs(self.target).batches(topic, index), expected, f"the batches of {topic} [{index}]")
+            expected, end = source.batches(topic, index), source.offset(topic, LATEST, index)
+            self.wait_for(topic, index, state="copying", end=end)
+            # The status has the log end, which is ahead of the high watermark until the disk has the records.
+            target.wait_readable(topic, end, index)
+            assert_same(target.batches(topic, index), expected, f"the batches of {topic} [{index}]")
 
 
 @pytest.fixture(scope="module")
