@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::names::{Found, Metric};
+use crate::names::{Found, Metric, value};
 use crate::process::{Process, command};
 
 /// The load generator, and the servers that it is pointed at.
@@ -29,6 +29,14 @@ pub(crate) struct BenchResult {
     /// When the measurement began, in seconds since 1970.
     pub(crate) started_s: f64,
     pub(crate) metrics: Found,
+}
+
+impl BenchResult {
+    /// Of the values of all its records.
+    pub(crate) fn bytes(&self) -> f64 {
+        let rate = value(&self.metrics, Metric::RecordsPerS);
+        rate.map_or(0.0, |rate| self.records * self.bytes_per_s / rate)
+    }
 }
 
 impl Bench {
@@ -134,6 +142,12 @@ const TIMEOUT: &str = "150s";
 #[cfg(test)]
 mod tests {
     use super::{Metric, figures};
+
+    #[test]
+    fn bytes_include_the_warm_up() {
+        let text = r#"{"results": {"records": 10, "warm_up_records": 2, "records_per_s": 5, "bytes_per_s": 500}}"#;
+        assert_eq!(figures(text).unwrap().bytes(), 1_200.0);
+    }
 
     #[test]
     fn figures_come_from_the_results() {

@@ -12,6 +12,7 @@ use crate::plan::Life;
 use crate::process::{Process, Undo, run, run_on, split};
 use crate::programs::Programs;
 use crate::three::Network;
+use crate::volume::Volume;
 use crate::wire::Connection;
 
 /// Of the disk that is to be filled.
@@ -28,8 +29,18 @@ pub(crate) struct Layout<'a> {
     pub(crate) race: &'a Path,
     /// Without it, all nodes are on the loopback device.
     pub(crate) network: Option<&'a Network>,
-    /// The node that has a file system of its own.
-    pub(crate) own_disk: Option<u32>,
+    pub(crate) disks: Disks,
+}
+
+/// Where the nodes have their data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Disks {
+    /// On the file system of the race's folder.
+    Shared,
+    /// The same, but this node has a file system of its own.
+    Own(u32),
+    /// Each on a volume with a cloud's limits.
+    Volumes,
 }
 
 /// Running servers. Dropped, they are killed and their folder is removed.
@@ -39,6 +50,7 @@ pub(crate) struct Cluster<'a> {
     folder: PathBuf,
     nodes: Vec<Node>,
     mount: Option<Undo>,
+    volumes: Vec<Volume>,
     spawned: Instant,
     /// How long the creation of each topic took.
     creations: Vec<Duration>,
@@ -59,6 +71,7 @@ impl<'a> Cluster<'a> {
             folder: layout.race.join(format!("{:?}", layout.product)),
             nodes: Vec::new(),
             mount: None,
+            volumes: Vec::new(),
             spawned: Instant::now(),
             creations: Vec::new(),
         };
@@ -67,7 +80,7 @@ impl<'a> Cluster<'a> {
                 product: layout.product,
                 address,
                 folder: cluster.folder.join(address.id.to_string()),
-                has_own_disk: layout.own_disk == Some(address.id),
+                has_own_disk: layout.disks == Disks::Own(address.id),
                 command: layout
                     .network
                     .map_or_else(Vec::new, |it| it.inside(address.id)),
@@ -76,6 +89,9 @@ impl<'a> Cluster<'a> {
             fs::create_dir_all(node.disk()).map_err(crate::at(&node.folder))?;
             if node.has_own_disk {
                 cluster.mount = Some(mount(&node.folder.join("disk.img"), &node.disk())?);
+            }
+            if layout.disks == Disks::Volumes {
+                cluster.volumes.push(Volume::mount(&node.disk())?);
             }
             if !life.flush_delay().is_zero() {
                 // `strace` stands aside (`-D`), so that the process that is started is the server.
@@ -102,6 +118,10 @@ impl<'a> Cluster<'a> {
 
     pub(crate) fn node(&self, id: u32) -> &Node {
         &self.nodes[id as usize - 1]
+    }
+
+    pub(crate) fn volumes(&self) -> &[Volume] {
+        &self.volumes
     }
 
     /// Where the first node takes clients.
@@ -269,6 +289,7 @@ impl Drop for Cluster<'_> {
     fn drop(&mut self) {
         self.nodes.clear();
         self.mount = None;
+        self.volumes.clear();
         if let Err(problem) = crate::remove(&self.folder) {
             eprintln!("{problem}");
         }

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use rustix::fs::{Advice, fadvise};
 use serde_json::{Value, json};
 
 use crate::stats::quantile;
@@ -48,6 +49,22 @@ pub(crate) fn load_average() -> String {
 pub(crate) fn calm_down(folder: &Path) -> Result<(), String> {
     let opened = File::open(folder).map_err(crate::at(folder))?;
     rustix::fs::syncfs(opened).map_err(crate::at(folder))
+}
+
+/// Drops the clean pages of all files below a folder, which needs no rights. A file that goes meanwhile is left out.
+pub(crate) fn forget_pages(folder: &Path) {
+    for path in fs::read_dir(folder)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|it| it.path())
+    {
+        if path.is_dir() {
+            forget_pages(&path);
+        } else if let Ok(file) = File::open(&path) {
+            let _only_advice = fadvise(file, 0, None, Advice::DontNeed);
+        }
+    }
 }
 
 /// The median time of a synchronous write of 4 KiB over what is there already, in microseconds.

@@ -35,6 +35,8 @@ mod terminal;
 mod three;
 mod tiered;
 mod track;
+mod volume;
+mod volumes;
 mod wire;
 
 use std::fmt::Display;
@@ -71,6 +73,12 @@ fn run(options: &Options) -> Result<(), String> {
     }
     if options.queues {
         return queues::run(options);
+    }
+    if options.volumes {
+        return volumes::run(options);
+    }
+    if let Some(at) = &options.keep_volume {
+        return volume::keep(at);
     }
     let reports = match &options.from {
         Some(path) => report::read_all(path)?,

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use self::copier::{Copier, Kind};
 use self::traffic::{Traffic, VALUE_BYTES};
-use crate::cluster::{Cluster, Layout};
+use crate::cluster::{Cluster, Disks, Layout};
 use crate::names::Product;
 use crate::numbers::{short, spread};
 use crate::options::Options;
@@ -55,7 +55,7 @@ pub(crate) fn run(options: &Options) -> Result<String, String> {
         programs: &programs,
         race: &folder.0,
         network: None,
-        own_disk: None,
+        disks: Disks::Shared,
     };
     let mut figures = Vec::new();
     for round in 1..=options.rounds() {

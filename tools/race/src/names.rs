@@ -76,7 +76,9 @@ named! {
         ColdMbPerS = "cold_mb_per_s", "cold read, MB/s";
         SearchMs = "search_ms", "search, ms";
         DeviceSyncUs = "device_sync_us", "bare synced write of 4 KiB, us";
-        /// Values of records, divided by the cores of the machine.
+        /// Values of records, divided by the CPU time of all servers.
+        MbPerCpuS = "mb_per_cpu_s", "MB per server CPU s";
+        /// Divided by the cores of the machine. Nothing measures it, but docs/reference/benchmarks.json has it.
         MbPerSPerCore = "mb_per_s_per_core", "MB/s per core";
         /// Before a node becomes sick.
         HealthyP99Ms = "healthy_p99_ms", "healthy p99, ms";
@@ -144,7 +146,7 @@ impl Metric {
     pub(crate) const fn is_more_better(self) -> bool {
         matches!(
             self,
-            Self::RecordsPerS | Self::ColdMbPerS | Self::MbPerSPerCore
+            Self::RecordsPerS | Self::ColdMbPerS | Self::MbPerCpuS | Self::MbPerSPerCore
         )
     }
 

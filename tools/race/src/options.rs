@@ -39,6 +39,16 @@ pub(crate) struct Options {
     /// Measure share groups beside Kafka's, and print tables for one node and three. --only takes one and three.
     #[arg(long, conflicts_with_all = ["nodes", "mirror", "tiered", "json", "from", "write"])]
     pub(crate) queues: bool,
+    /// Measure on volumes of 125 MB/s and 3,000 operations/s, and print a table. It needs root, and 8 GB of memory. --only takes
+    /// large, large-one, small-one, alone, alone-one, copy, busy, busy-one, reader, reader-one, sizing-5, sizing-25 and sizing-80.
+    #[arg(long, conflicts_with_all = ["nodes", "mirror", "tiered", "queues", "json", "from", "write"])]
+    pub(crate) volumes: bool,
+    /// With --volumes: a second chronik-server, which takes turns with the first.
+    #[arg(long, requires = "volumes", value_name = "PROGRAM")]
+    pub(crate) before: Option<PathBuf>,
+    /// Keep a volume mounted there until the input ends.
+    #[arg(long, hide = true, value_name = "DIR")]
+    pub(crate) keep_volume: Option<PathBuf>,
     /// Only these groups or workloads of tools/race/plan.toml: P1, or "P2 8 x 64".
     #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
     pub(crate) only: Vec<String>,
@@ -48,10 +58,10 @@ pub(crate) struct Options {
     /// Take the programs from there, and build nothing.
     #[arg(long, value_name = "DIR")]
     pub(crate) binaries: Option<PathBuf>,
-    /// How often everything is measured; 5 without it.
+    /// How often everything is measured; 5 without it, and 1 on volumes.
     #[arg(long)]
     pub(crate) rounds: Option<usize>,
-    /// Length of a measurement; 1.2 without it, and 2 for three nodes.
+    /// Length of a measurement; 1.2 without it, 2 for three nodes, and 8 on volumes.
     #[arg(long)]
     pub(crate) seconds: Option<f64>,
     /// One short round, to try it.
@@ -101,13 +111,34 @@ impl Options {
         Ok(())
     }
 
+    /// Fails if `--only` names another row than these.
+    pub(crate) fn check_rows(&self, known: &[&str]) -> Result<(), String> {
+        if let Some(row) = self.only.iter().find(|it| !known.contains(&it.as_str())) {
+            return Err(format!(
+                "there is no row {row:?}: choose from {}",
+                known.join(", ")
+            ));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn wants(&self, row: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|it| it == row)
+    }
+
     pub(crate) fn rounds(&self) -> usize {
-        self.rounds.unwrap_or(if self.quick { 1 } else { ROUNDS })
+        self.rounds.unwrap_or(if self.quick || self.volumes {
+            1
+        } else {
+            ROUNDS
+        })
     }
 
     pub(crate) fn seconds(&self) -> f64 {
         let default = if self.quick || self.nodes > 1 {
             2.0
+        } else if self.volumes {
+            8.0
         } else {
             SECONDS
         };

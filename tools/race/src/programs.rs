@@ -47,6 +47,7 @@ impl Programs {
             ),
             log4j: crate::root().join("tests/kafka-tools/log4j2.xml"),
         };
+        missing.retain(|it| !options.volumes || *it != "chronik-reference");
         if options.binaries.is_none() {
             build(&missing)?;
         }
@@ -56,7 +57,7 @@ impl Programs {
                 folder.display()
             ));
         }
-        if !options.without_kafka {
+        if !options.without_kafka && !options.volumes {
             programs.fetch_kafka(options.tiered)?;
         }
         Ok(programs)

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::bench::{BenchResult, RUN_DEADLINE};
-use crate::cluster::{Cluster, Layout};
+use crate::cluster::{Cluster, Disks, Layout};
 use crate::goals::Bound::{AtLeast, AtMost};
 use crate::machine::calm_down;
 use crate::names::{Metric, Product};
@@ -111,7 +111,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
                     programs: &programs,
                     race: &folder.0,
                     network: None,
-                    own_disk: None,
+                    disks: Disks::Shared,
                 };
                 let (what, began) = (
                     format!("round {round}, {nodes} x {product:?}"),

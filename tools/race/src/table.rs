@@ -15,7 +15,7 @@ pub(crate) struct Figure(pub(crate) &'static str, pub(crate) Goal);
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Goal {
     None,
-    /// For Chronik's value divided by Kafka's.
+    /// For Chronik's value divided by its peer's.
     Ratio(Bound, f64),
     /// For Chronik's value.
     Own(Bound, f64),
@@ -23,17 +23,24 @@ pub(crate) enum Goal {
 
 /// One line for each figure, with the median of its values.
 pub(crate) fn table(figures: &[(Figure, Product, f64)]) -> String {
-    let mut out =
-        "| Figure | Chronik | Kafka | Ratio | Goal |\n| --- | ---: | ---: | ---: | --- |\n"
-            .to_owned();
+    table_of("Kafka", [Product::Chronik, Product::Kafka], figures)
+}
+
+/// The same with another peer than Kafka.
+pub(crate) fn table_of<T: Copy + PartialEq>(
+    peer: &str,
+    columns: [T; 2],
+    figures: &[(Figure, T, f64)],
+) -> String {
+    let mut out = format!(
+        "| Figure | Chronik | {peer} | Ratio | Goal |\n| --- | ---: | ---: | ---: | --- |\n"
+    );
     for (index, &(figure, ..)) in figures.iter().enumerate() {
         if figures[..index].iter().any(|it| it.0 == figure) {
             continue;
         }
-        let both = [Product::Chronik, Product::Kafka].map(|product| {
-            let own = figures
-                .iter()
-                .filter(|it| (it.0, it.1) == (figure, product));
+        let both = columns.map(|column| {
+            let own = figures.iter().filter(|it| (it.0, it.1) == (figure, column));
             Spread::of(own.map(|it| it.2))
         });
         let [own, peer] = both.map(|it| it.map(|it| it.median));

@@ -7,12 +7,12 @@ mod troubles;
 
 pub(crate) use faults::Fault;
 pub(crate) use network::{Network, enter_namespaces};
-pub(crate) use troubles::Victim;
+pub(crate) use troubles::{Load, Victim, now_s};
 
 use std::thread;
 use std::time::Duration;
 
-use crate::cluster::{Cluster, Layout};
+use crate::cluster::{Cluster, Disks, Layout};
 use crate::figures::sum_up_gaps;
 use crate::machine::calm_down;
 use crate::names::{Found, Metric, Product, System, value};
@@ -88,13 +88,16 @@ fn live(track: &mut Track<'_>, product: Product, life: &Life) -> Result<(), Stri
             }
         )
     };
-    let own_disk =
-        (network.is_some() && life.workloads.iter().any(fills)).then(|| sick_node(track));
+    let disks = if network.is_some() && life.workloads.iter().any(fills) {
+        Disks::Own(sick_node(track))
+    } else {
+        Disks::Shared
+    };
     let mut cluster = Cluster::start(
         Layout {
             product,
             network,
-            own_disk,
+            disks,
             ..track.layout
         },
         life,
@@ -231,12 +234,8 @@ fn load(cluster: &mut Cluster<'_>, topic: &str, args: &str) -> Result<Found, Str
     // With acks=1 the followers may still be copying. That work counts here, and must not disturb the next run.
     wait_for_followers(cluster, topic)?;
     let (used, _) = Counters::of(&pids).since(&before);
-    let cores = thread::available_parallelism().map_or(1, usize::from);
-    let mut found = result.metrics;
-    found.push((
-        Metric::MbPerSPerCore,
-        result.bytes_per_s / 1e6 / cores as f64,
-    ));
+    let (mb, mut found) = (result.bytes() / 1e6, result.metrics);
+    found.push((Metric::MbPerCpuS, mb / used));
     found.push((Metric::CpuPerMillion, used / result.records * 1e6));
     found.push((Metric::PeakMb, process::memory_mb(&pids, "VmHWM")));
     cluster.wait_in_sync(topic)?;

@@ -6,7 +6,7 @@ mod scenes;
 use std::path::Path;
 
 use self::scenes::Race;
-use crate::cluster::{Cluster, Layout};
+use crate::cluster::{Cluster, Disks, Layout};
 use crate::names::Product;
 use crate::options::Options;
 use crate::plan::Life;
@@ -32,12 +32,7 @@ type Scene = fn(&mut Race<'_>) -> Result<(), String>;
 /// All rounds. Prints the table in Markdown, and fails if it lacks something.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
     let known = Vec::from_iter(LIVES.iter().flat_map(|it| it.0).copied());
-    if let Some(row) = options.only.iter().find(|it| !known.contains(&it.as_str())) {
-        return Err(format!(
-            "there is no row {row:?}: choose from {}",
-            known.join(", ")
-        ));
-    }
+    options.check_rows(&known)?;
     let programs = Programs::prepare(options)?;
     crate::process::allow_open_files()?;
     let dir = options.dir.clone().unwrap_or_else(target_folder);
@@ -48,7 +43,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     for round in 1..=options.rounds() {
         let chosen = LIVES
             .iter()
-            .filter(|it| it.0.iter().any(|row| wants(options, row)));
+            .filter(|it| it.0.iter().any(|row| options.wants(row)));
         for (&(rows, nodes, scene), &product) in
             chosen.flat_map(|it| products.iter().map(move |of| (it, of)))
         {
@@ -60,7 +55,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
                 programs: &programs,
                 race: &folder.0,
                 network: None,
-                own_disk: None,
+                disks: Disks::Shared,
             };
             if let Err(problem) = live(options, layout, scene, &mut figures) {
                 eprintln!("  NOT MEASURED: {problem}");
@@ -72,10 +67,6 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     println!("{}", table(&figures));
     let missing = || format!("not measured:\n{}", problems.join("\n"));
     problems.is_empty().then_some(()).ok_or_else(missing)
-}
-
-fn wants(options: &Options, row: &str) -> bool {
-    options.only.is_empty() || options.only.iter().any(|it| it == row)
 }
 
 /// New servers with an empty bucket. What they have measured is kept, also if they fail.

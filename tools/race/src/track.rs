@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use crate::cluster::{Cluster, Layout};
+use crate::cluster::{Cluster, Disks, Layout};
 use crate::figures::{Figures, Sample};
 use crate::filler::Filler;
 use crate::names::{Metric, Product, System};
@@ -55,7 +55,7 @@ pub(crate) fn run(options: &Options) -> Result<Report, String> {
             programs: &programs,
             race: &folder.0,
             network: network.as_ref(),
-            own_disk: None,
+            disks: Disks::Shared,
         },
         filler: Filler::new(&folder.0)?,
         report: Report {

@@ -1,16 +1,14 @@
 //! The measurements of one node.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::fs::{Advice, fadvise};
-
 use crate::bench::RUN_DEADLINE;
 use crate::cluster::Cluster;
-use crate::machine::calm_down;
+use crate::machine::{calm_down, forget_pages};
 use crate::names::{Found, Metric, System, value};
 use crate::options::Lengths;
 use crate::plan::{Kind, Workload};
@@ -290,21 +288,5 @@ impl Stage<'_> {
             self.other_partitions += WIDE_PARTITIONS;
         }
         Ok(())
-    }
-}
-
-/// Drops the clean pages of all files below a folder, which needs no rights. A file that goes meanwhile is left out.
-fn forget_pages(folder: &Path) {
-    for path in fs::read_dir(folder)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|it| it.path())
-    {
-        if path.is_dir() {
-            forget_pages(&path);
-        } else if let Ok(file) = File::open(&path) {
-            let _only_advice = fadvise(file, 0, None, Advice::DontNeed);
-        }
     }
 }

@@ -117,7 +117,8 @@ fn longest_wait_s(answers: &[Flight], time: Range<f64>) -> Option<f64> {
     met.map(|it| it.end - it.start).reduce(f64::max)
 }
 
-struct Load {
+/// A producer at a fixed rate that notes every answer.
+pub(crate) struct Load {
     running: Running,
     answers: PathBuf,
     spawned: Instant,
@@ -125,7 +126,7 @@ struct Load {
 
 impl Load {
     /// Returns when records are acknowledged.
-    fn start(bench: &Bench, topic: &str, rate: u32) -> Result<Self, String> {
+    pub(crate) fn start(bench: &Bench, topic: &str, rate: u32) -> Result<Self, String> {
         let answers = bench.folder.join(ANSWERS);
         crate::write(&answers, "")?;
         let args = format!(
@@ -161,7 +162,7 @@ impl Load {
     }
 
     /// Ends the load, which waits for what is in flight and reads everything back.
-    fn finish(mut self) -> Result<Vec<Flight>, String> {
+    pub(crate) fn finish(mut self) -> Result<Vec<Flight>, String> {
         self.running.process.check("the load")?;
         run(&format!("kill -INT {}", self.running.process.pid()))?;
         let began_s = self.running.finish()?.started_s;
@@ -180,7 +181,8 @@ fn parse(line: &str) -> Option<(f64, f64)> {
     Some((numbers.next()??, numbers.next()?? / 1e3))
 }
 
-fn now_s() -> f64 {
+/// Since 1970.
+pub(crate) fn now_s() -> f64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.unwrap_or_default().as_secs_f64()
 }

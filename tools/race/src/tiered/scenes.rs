@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use super::clients::{BATCH_RECORDS, Consumer, RECORDS_PER_MB, Sent, fill, write_steadily};
-use super::wants;
 use crate::cluster::Cluster;
 use crate::goals::Bound::{AtLeast, AtMost};
 use crate::machine::calm_down;
@@ -81,26 +80,26 @@ impl Race<'_> {
         eprintln!("  that was the warm-up");
         self.upload(LONG, records)?;
         self.evict(LONG)?;
-        if wants(options, "first") {
+        if options.wants("first") {
             self.first_records(LONG, records).map_err(text)?;
         }
         let each = (records / 200).next_multiple_of(BATCH_RECORDS);
-        if wants(options, "replay") || wants(options, "delay") {
+        if options.wants("replay") || options.wants("delay") {
             self.create(WIDE, &[TIERED])?;
             fill(self.address(), WIDE, each).map_err(text)?;
             self.evict(WIDE)?;
         }
-        if wants(options, "replay") {
+        if options.wants("replay") {
             let (rate, cpu_s) = self.replay(LONG, records)?;
             self.add(REPLAY, rate);
             self.add(REPLAY_CPU, cpu_s);
             let (rate, _) = self.replay(WIDE, each)?;
             self.add(WIDE_REPLAY, rate);
         }
-        if wants(options, "produce") {
+        if options.wants("produce") {
             self.produce(records)?;
         }
-        if wants(options, "delay") {
+        if options.wants("delay") {
             self.delay(each)?;
         }
         self.add(MEMORY, memory_mb(&self.cluster.pids(), "VmHWM"));

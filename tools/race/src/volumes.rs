@@ -1,0 +1,75 @@
+//! Chronik with each node on a volume with a cloud's limits, alone or beside an earlier build of itself.
+
+mod scenes;
+
+use self::scenes::{SCENES, Stage};
+use crate::cluster::{Cluster, Disks, Layout};
+use crate::filler::Filler;
+use crate::names::Product;
+use crate::numbers::short;
+use crate::options::Options;
+use crate::plan::Life;
+use crate::programs::{Programs, target_folder};
+use crate::table::{Figure, table_of};
+use crate::track::{DataFolder, FOLDER};
+
+const COLUMNS: [&str; 2] = ["Chronik", "Before"];
+
+/// All rounds, each scene on new volumes. Prints the table in Markdown, and fails if it lacks something.
+pub(crate) fn run(options: &Options) -> Result<(), String> {
+    options.check_rows(&SCENES.map(|it| it.0))?;
+    if !rustix::process::geteuid().is_root() {
+        return Err("--volumes needs root: it mounts FUSE files and loop devices".to_owned());
+    }
+    let mut builds = vec![(COLUMNS[0], Programs::prepare(options)?)];
+    if let Some(path) = &options.before {
+        let mut before = builds[0].1.clone();
+        before.server = path.canonicalize().map_err(crate::at(path))?;
+        builds.push((COLUMNS[1], before));
+    }
+    crate::process::allow_open_files()?;
+    let dir = options.dir.clone().unwrap_or_else(target_folder);
+    let folder = DataFolder::new(dir.join(FOLDER))?;
+    let mut filler = Filler::new(&folder.0)?;
+    let (mut figures, mut problems) = (Vec::new(), Vec::new());
+    for round in 1..=options.rounds() {
+        let chosen = SCENES.into_iter().filter(|it| options.wants(it.0));
+        for ((name, nodes, scene), (column, programs)) in
+            chosen.flat_map(|it| builds.iter().map(move |of| (it, of)))
+        {
+            let what = format!("round {round}, {column}, {name}");
+            eprintln!("{what}");
+            filler.fill()?;
+            let layout = Layout {
+                product: Product::Chronik,
+                nodes,
+                programs,
+                race: &folder.0,
+                network: None,
+                disks: Disks::Volumes,
+            };
+            let mut note = |Figure(title, goal), value| {
+                eprintln!("  {title}: {}", short(value));
+                let figure = Figure(format!("{name}: {title}").leak(), goal);
+                figures.push((figure, *column, value));
+            };
+            let result = Cluster::start(layout, &Life::default()).and_then(|cluster| {
+                let mut stage = Stage {
+                    cluster,
+                    lengths: options.lengths(),
+                    note: &mut note,
+                };
+                let result = scene(&mut stage);
+                stage.cluster.check().and(result)
+            });
+            if let Err(problem) = result {
+                eprintln!("  NOT MEASURED: {problem}");
+                problems.push(format!("{what}: {problem}"));
+            }
+        }
+        builds.reverse();
+    }
+    println!("{}", table_of(COLUMNS[1], COLUMNS, &figures));
+    let missing = || format!("not measured:\n{}", problems.join("\n"));
+    problems.is_empty().then_some(()).ok_or_else(missing)
+}
