@@ -40,7 +40,7 @@ pub use metadata_log::{
     KnownTopics, MetadataTrim, MetadataWrite, SnapshotId, SnapshotInstall, encode_entry,
     hard_state_of, vote_of,
 };
-pub use peers::{Levels, LinkId, Peer, PeerTicket, PeersInput, Roster, below_level};
+pub use peers::{FetchKind, Levels, LinkId, Peer, PeerTicket, PeersInput, Roster, below_level};
 pub use permissions::Permissions;
 pub use quorum::{Echo, Greeting, Pong, QuorumInput, Sign, SnapshotWritten, micros};
 pub use registry::{RegistryAnswer, RegistryQuestion};

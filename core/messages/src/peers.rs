@@ -30,6 +30,15 @@ pub struct PeerTicket {
     pub correlation_id: i32,
 }
 
+/// The two fetch sessions of a shard with a leader. Each has a connection of its own (rule T10).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum FetchKind {
+    /// Replicas that producers may be waiting for.
+    InSync,
+    /// Replicas that end below the leader's high watermark.
+    CatchUp,
+}
+
 /// What this machine is told.
 #[derive(Debug)]
 pub enum PeersInput {
@@ -68,6 +77,8 @@ pub enum PeersInput {
         to: NodeId,
         /// The shard that asks.
         shard: ShardId,
+        /// Which of its sessions with the node.
+        kind: FetchKind,
         /// The frame's correlation id.
         number: i32,
         /// The whole frame, length prefix included.

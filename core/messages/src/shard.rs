@@ -6,9 +6,12 @@ use bytes::Bytes;
 use chronik_controller::MetadataDelta;
 use chronik_model::{Mono, NodeId};
 use chronik_storage::journal::frame::{CommittedFrame, WritingFrame};
+use chronik_storage::journal::underway::DiskSpeed;
 use chronik_storage::request::DiskDone;
 
-use crate::{ClusterView, Errand, MetadataTrim, MetadataWrite, ShardRequest, SnapshotId};
+use crate::{
+    ClusterView, Errand, FetchKind, MetadataTrim, MetadataWrite, ShardRequest, SnapshotId,
+};
 
 /// What a shard is told.
 #[derive(Debug)]
@@ -36,6 +39,8 @@ pub enum ShardInput {
     Fetched {
         /// The leader that was asked.
         from: NodeId,
+        /// Which of the sessions with it.
+        kind: FetchKind,
         /// The Fetch's number.
         number: i32,
         /// The frame, without its length prefix.
@@ -60,8 +65,8 @@ pub enum ShardInput {
     Flush,
     /// Free space fell below the reserve, or is back.
     DiskFull(bool),
-    /// The journal has found its disk [slow](chronik_storage::journal::Underway::is_slow), or quick again.
-    DiskSlow(bool),
+    /// The journal has learnt something new about its disk.
+    DiskSpeed(DiskSpeed),
     /// What a segment had no space for is to be tried again.
     RetryWrites,
     /// A block of producer ids for transactions; empty if there is none to be had now.

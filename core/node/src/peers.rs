@@ -119,15 +119,12 @@ impl Peers {
             .min()
     }
 
-    /// Whether the end of a connection is worth a line in the log. One for calls is closed whenever it has been idle for
+    /// Whether the end of a connection is worth a line in the log. One for calls or catch-up is closed whenever it has been idle for
     /// `connections.max.idle.ms`.
     #[must_use]
     pub fn misses(&self, id: LinkId) -> bool {
-        let mut calls = self
-            .links
-            .iter()
-            .filter(|(key, _)| matches!(key.1, Lane::Calls(..)));
-        !calls.any(|(_, link)| link.id == id && link.waiting.is_empty())
+        let mut occasional = self.links.iter().filter(|(key, _)| key.1.is_occasional());
+        !occasional.any(|(_, link)| link.id == id && link.waiting.is_empty())
     }
 
     /// Takes one input; what is to be done goes to `out`.
@@ -155,13 +152,7 @@ impl Peers {
                 let lane = Lane::of(&message);
                 self.notify((message.to(), lane), Kind::Raft, &message.encode(), out);
             }
-            PeersInput::Heartbeat(to, heartbeat) => {
-                self.notify((to, Lane::Votes), Kind::Heartbeat, &heartbeat.encode(), out);
-                let has_left = self.links.contains_key(&(to, Lane::Votes));
-                if let Some(watch) = self.watches.get_mut(&to).filter(|_| has_left) {
-                    watch.heartbeat_left(now.mono);
-                }
-            }
+            PeersInput::Heartbeat(to, heartbeat) => self.beat(now.mono, to, &heartbeat, out),
             PeersInput::Status(to, note) => {
                 self.notify((to, Lane::Votes), Kind::Status, &note, out)
             }
@@ -181,9 +172,16 @@ impl Peers {
             PeersInput::Fetch {
                 to,
                 shard,
+                kind,
                 number,
                 frame,
-            } => self.request(now, (to, Lane::Replication(shard)), (0, number), frame, out),
+            } => self.request(
+                now,
+                (to, Lane::Replication(shard, kind)),
+                (0, number),
+                frame,
+                out,
+            ),
             PeersInput::Call {
                 to,
                 shard,
@@ -211,6 +209,14 @@ impl Peers {
         let id = i32::try_from(number % (1 << 31)).expect("31 bits fit");
         let frame = envelope(&self.config, Kind::Request, (to, id), &request.encode());
         self.request(now, (to, Lane::Controller), (number, id), frame, out);
+    }
+
+    fn beat(&mut self, now: Mono, to: NodeId, heartbeat: &Heartbeat, out: &mut Vec<PeersOutput>) {
+        self.notify((to, Lane::Votes), Kind::Heartbeat, &heartbeat.encode(), out);
+        let has_left = self.links.contains_key(&(to, Lane::Votes));
+        if let Some(watch) = self.watches.get_mut(&to).filter(|_| has_left) {
+            watch.heartbeat_left(now);
+        }
     }
 
     fn probe(&mut self, now: Mono, out: &mut Vec<PeersOutput>) {

@@ -3,6 +3,7 @@
 use chronik_messages::{Asker, DirectoryInput, Message, PartitionAnswer, QuorumInput};
 use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
 use chronik_storage::journal::frame::CommittedFrame;
+use chronik_storage::journal::underway::DiskSpeed;
 use chronik_storage::request::DiskDone;
 use chronik_storage::store::Completion;
 use rustc_hash::FxHashMap;
@@ -81,6 +82,12 @@ impl Shard {
         }
         let persisted = persisted.map(|sequence| Message::Quorum(QuorumInput::Persisted(sequence)));
         out.messages.extend(persisted);
+    }
+
+    pub(super) fn adapt_to_disk(&mut self, speed: DiskSpeed) {
+        self.following.is_disk_slow = speed.is_slow;
+        let bulk_bytes = speed.bulk_bytes.min(self.config.limits.bulk_bytes);
+        self.replicas.store.set_bulk_bytes(bulk_bytes);
     }
 
     pub(super) fn disk_done(&mut self, now: Now, done: DiskDone, out: &mut ShardOutputs) {

@@ -8,6 +8,9 @@
 //! A Fetch says how far each log is on this node's disk, and the leader counts on that. On a quick disk the next Fetch
 //! waits until the last answer is durable, which saves a message. It goes on without a log that takes too long. On a slow
 //! disk it runs ahead (rule T9). The leader keeps a Fetch until it has more, or until a newer Fetch replaces it.
+//!
+//! Replicas that catch up have a session of their own (rule T10). Their answers are large, and wait for the disks of both
+//! nodes. In one session with the others, each `acks=all` would wait for them.
 
 mod copy;
 mod fetcher;
@@ -17,7 +20,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_controller::LogEnd;
-use chronik_messages::{ClusterView, Message, PeersInput};
+use chronik_messages::{ClusterView, FetchKind, Message, PeersInput};
 use chronik_model::{
     ErrorCode, LeaderEpoch, Level, Mono, NodeId, Now, Offset, TopicPartition, mutant,
 };
@@ -33,11 +36,20 @@ use fetcher::{Fetcher, Followed};
 const MAX_BACKLOG_BYTES: usize = 16 << 20;
 /// No Fetch runs ahead while this many bytes wait for the journal to take them.
 const MAX_AHEAD_BYTES: usize = 1 << 20;
+/// Bytes of one answer for replicas that catch up. The shard serves nobody while it checks and copies them.
+const CATCH_UP_BYTES: i32 = 2 << 20;
 
-/// The fetchers of a shard, by leader.
+/// Names a fetch session of this shard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Session {
+    pub(super) leader: NodeId,
+    pub(super) kind: FetchKind,
+}
+
+/// The fetchers of a shard. A partition is in one of them at most.
 #[derive(Debug, Default)]
 pub(super) struct Following {
-    fetchers: BTreeMap<NodeId, Fetcher>,
+    fetchers: BTreeMap<Session, Fetcher>,
     pub(super) is_disk_slow: bool,
     /// Nothing more is fetched: a store that goes on copying is never all written back.
     pub(super) is_stopping: bool,
@@ -58,15 +70,23 @@ impl Following {
         leader: NodeId,
         leader_epoch: LeaderEpoch,
     ) {
-        let known = self
-            .fetchers
-            .get(&leader)
-            .and_then(|it| it.partitions.get(&partition));
+        let mut of_leader = self.fetchers.iter().filter(|(it, _)| it.leader == leader);
+        let known = of_leader.find_map(|(_, it)| it.partitions.get(&partition));
         if known.is_none_or(|known| known.leader_epoch != leader_epoch) {
-            self.unfollow(partition);
-            let fetcher = self.fetchers.entry(leader).or_default();
-            fetcher.add(partition, Followed::new(slot, leader_epoch));
+            let kind = FetchKind::InSync;
+            self.assign(
+                partition,
+                Followed::new(slot, leader_epoch),
+                Session { leader, kind },
+            );
         }
+    }
+
+    /// Puts a partition into a session, and takes it out of any other.
+    fn assign(&mut self, partition: TopicPartition, followed: Followed, session: Session) {
+        self.unfollow(partition);
+        let fetcher = self.fetchers.entry(session).or_default();
+        fetcher.add(partition, followed);
     }
 
     pub(super) fn unfollow(&mut self, partition: TopicPartition) {
@@ -96,7 +116,7 @@ impl Following {
         }
     }
 
-    /// Sends a Fetch to every leader that has none of this shard.
+    /// Sends a Fetch in every session that has none under way.
     pub(super) fn fetch_from_leaders(
         &mut self,
         now: Now,
@@ -113,25 +133,32 @@ impl Following {
         let runs_ahead = self.is_disk_slow
             && view.image.level() >= Level::ONE
             && replicas.store.open_bytes() < MAX_AHEAD_BYTES;
-        for (to, fetcher) in &mut self.fetchers {
+        for (&Session { leader, kind }, fetcher) in &mut self.fetchers {
             fetcher.pass_time(now.mono);
             if !has_room || self.is_stopping || replicas.store.offline().is_some() {
                 continue;
             }
             let position = |followed: &Followed| position(&replicas.store, followed);
+            // A catch-up that ran ahead would fill the memory that all sessions share.
+            let (runs_ahead, max_bytes) = match kind {
+                FetchKind::InSync => (runs_ahead, replica::RESPONSE_BYTES),
+                FetchKind::CatchUp => (false, CATCH_UP_BYTES),
+            };
             if let Some(fetch) = fetcher.next(now.mono, runs_ahead, position) {
-                assert_ne!(*to, view.node_id, "a leader does not follow itself");
+                assert_ne!(leader, view.node_id, "a leader does not follow itself");
                 let epoch = view
                     .broker_epoch()
                     .expect("only a registered broker follows");
                 out.messages.push(Message::Peers(PeersInput::Fetch {
-                    to: *to,
+                    to: leader,
                     shard: config.id,
+                    kind,
                     number: fetch.number,
                     frame: replica::encode(
                         (view.node_id, epoch),
                         &fetch,
                         fetcher.uncommitted.next_wait_ms(),
+                        max_bytes,
                     ),
                 }));
             }
@@ -160,22 +187,22 @@ impl Shard {
     pub(super) fn fetched_from(
         &mut self,
         now: Now,
-        leader: NodeId,
+        session: Session,
         number: i32,
         frame: Option<&Bytes>,
         out: &mut ShardOutputs,
     ) {
         let found = frame.map_or(Ok(None), replica::decode).unwrap_or_else(|error| {
-            let problem = format!("node {} answers a Fetch with something else ({error}): check its wal address in [[peers]]", leader.0);
-            out.warnings.extend(self.fetcher(leader).first_warning(problem));
+            let problem = format!("node {} answers a Fetch with something else ({error}): check its wal address in [[peers]]", session.leader.0);
+            out.warnings.extend(self.fetcher(session).first_warning(problem));
             None
         });
         let has_records = found.iter().flatten().any(|it| !it.records.is_empty());
-        let is_replaced = !self.fetcher(leader).end(number, has_records);
+        let is_replaced = !self.fetcher(session).end(number, has_records);
         let Some(mut found) = found else {
             // A Fetch that replaces this one finds out for itself.
             if !is_replaced {
-                self.fetcher(leader).pause_all(now.mono);
+                self.fetcher(session).pause_all(now.mono);
             }
             return;
         };
@@ -183,10 +210,10 @@ impl Shard {
             found.retain_mut(keep_unrepeated);
         }
         for records in &found {
-            self.take_answer(now, leader, number, records, out);
+            self.take_answer(now, session, number, records, out);
         }
         if !is_replaced {
-            self.fetcher(leader).note_answer();
+            self.fetcher(session).note_answer();
         }
         // No request follows whose turn could end: copies that go past the journal would wait for one.
         self.replicas.store.end_turn();
@@ -195,35 +222,44 @@ impl Shard {
     fn take_answer(
         &mut self,
         now: Now,
-        leader: NodeId,
+        session: Session,
         number: i32,
         records: &ReplicaRecords,
         out: &mut ShardOutputs,
     ) {
         // The partition may have another leader by now, or be gone.
-        let Some(mut followed) = self.fetcher(leader).answered(number, records.partition) else {
+        let Some(mut followed) = self.fetcher(session).answered(number, records.partition) else {
             return;
         };
         let before = position(&self.replicas.store, &followed);
         let taken = self.take_records(&mut followed, records, out);
         let is_same = before.is_some() && before == position(&self.replicas.store, &followed);
         let log_end = self.replicas.held_log(followed.slot).log_end;
-        let fetcher = self.fetcher(leader);
+        // The high watermark waits for every replica in sync, so nobody waits for one that it has passed.
+        let kind = match log_end < records.high_watermark && !mutant!(CatchUpSharesSession) {
+            true => FetchKind::CatchUp,
+            false => FetchKind::InSync,
+        };
+        let fetcher = self.fetcher(session);
         fetcher.uncommitted.note(records, log_end);
         fetcher.partitions.insert(records.partition, followed);
         if let Err(problem) = taken {
             fetcher.pause(now.mono, records.partition);
-            let problem =
-                problem.map(|it| format!("node {} sends no copy of its log: {it}", leader.0));
+            let problem = problem
+                .map(|it| format!("node {} sends no copy of its log: {it}", session.leader.0));
             out.warnings
                 .extend(problem.and_then(|it| fetcher.first_warning(it)));
+        } else if kind != session.kind {
+            let moved = followed.outside_of_session();
+            self.following
+                .assign(records.partition, moved, Session { kind, ..session });
         } else if !is_same {
             fetcher.note_change(now.mono, records.partition);
         }
     }
 
-    fn fetcher(&mut self, leader: NodeId) -> &mut Fetcher {
-        let fetcher = self.following.fetchers.get_mut(&leader);
+    fn fetcher(&mut self, session: Session) -> &mut Fetcher {
+        let fetcher = self.following.fetchers.get_mut(&session);
         fetcher.expect("only a leader that was asked answers")
     }
 }

@@ -56,7 +56,7 @@ use calls::Calls;
 use coordinators::{CoordinatorRequest, Coordinators};
 pub use coordinators::{GroupCursor, ShareCursor, ShareStatus};
 use disk::Controls;
-use following::Following;
+use following::{Following, Session};
 pub use gauges::ShardGauges;
 use leading::Leading;
 use maintenance::Maintenance;
@@ -252,9 +252,16 @@ impl Shard {
             }
             ShardInput::Fetched {
                 from,
+                kind,
                 number,
                 frame,
-            } => self.fetched_from(now, from, number, frame.as_ref(), out),
+            } => self.fetched_from(
+                now,
+                Session { leader: from, kind },
+                number,
+                frame.as_ref(),
+                out,
+            ),
             ShardInput::Errands(errands) => self.run_errands(now, errands, out),
             ShardInput::Called(number, frame) => self.called(now, number, frame.as_ref(), out),
             ShardInput::Snapshot { id, bytes } => {
@@ -268,7 +275,7 @@ impl Shard {
             }
             ShardInput::Flush => self.flush(out),
             ShardInput::DiskFull(full) => self.replicas.store.set_disk_full(full),
-            ShardInput::DiskSlow(slow) => self.following.is_disk_slow = slow,
+            ShardInput::DiskSpeed(speed) => self.adapt_to_disk(speed),
             ShardInput::RetryWrites => self.replicas.store.retry_writes(),
             ShardInput::ProducerIds(ids) => self.coordinators.take_producer_ids(now, ids),
             ShardInput::Awaits(node_id) => self.look_for_waits(now.mono, node_id, out),

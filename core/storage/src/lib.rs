@@ -11,6 +11,7 @@ pub mod disk;
 pub mod journal;
 pub mod log;
 pub mod meta_properties;
+pub mod pacer;
 pub mod recovery;
 pub mod request;
 pub mod select;

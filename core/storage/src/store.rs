@@ -8,6 +8,7 @@ use chronik_model::{LeaderEpoch, LogId, Offset, PartitionIndex, TopicId, TopicPa
 
 use crate::journal::format::FRAME_ALIGNMENT;
 use crate::journal::frame::{CHUNK_BYTES, CommittedFrame};
+use crate::journal::threshold::MAX_BULK_BYTES;
 use crate::journal::{OpenFrame, Operation, SealedFrame};
 use crate::log::placement::{NewBatch, Placement};
 use crate::log::{LogConfig, Mode, ModeSwitch, PartitionLog};
@@ -94,8 +95,7 @@ pub struct StoreLimits {
     /// Largest batch that the journal gets: a frame with it, and what else waits, has to fit a file of its ring. A larger
     /// one goes past it.
     pub journaled_batch_bytes: usize,
-    /// A log with this many bytes on their way to the journal goes past it with the next ones. From 64 or 128 KiB on,
-    /// many small requests would have 0.4 of the speed: a commit past the journal waits for two flushes of the disk.
+    /// A log with this many bytes on their way to the journal goes past it. See [`LogStore::set_bulk_bytes`].
     pub bulk_bytes: u64,
     /// Batches that are larger leave as they lie in their file, where that can be: in memory they would be held until the
     /// slowest reader has them.
@@ -111,7 +111,7 @@ impl Default for StoreLimits {
             write_back_bytes: 256 << 10,
             frame_bytes: CHUNK_BYTES,
             journaled_batch_bytes: 16 << 20,
-            bulk_bytes: 1 << 20,
+            bulk_bytes: MAX_BULK_BYTES,
             lent_batch_bytes: 4 << 20,
             index_bytes: 8 << 20,
         }
@@ -568,6 +568,10 @@ impl LogStore {
 /// Whether the next batch of a log is written to its segment only.
 #[inline]
 fn goes_past_journal(log: &mut PartitionLog, limits: &StoreLimits, batch: &[u8]) -> bool {
-    let is_large = batch.len() > limits.journaled_batch_bytes;
-    log.mode == Mode::Unjournaled || log.appends_in_bulk(limits.bulk_bytes, is_large)
+    log.mode == Mode::Unjournaled
+        || log.appends_in_bulk(
+            limits.bulk_bytes,
+            batch.len(),
+            batch.len() > limits.journaled_batch_bytes,
+        )
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use chronik_disk::filesystem::free_bytes;
 use chronik_disk::journal_files::JournalFiles;
 use chronik_disk::journal_writers::{JournalWriters, Written};
+use chronik_disk::pacing;
 use chronik_disk::spare::{FREE_SPACE_RESERVE_BYTES, Spare};
 use chronik_metrics::JournalCounters;
 use chronik_model::{Mono, Now};
@@ -480,7 +481,7 @@ impl Journal {
 
     /// The writes of a commit have returned.
     fn written(&mut self, number: u64) {
-        let (now, was_slow) = (self.hub.clock.now(), self.underway.is_slow());
+        let (now, known) = (self.hub.clock.now(), self.underway.speed());
         let (commit, took) = self.underway.written(now.mono, number);
         let is_quick = took <= QUICK_COMMIT;
         self.handle.shared.quick.store(is_quick, Ordering::Relaxed);
@@ -489,8 +490,10 @@ impl Journal {
         // Segments are going to take as much.
         let grown = &self.handle.shared.grown_bytes;
         grown.fetch_add(bytes, Ordering::Relaxed);
-        if self.underway.is_slow() != was_slow {
-            self.tell_all(|| ShardInput::DiskSlow(!was_slow));
+        pacing::committed(bytes, took);
+        let speed = self.underway.speed();
+        if speed != known {
+            self.tell_all(|| ShardInput::DiskSpeed(speed));
         }
         while let Some(commit) = self.underway.take_durable() {
             drop(self.leases.pop_front());

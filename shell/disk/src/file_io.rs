@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
-use std::num::NonZeroU64;
 use std::ops::Range;
 use std::path::Path;
 
@@ -16,9 +15,6 @@ use rustix::io::{Errno, ReadWriteFlags};
 pub(crate) const DIRECT_ALIGNMENT: usize = 4096;
 /// Distance of the bytes that are looked for in the page cache, which takes and drops larger runs.
 const CACHE_SAMPLE_BYTES: usize = 128 << 10;
-/// Enough to keep a disk busy while a client takes what it has, and no more than it reads in two milliseconds: commits
-/// wait behind it.
-const READ_AHEAD_BYTES: Option<NonZeroU64> = NonZeroU64::new(2 << 20);
 /// Buffers of one `pwritev` (the kernel's `UIO_MAXIOV`).
 const MAX_BUFFERS_PER_CALL: usize = 1024;
 /// Short writes without progress that are put up with before giving up.
@@ -126,15 +122,10 @@ pub fn read_at(file: &File, position: u64, length: usize) -> io::Result<Vec<u8>>
     Ok(bytes)
 }
 
-/// Leaves to [`read_ahead`] what is read before anybody asks. The kernel goes by a setting of the device, which can be
+/// Leaves to [`super::pacing::read_ahead`] what is read before anybody asks. The kernel goes by a setting of the device, which can be
 /// 8 MiB for each reader.
 pub(crate) fn read_ahead_by_hand(file: &File) {
     let _advice = rustix::fs::fadvise(file, 0, None, Advice::Random);
-}
-
-/// Has the disk read on behind `position` while what was read before is on its way.
-pub fn read_ahead(file: &File, position: u64) {
-    let _advice = rustix::fs::fadvise(file, position, READ_AHEAD_BYTES, Advice::WillNeed);
 }
 
 /// Whether a range of a file is in the page cache, as far as samples tell: reading it would not wait
@@ -194,30 +185,7 @@ pub(crate) fn aligned_zeros(length: usize) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
-
     use super::*;
-
-    #[test]
-    fn so_much_is_read_ahead_and_no_more() {
-        let file = tempfile::tempfile().unwrap();
-        read_ahead_by_hand(&file);
-        let ahead = READ_AHEAD_BYTES.unwrap().get();
-        write_all_at(&file, 0, &vec![vec![7; 1 << 20]; 8]).unwrap();
-        file.sync_all().unwrap();
-        rustix::fs::fadvise(&file, 0, None, Advice::DontNeed).unwrap();
-        // A file system in memory has nothing to read ahead.
-        let forgets = !is_cached(&file, 0..1);
-
-        read_ahead(&file, 0);
-        let deadline = Instant::now() + Duration::from_secs(20);
-        while !is_cached(&file, 0..ahead) {
-            assert!(Instant::now() < deadline, "nothing was read ahead");
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        let behind = 2 * ahead;
-        assert!(!forgets || !is_cached(&file, behind..behind + 1));
-    }
 
     #[test]
     fn writes_of_many_buffers_arrive_whole() {

@@ -12,6 +12,7 @@ mod lease;
 pub mod lock;
 pub(crate) mod operations;
 pub mod os_disk;
+pub mod pacing;
 pub mod pool;
 pub mod pre_writer;
 mod reclaimer;

@@ -16,13 +16,10 @@ use super::background::Background;
 use super::file_io::{self, disk_error};
 use super::file_table::{Access, FileTable, SyncPlan};
 use super::reclaimer::{self, Reclaimer};
-use super::{reservation, write_out};
+use super::{pacing, reservation};
 
 /// Largest index file that is read back.
 const MAX_INDEX_BYTES: u64 = 256 << 20;
-/// Writes of this size begin to leave the page cache at once: a sync that finds much to write keeps the disk
-/// from the journal. Small ones are left for the kernel to gather.
-const MIN_WRITE_OUT_BYTES: u64 = 128 << 10;
 /// Shorter ranges are read.
 const MIN_PINNED_BYTES: u64 = 32 << 10;
 
@@ -41,15 +38,7 @@ pub(super) fn execute(
             position,
             buffers,
             urgent,
-        } => {
-            let (handle, length) = write(files, &file, position, &buffers)?;
-            if urgent {
-                background.write_out.written(&handle, position, length);
-            } else if length >= MIN_WRITE_OUT_BYTES {
-                write_out::begin(&handle, position, length);
-            }
-            Ok(DiskData::Done)
-        }
+        } => write(files, background, &file, position, &buffers, urgent).map(|()| DiskData::Done),
         DiskOp::Sync { file } => {
             let plan = lock(files).plan_sync(&file.log_path())?;
             sync(files, &plan).map(|()| DiskData::Done)
@@ -120,7 +109,7 @@ fn read_batches(
     }
     let selected = with_reader(files, file, |read| select::read_batches(selection, read))?;
     let end = selected.position + selected.bytes.len() as u64;
-    file_io::read_ahead(&handle, end);
+    pacing::read_ahead(&handle, end);
     Ok(DiskData::Batches(selected))
 }
 
@@ -154,19 +143,29 @@ fn sync_names(files: &Mutex<FileTable>, directory: &str) -> Result<(), DiskError
     }
 }
 
-/// Brings the file back, and how many bytes it was given.
+/// Appends to a segment. An `urgent` write runs in an event loop, which must not wait for the pacer.
 fn write(
     files: &Mutex<FileTable>,
+    background: &Background,
     file: &FileKey,
     position: u64,
     buffers: &[Bytes],
-) -> Result<(Arc<File>, u64), DiskError> {
+    urgent: bool,
+) -> Result<(), DiskError> {
     let path = file.log_path();
+    let full_path = || lock(files).full_path(&path);
+    let failed = |error| disk_error(&path, &error);
     let handle = lock(files).open(&path, Access::Create)?;
     let length = buffers.iter().map(|buffer| buffer.len() as u64).sum();
     reservation::reserve(&handle, position, length);
-    file_io::write_all_at(&handle, position, buffers).map_err(|error| disk_error(&path, &error))?;
-    Ok((handle, length))
+    if !urgent {
+        return pacing::append(&handle, &full_path(), position, buffers).map_err(failed);
+    }
+    file_io::write_all_at(&handle, position, buffers).map_err(failed)?;
+    background
+        .write_out
+        .written(&handle, full_path, position, length);
+    Ok(())
 }
 
 fn sync(files: &Mutex<FileTable>, plan: &SyncPlan) -> Result<(), DiskError> {
@@ -193,7 +192,11 @@ fn with_reader<T>(
 ) -> Result<T, DiskError> {
     let path = file.log_path();
     let handle = lock(files).open(&path, Access::Read)?;
-    let selected = select(&mut |position, length| read(&handle, &path, position, length));
+    let full_path = lock(files).full_path(&path);
+    let selected = select(&mut |position, length| {
+        let read = pacing::read_at(&handle, &full_path, position, length).map(Bytes::from);
+        read.map_err(|error| ReadFailure::Disk(disk_error(&path, &error)))
+    });
     selected.map_err(|failure| match failure {
         ReadFailure::Disk(error) => error,
         ReadFailure::Corrupt { position, detail } => DiskError::new(
@@ -202,12 +205,6 @@ fn with_reader<T>(
             format!("byte {position}: {detail}"),
         ),
     })
-}
-
-fn read(handle: &File, path: &str, position: u64, length: usize) -> Result<Bytes, ReadFailure> {
-    let read = file_io::read_at(handle, position, length);
-    read.map(Bytes::from)
-        .map_err(|error| ReadFailure::Disk(disk_error(path, &error)))
 }
 
 /// Index files are written once and read rarely: they stay out of the table of open files.

@@ -9,7 +9,7 @@ use chronik_storage::disk::{DirEntry, Disk, DiskError, Unsynced};
 
 use super::file_io::{self, disk_error, sync_error};
 use super::file_table::{Access, FileTable};
-use super::{durability, together, write_out};
+use super::{durability, pacing, together};
 
 /// Files that recovery keeps open.
 const MAX_OPEN_FILES: usize = 64;
@@ -80,7 +80,7 @@ impl Disk for OsDisk {
         file_io::write_all_at(&file, position, &[bytes])
             .map_err(|error| disk_error(path, &error))?;
         // The sync that follows all writes waits for less.
-        write_out::begin(&file, position, bytes.len() as u64);
+        pacing::write_out_at_once(&file, &(position..position + bytes.len() as u64));
         Ok(())
     }
 

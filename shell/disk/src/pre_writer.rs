@@ -24,10 +24,11 @@ use chronik_storage::journal::ring::{Ring, ring_path};
 use super::durability::{is_given_up, sync_data};
 use super::file_io::{DIRECT_ALIGNMENT, write_all_at, write_all_direct};
 use super::filesystem::{free_bytes, open_with_flags};
+use super::pacing;
 use super::spare::FREE_SPACE_RESERVE_BYTES;
 use super::staging::Staging;
 
-/// Bytes of one write; the ring waits for at most one.
+/// Most bytes of one write; the ring waits for at most one.
 const PIECE_BYTES: usize = 1 << 20;
 /// Pieces written and synced before the disk is left to others.
 const PIECES_PER_TURN: usize = 8;
@@ -322,8 +323,8 @@ fn write_zeros(
     zeros: &Staging,
 ) -> io::Result<u64> {
     let start = start.next_multiple_of(DIRECT_ALIGNMENT as u64);
-    let rest = usize::try_from(end.saturating_sub(start)).unwrap_or(usize::MAX);
-    let length = rest.min(PIECE_BYTES);
+    let rest = end.saturating_sub(start).min(pacing::piece_bytes());
+    let length = usize::try_from(rest).unwrap_or(usize::MAX).min(PIECE_BYTES);
     let piece = zeros.area().get(..length).unwrap_or_default();
     let write = if ring.direct {
         write_all_direct

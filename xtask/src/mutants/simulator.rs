@@ -148,7 +148,12 @@ pub(super) fn killed_by_tests() -> Result<Vec<String>, String> {
     let packages = WITH_KILLING_TESTS.map(|it| format!("--package=chronik-{it}"));
     let packages = packages.each_ref().map(String::as_str);
     let test = ["test", "--locked", "::is_killed"];
-    let targets = ["--lib", "--test=classic", "--test=consumer"];
+    let targets = [
+        "--lib",
+        "--test=classic",
+        "--test=consumer",
+        "--test=storage",
+    ];
     let said = cargo_with_mutants(&[&test[..], &targets, &packages].concat())?;
     let paths = said
         .lines()

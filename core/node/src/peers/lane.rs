@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use chronik_controller::{PeerAddress, PeerMessage};
-use chronik_messages::{CallKind, Message, Peer, QuorumInput, ShardId, ShardInput};
+use chronik_messages::{CallKind, FetchKind, Message, Peer, QuorumInput, ShardId, ShardInput};
 use chronik_model::NodeId;
 
 use super::envelope::read_answer;
@@ -18,7 +18,7 @@ pub(super) enum Lane {
     /// Requests that only the controller decides.
     Controller,
     /// Fetches of one shard.
-    Replication(ShardId),
+    Replication(ShardId, FetchKind),
     /// Calls of one shard for transactions.
     Calls(ShardId, CallKind),
 }
@@ -32,12 +32,20 @@ impl Lane {
         }
     }
 
+    /// Whether its connection is idle most of the time.
+    pub(super) const fn is_occasional(self) -> bool {
+        matches!(
+            self,
+            Self::Calls(..) | Self::Replication(_, FetchKind::CatchUp)
+        )
+    }
+
     /// Where a node serves this lane; `None` if it does not, or is unknown.
     pub(super) fn address(self, peers: &[Peer], node_id: NodeId) -> Option<&PeerAddress> {
         let peer = peers.iter().find(|peer| peer.node_id == node_id)?;
         match self {
             Self::Votes | Self::Snapshots | Self::Controller => Some(&peer.quorum),
-            Self::Replication(_) | Self::Calls(..) => peer.brokers.as_ref(),
+            Self::Replication(..) | Self::Calls(..) => peer.brokers.as_ref(),
         }
     }
 }
@@ -49,12 +57,13 @@ pub(super) fn answer(
     frame: Option<Bytes>,
 ) -> Option<PeersOutput> {
     Some(PeersOutput::Message(match lane {
-        Lane::Replication(shard) => {
+        Lane::Replication(shard, kind) => {
             let number = waiting.correlation_id;
             Message::Shard(
                 shard,
                 ShardInput::Fetched {
                     from,
+                    kind,
                     number,
                     frame,
                 },

@@ -1,7 +1,7 @@
 //! Two nodes on wires that a test carries bytes over.
 
 use chronik_controller::{AllocateProducerIds, Cause, ControllerReply, ProducerIdBlock};
-use chronik_messages::{ShardId, ShardInput};
+use chronik_messages::{FetchKind, ShardId, ShardInput};
 use chronik_model::{Offset, ProducerId};
 
 use super::*;
@@ -129,6 +129,7 @@ fn a_node_that_does_not_answer_is_given_up() {
     let fetch = PeersInput::Fetch {
         to: TWO,
         shard: SHARD,
+        kind: FetchKind::CatchUp,
         number: 5,
         frame: Bytes::from_static(b"\0\0\0\x08fetching"),
     };
@@ -145,6 +146,7 @@ fn a_node_that_does_not_answer_is_given_up() {
             SHARD,
             ShardInput::Fetched {
                 from: TWO,
+                kind: FetchKind::CatchUp,
                 number: 5,
                 frame: None,
             },

@@ -18,7 +18,7 @@ pub const MAX_WAIT_MS: i32 = 500;
 /// Each answer costs a sync, so one partition may have several large batches in it.
 const PARTITION_BYTES: i32 = 4 << 20;
 /// `replica.fetch.response.max.bytes`.
-const RESPONSE_BYTES: i32 = 10 << 20;
+pub const RESPONSE_BYTES: i32 = 10 << 20;
 
 /// A follower's session belongs to its connection, and always has this id. So a Fetch may follow the first one before that
 /// is answered.
@@ -85,6 +85,7 @@ pub fn encode(
     (NodeId(node_id), epoch): (NodeId, BrokerEpoch),
     fetch: &ReplicaFetch,
     max_wait_ms: i32,
+    max_bytes: i32,
 ) -> Bytes {
     let topics = fetch
         .positions
@@ -109,7 +110,7 @@ pub fn encode(
         .with_replica_state(state)
         .with_max_wait_ms(max_wait_ms)
         .with_min_bytes(1)
-        .with_max_bytes(RESPONSE_BYTES)
+        .with_max_bytes(max_bytes)
         .with_session_id(SESSION_ID)
         .with_session_epoch(fetch.session_epoch)
         .with_forgotten_topics_data(forgotten.collect())
@@ -207,7 +208,13 @@ mod tests {
             forgotten: vec![partition(3, 1)],
             is_report: true,
         };
-        let frame = encode((NodeId(5), BrokerEpoch(6)), &fetch, MAX_WAIT_MS).slice(4..);
+        let frame = encode(
+            (NodeId(5), BrokerEpoch(6)),
+            &fetch,
+            MAX_WAIT_MS,
+            RESPONSE_BYTES,
+        )
+        .slice(4..);
         let (header, body) = RequestHeader::decode(&frame).unwrap();
         let read = Read::decode(&body, header.api_version).unwrap();
         assert!(read.is_from_follower());

@@ -67,6 +67,9 @@ impl Shard {
         self.take_log_start(followed, found);
         if !found.records.is_empty() {
             self.replicas.store.check_writable(slot).or(Err(None))?;
+            self.replicas
+                .store
+                .expect_appends(slot, found.records.len());
             let copied = self.replicas.append_copies(followed, &found.records);
             self.replicas.store.end_run();
             copied?;

@@ -46,6 +46,15 @@ impl Followed {
         }
     }
 
+    /// The same for a session that has not heard of it.
+    pub(super) const fn outside_of_session(self) -> Self {
+        Self {
+            named_in: None,
+            told_behind: None,
+            ..self
+        }
+    }
+
     /// Whether a Fetch may name this position. Only a log that is all on disk enters the session: the leader may truncate it.
     fn may_name(&self, position: &ReplicaPosition, runs_ahead: bool) -> bool {
         position.durable_end == position.end || (runs_ahead && self.named_in.is_some())

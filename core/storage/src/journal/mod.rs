@@ -10,6 +10,7 @@ pub mod frame;
 pub mod operation;
 pub mod replay;
 pub mod ring;
+pub mod threshold;
 pub mod underway;
 
 pub use commit::{Commit, Waiting};

@@ -16,6 +16,7 @@ use std::time::Duration;
 use chronik_model::{Mono, mutant};
 
 use super::commit::Commit;
+use super::threshold::BulkThreshold;
 
 /// Most commits under way.
 pub const MAX_UNDERWAY: usize = 4;
@@ -36,6 +37,16 @@ pub struct Underway {
     /// In the order of the chain.
     writes: VecDeque<Write>,
     pace: Pace,
+    threshold: BulkThreshold,
+}
+
+/// What shards need to know of the disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskSpeed {
+    /// See [`Underway::is_slow`].
+    pub is_slow: bool,
+    /// A log with this many bytes on their way to the journal should [bypass it](super::threshold).
+    pub bulk_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -69,6 +80,15 @@ impl Underway {
     #[must_use]
     pub const fn is_slow(&self) -> bool {
         self.pace.is_slow
+    }
+
+    /// What the commits so far say about the disk. The host tells all shards when it changes.
+    #[must_use]
+    pub const fn speed(&self) -> DiskSpeed {
+        DiskSpeed {
+            is_slow: self.pace.is_slow,
+            bulk_bytes: self.threshold.bytes(),
+        }
     }
 
     /// What a small write takes by itself.
@@ -113,7 +133,9 @@ impl Underway {
         let write = write.next().expect("a commit is written once");
         write.is_written = true;
         let took = now.since(write.began);
-        if write.commit.bytes() <= SMALL_COMMIT_BYTES {
+        let bytes = write.commit.bytes();
+        self.threshold.note(now, bytes, took, self.pace.alone);
+        if bytes <= SMALL_COMMIT_BYTES {
             self.pace.note(now, took, write.is_alone);
         }
         (&write.commit, took)

@@ -34,20 +34,30 @@ pub struct BulkPoint {
 }
 
 impl PartitionLog {
-    /// Whether the next append goes past the journal: from when `bulk_bytes` are on their way to it, and when it
-    /// `is_large`.
+    /// Whether the next append, of `bytes`, goes past the journal: if it has `bulk_bytes`, from when so many are on their
+    /// way to the journal, and when it `is_large`.
     ///
     /// Never in the metadata log: a vote in the journal says that the entries before it are durable.
-    pub(crate) fn appends_in_bulk(&mut self, bulk_bytes: u64, is_large: bool) -> bool {
+    pub(crate) fn appends_in_bulk(
+        &mut self,
+        bulk_bytes: u64,
+        bytes: usize,
+        is_large: bool,
+    ) -> bool {
         if self.log_id == LogId::METADATA {
             return false;
         }
-        let is_steady = self.switch.is_none() && self.cuts.is_empty();
-        let is_busy = || is_steady && self.uncommitted_bytes() >= bulk_bytes;
+        let is_busy =
+            || self.is_steady() && self.uncommitted_bytes().max(bytes as u64) >= bulk_bytes;
         if self.bulk.is_none() && (is_large || is_busy()) {
             self.bulk = Some(Bulk::default());
         }
         self.bulk.is_some()
+    }
+
+    /// Whether neither a cut nor a change of mode is on its way.
+    pub(crate) fn is_steady(&self) -> bool {
+        self.switch.is_none() && self.cuts.is_empty()
     }
 
     /// Bytes of the active segment that are on their way to the journal.
@@ -63,21 +73,26 @@ impl PartitionLog {
         active.bytes.saturating_sub(committed)
     }
 
-    /// The recovery point on its way to the journal is durable there. The log stays in bulk while it has more to
-    /// commit, or is likely to have.
-    pub(crate) fn bulk_committed(&mut self, bulk_bytes: u64) {
+    /// The recovery point on its way to the journal is durable there. Returns how many bytes it commits.
+    pub(crate) fn bulk_committed(&mut self) -> Option<u64> {
         // A change of mode has ended the bulk meanwhile, and commits these batches itself.
-        let Some(point) = self.bulk.as_mut().and_then(|bulk| bulk.point.take()) else {
-            return;
-        };
+        let point = self.bulk.as_mut()?.point.take()?;
         assert!(
             point.end <= self.written_end(),
             "a recovery point covers written records only"
         );
         self.progress.commit(point.end);
-        if self.committed_end() == self.log_end && point.bytes < bulk_bytes {
-            self.bulk = None;
-        }
+        Some(point.bytes)
+    }
+
+    /// Whether all batches that are not committed lie in the tail, are in no file, and have fewer than `bytes`.
+    pub(crate) fn has_small_rest(&self, bytes: u64) -> bool {
+        let written_end = self.written_end();
+        let first = self.tail.unwritten(written_end).next();
+        self.committed_end() == written_end
+            && first.is_some_and(|run| run.base_offset == written_end)
+            && self.tail_end() == self.log_end
+            && self.tail.unwritten_bytes(written_end) < bytes
     }
 
     /// The log ends at `end` now: no recovery point reaches beyond.

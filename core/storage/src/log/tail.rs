@@ -106,8 +106,8 @@ impl Tail {
             follows,
             "batches are committed in the order of their offsets"
         );
-        self.writing
-            .pop_front_if(|shown| shown.base_offset == run.base_offset);
+        let is_covered = |shown: &mut TailRun| shown.last_offset <= run.last_offset;
+        while self.writing.pop_front_if(is_covered).is_some() {}
         self.runs.push_back(run);
     }
 
@@ -125,6 +125,17 @@ impl Tail {
         );
         self.held.push_back(run);
         self.release_held(written_end);
+    }
+
+    /// The unwritten runs wait for the journal from now on, and followers can still read them. Returns them.
+    pub(crate) fn return_to_journal(&mut self, written_end: Offset) -> &VecDeque<TailRun> {
+        assert!(
+            self.writing.is_empty() && self.held.is_empty(),
+            "the runs reach the end of the log"
+        );
+        let kept = self.runs.len() - self.unwritten(written_end).count();
+        self.writing = self.runs.split_off(kept);
+        &self.writing
     }
 
     /// Moves the held batches to the runs, if no batch before them is missing.

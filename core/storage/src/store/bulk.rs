@@ -6,15 +6,29 @@ use chronik_model::{LogId, Offset, mutant};
 
 use super::{LogStore, Token};
 use crate::log::bulk::BulkPoint;
+use crate::log::placement::Placement;
 
 impl LogStore {
+    /// Changes from how many bytes on a log goes past the journal, as the [disk](crate::journal::threshold) suggests.
+    pub const fn set_bulk_bytes(&mut self, bytes: u64) {
+        self.limits.bulk_bytes = bytes;
+    }
+
+    /// Batches of so many bytes are about to be appended together. If that is much, the first ones skip the journal too.
+    pub fn expect_appends(&mut self, slot: LogSlot, bytes: usize) {
+        let bulk_bytes = self.limits.bulk_bytes;
+        let log = self.held_mut(slot);
+        if log.mode == Mode::Journaled {
+            log.appends_in_bulk(bulk_bytes, bytes, false);
+        }
+    }
+
     /// Takes the next step of a commit in bulk. What comes meanwhile is for the next one, and is written already
     /// where it is much.
     pub(super) fn push_bulk(&mut self, slot: LogSlot) {
         let log = self.held(slot);
         // A cut or a change of mode that is on its way goes first.
-        let is_steady = log.switch.is_none() && log.cuts.is_empty();
-        let Some(bulk) = log.bulk.filter(|_| is_steady) else {
+        let Some(bulk) = log.bulk.filter(|_| log.is_steady()) else {
             return;
         };
         if self.offline.is_some() {
@@ -62,13 +76,44 @@ impl LogStore {
         self.journal_control(slot, &operation, Some(token));
     }
 
-    /// A recovery point that commits in bulk is durable.
+    /// A recovery point that commits in bulk is durable. After a small one the log journals again.
     pub(super) fn bulk_committed(&mut self, slot: LogSlot) {
-        let bulk_bytes = self.limits.bulk_bytes;
-        let log = self.held_mut(slot);
-        log.bulk_committed(bulk_bytes);
-        log.invariants();
+        let committed = self.held_mut(slot).bulk_committed();
+        if committed.is_some_and(|bytes| bytes < self.limits.bulk_bytes) {
+            self.leave_bulk(slot);
+        }
+        self.held(slot).invariants();
         self.advanced.push(slot);
         self.push_bulk(slot);
+    }
+
+    /// Ends the bulk, unless much has come during the last commit. A little goes to the journal after all: a steady producer
+    /// always has sent something, and would pay for a sync with each record from then on.
+    fn leave_bulk(&mut self, slot: LogSlot) {
+        let (log, limits) = (self.held(slot), self.limits);
+        if log.committed_end() < log.log_end {
+            let most = limits.bulk_bytes.min(limits.journaled_batch_bytes as u64);
+            let is_at_rest = log.is_steady() && !self.outbox.is_writing(log.log_id);
+            if !is_at_rest || !log.has_small_rest(most) || mutant!(BulkNeverEnds) {
+                return;
+            }
+            self.journal_unwritten(slot);
+        }
+        self.held_mut(slot).bulk = None;
+    }
+
+    fn journal_unwritten(&mut self, slot: LogSlot) {
+        self.ensure_open(slot);
+        let log = self.logs.get_mut(slot).expect("the caller holds the log");
+        for run in log.tail.return_to_journal(log.written_end()) {
+            let placement = Placement {
+                base_offset: run.base_offset,
+                last_offset: run.last_offset,
+                segment: run.segment,
+                position: run.position,
+                generation: log.generation,
+            };
+            self.open.append((slot, log.log_id), placement, &run.bytes);
+        }
     }
 }

@@ -412,8 +412,7 @@ impl LogStore {
     /// of such a log would ever ask for a checkpoint, and a start looks through all that is behind the last one.
     fn vouch_for_closed(&mut self, slot: LogSlot, segment: Offset, bytes: u64) {
         let log = self.held(slot);
-        let is_steady = log.switch.is_none() && log.cuts.is_empty();
-        if log.mode != Mode::Unjournaled || !is_steady || self.flushing {
+        if log.mode != Mode::Unjournaled || !log.is_steady() || self.flushing {
             return;
         }
         let is_closed = log.segments.back().map(|active| active.base_offset) != Some(segment);

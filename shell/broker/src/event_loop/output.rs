@@ -8,7 +8,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 
 use bytes::{Buf, BytesMut};
-use chronik_disk::file_io::read_ahead;
+use chronik_disk::pacing::read_ahead;
 use chronik_node::Piece;
 use chronik_ports::tls::Channel;
 use chronik_storage::request::FileRange;

@@ -6,7 +6,8 @@ use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
-use chronik_disk::file_io::{disk_error, read_ahead, read_at};
+use chronik_disk::file_io::disk_error;
+use chronik_disk::pacing::{read_ahead, read_at};
 use chronik_http::{Lease, Node};
 use chronik_model::batch::batches;
 use chronik_model::{Offset, TopicId, TopicPartition};
@@ -239,14 +240,13 @@ impl Reading<'_> {
         selection: &Selection,
     ) -> Result<Selected, Setback> {
         let path = key.log_path();
+        let full_path = data_dir.join(&path);
         let (_, file) = match self.segment.take().filter(|it| it.0 == *key) {
             Some(open) => self.segment.insert(open),
-            None => self
-                .segment
-                .insert((key.clone(), File::open(data_dir.join(&path))?)),
+            None => self.segment.insert((key.clone(), File::open(&full_path)?)),
         };
         let selected = select::read_batches(selection, &mut |position, length| {
-            let read = read_at(file, position, length).map(Bytes::from);
+            let read = read_at(file, &full_path, position, length).map(Bytes::from);
             read.map_err(|error| ReadFailure::Disk(disk_error(&path, &error)))
         });
         let selected = selected.map_err(|failure| {

@@ -163,7 +163,10 @@ impl Node {
                 for (shard, input) in self.journal.writing(&self.shards) {
                     self.tell_shard(stage, moment, From::Journal, shard, input);
                 }
-                let at = self.delays.journal(stage.now);
+                let mut at = self.delays.journal(stage.now);
+                if let Some(volume) = &mut self.volume {
+                    at = at.max(volume.commit(stage.now, self.journal.newest_bytes()));
+                }
                 moment.at(stage, at, HostEvent::CommitEnd(number));
             }
             Begun::Stuck => {
@@ -247,7 +250,14 @@ impl Node {
         disk: &mut SimDisk,
         (shard, log): (u16, LogId),
     ) {
-        let overtakes = || self.delays.overtakes();
+        if let Some(volume) = &mut self.volume
+            && let Some(op) = self.pool.first(shard, log)
+            && let Some(at) = volume.advance(stage.now, op)
+        {
+            return moment.at(stage, at, HostEvent::Disk(shard, log));
+        }
+        // A volume has spent its time on the first one.
+        let overtakes = || self.volume.is_none() && self.delays.overtakes();
         let Some((request, done, more)) = self.pool.carry_out(disk, shard, log, overtakes) else {
             return;
         };

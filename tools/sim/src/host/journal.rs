@@ -94,6 +94,11 @@ impl Journal {
         }
     }
 
+    /// The size of the newest commit.
+    pub(super) fn newest_bytes(&self) -> u64 {
+        self.underway.writing().last().map_or(0, Commit::bytes)
+    }
+
     /// The frames of the newest commit, for the shards that have followers.
     pub(super) fn writing(&self, shards: &[Shard]) -> Told {
         let has_followers = |owner| {
@@ -118,7 +123,7 @@ impl Journal {
         disk: &mut SimDisk,
         mut wrote: impl FnMut(&[u8]),
     ) -> Result<Told, DiskError> {
-        let was_slow = self.underway.is_slow();
+        let known = self.underway.speed();
         // Only with a mutant has a commit been taken before its write.
         if self.underway.writing().all(|it| it.number() != number) {
             return Ok(Vec::new());
@@ -137,9 +142,10 @@ impl Journal {
             }
         }
         let mut told = Told::new();
-        if self.underway.is_slow() != was_slow {
+        let speed = self.underway.speed();
+        if speed != known {
             let shards = (0..).take(shard_count);
-            told.extend(shards.map(|shard| (shard, ShardInput::DiskSlow(!was_slow))));
+            told.extend(shards.map(|shard| (shard, ShardInput::DiskSpeed(speed))));
         }
         // What is written behind a failure is never reached by a replay.
         while !self.dead

@@ -26,6 +26,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod tunnels;
+mod volume;
 
 pub use event::{HostEvent, Machine};
 pub(crate) use faults::harms_both_checkpoints;

@@ -17,6 +17,7 @@ use super::mail::{Class, Delays, Mail};
 use super::pool::Pool;
 use super::process::Ending;
 use super::tunnels::Tunnels;
+use super::volume::Volume;
 use super::{HostEvent, Machine};
 use crate::actor::BrokerId;
 use crate::clock::Clocks;
@@ -73,6 +74,7 @@ pub(super) struct Node {
     pub(super) frontends: Vec<Frontend>,
     pub(super) journal: Journal,
     pub(super) pool: Pool,
+    pub(super) volume: Option<Volume>,
     pub(super) doors: Doors,
     pub(super) delays: Delays,
     pub(super) ending: Ending,
@@ -126,6 +128,7 @@ impl Node {
             frontends: Vec::new(),
             journal: Journal::new(started.ring),
             pool: Pool::default(),
+            volume: setup.pace.has_volume.then(Volume::default),
             doors: Doors::new(frontends, limits),
             delays,
             ending: Ending::No,

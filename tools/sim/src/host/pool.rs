@@ -23,6 +23,11 @@ impl Pool {
         queue.len() == 1
     }
 
+    /// The oldest operation of a log.
+    pub(super) fn first(&self, shard: u16, log: LogId) -> Option<&DiskOp> {
+        Some(&self.queues.get(&(shard, log))?.underway().next()?.op)
+    }
+
     /// Carries out an operation of a log; also says whether another one begins now.
     pub(super) fn carry_out(
         &mut self,

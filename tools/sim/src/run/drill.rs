@@ -3,6 +3,7 @@
 //! An ordinary seed can not be held to them. Its faults overlap, and its disks and links may be slow from the start.
 
 mod case;
+mod catch_up;
 
 use chronik_model::{Mono, NodeId};
 
@@ -62,7 +63,10 @@ pub fn drill(seed: Seed, case: Case, tracer: Option<Tracer>) -> Drilled {
         Box::new(judge.with_calm(calm))
     });
     let mut drilled = Drilled::default();
-    drilled.violation = stand.play(|stand| perform(stand, seed, case, &mut drilled));
+    drilled.violation = stand.play(|stand| match case == Case::CatchUp {
+        true => catch_up::perform(stand, seed, &mut drilled),
+        false => perform(stand, seed, case, &mut drilled),
+    });
     drilled.verdicts = stand.calm.borrow().verdicts.values().sum();
     drilled.hash = stand.world.trace().hash();
     drilled

@@ -110,6 +110,8 @@ pub struct Pace {
     pub journal_ns: u64,
     /// An operation on a segment, at most.
     pub disk_ns: u64,
+    /// The disk also has the limits of a cloud volume, in bytes and operations per second.
+    pub has_volume: bool,
     /// Rate of the broker's monotonic clock against true time.
     pub skew_ppm: i64,
 }
@@ -294,6 +296,7 @@ impl Pace {
             cut_percent: pick(rng, &[0, 3, 30]),
             journal_ns: pick(rng, &[100_000, 1_000_000, 10_000_000]),
             disk_ns: pick(rng, &[100_000, 1_000_000, 20_000_000]),
+            has_volume: false,
             skew_ppm: pick(rng, &[-400, 0, 0, 30, 400]),
         }
     }

@@ -100,7 +100,8 @@ impl Stand {
         Violation::new(rule, self.world.now(), what)
     }
 
-    fn wait(
+    /// Lets time pass until `is_over`. After `most_ns` the rule is broken.
+    pub(super) fn wait(
         &mut self,
         most_ns: u64,
         (rule, name): (Rule, &str),
@@ -142,6 +143,7 @@ pub(super) fn setup(seed: Seed, brokers: u16, replicas: u16) -> Setup {
             cut_percent: 0,
             journal_ns: pick(&mut rng, &[1_000_000, 1_000_000, 4_000_000]),
             disk_ns: 1_000_000,
+            has_volume: false,
             skew_ppm: 0,
         },
         ..Setup::draw(seed, 0)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_controller::{ControllerRequest, MetadataDelta, TierRequest};
 use chronik_messages::{
-    Acks, Asker, ClusterView, FetchPart, FetchParts, FetchedPart, Leadership, Message,
+    Acks, Asker, ClusterView, FetchKind, FetchPart, FetchParts, FetchedPart, Leadership, Message,
     PartitionAnswer, PartitionOp, PeersInput, Piece, Pieces, ProducePart, QuorumInput, SentMarker,
     ShardInput, ShardReply, ShardRequest, TierInput, TierNews,
 };
@@ -62,7 +62,7 @@ struct Node {
     disk_requests: VecDeque<DiskRequest>,
     frames: u64,
     /// The number of its Fetch that has no answer yet.
-    fetch: Option<i32>,
+    fetch: Option<(FetchKind, i32)>,
     reads: Reads,
 }
 
@@ -574,8 +574,8 @@ impl Bench {
         if let Message::Tier(news) = message {
             self.news += 1;
             self.hear(node, news);
-        } else if let Message::Peers(PeersInput::Fetch { number, .. }) = message {
-            self.nodes[node].fetch = Some(number);
+        } else if let Message::Peers(PeersInput::Fetch { kind, number, .. }) = message {
+            self.nodes[node].fetch = Some((kind, number));
         } else if let Message::Quorum(QuorumInput::Request { request, .. }) = message
             && !self.is_controller_away
         {
@@ -721,12 +721,13 @@ impl Bench {
         let found = self.fetched();
         self.replies = others;
         let is_news = found.bytes > 0 || (found.high_watermark, found.log_start) != known;
-        if let Some(number) = self.nodes[node].fetch.take_if(|_| is_news) {
+        if let Some((kind, number)) = self.nodes[node].fetch.take_if(|_| is_news) {
             let (from, frame) = (self.nodes[leader].id, Some(frame(self.partition, &found)));
             self.step(
                 node,
                 ShardInput::Fetched {
                     from,
+                    kind,
                     number,
                     frame,
                 },

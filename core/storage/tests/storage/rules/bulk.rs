@@ -6,13 +6,15 @@ use chronik_storage::log::LogConfig;
 
 use super::{BULK_BYTES, DURABLE, JOURNALED_BATCH_BYTES, LAZY, Story, start};
 
-/// A log with one batch on its way to the journal, large enough that the next ones go past it.
+/// A log with one batch on its way to the journal, and a threshold so low that the next ones go past it.
 fn in_bulk() -> (Story, u64) {
     let mut story = Story::new();
     let id = story.log(DURABLE);
-    story.append(id, usize::try_from(BULK_BYTES).unwrap());
+    story.append(id, 5000);
+    story.shell.store.set_bulk_bytes(5000);
     story.append(id, 3000);
     story.append(id, 3000);
+    story.shell.store.set_bulk_bytes(BULK_BYTES);
     assert!(story.of(id).bulk.is_some());
     (story, id)
 }
@@ -71,6 +73,56 @@ fn a_log_without_much_to_commit_journals_again() {
     story.drain();
     story.crash(Crash::Power);
     assert_eq!(story.of(id).log_end, Offset(4));
+}
+
+/// A log in bulk that then gets a small batch before each step of the disk and of the journal.
+fn under_a_steady_producer(steps: usize) -> (Story, u64) {
+    let (mut story, id) = in_bulk();
+    for step in 0..steps {
+        story.append(id, 20);
+        if step % 2 == 0 {
+            story.commit();
+        } else {
+            story.shell.work(1).unwrap();
+        }
+    }
+    (story, id)
+}
+
+#[test]
+fn j29_a_log_journals_again_although_its_producer_never_pauses() {
+    let (story, id) = under_a_steady_producer(21);
+    assert_eq!(story.of(id).bulk, None);
+    assert_eq!(story.of(id).stable_end(), Offset(24));
+}
+
+chronik_model::killed_by!(
+    BulkNeverEnds,
+    j29_a_log_journals_again_although_its_producer_never_pauses
+);
+
+#[test]
+fn j29_no_crash_on_the_way_back_to_the_journal_loses_what_was_acknowledged() {
+    for steps in 1..21 {
+        for crash in [Crash::Kill, Crash::Power] {
+            let (mut story, id) = under_a_steady_producer(steps);
+            let acknowledged = story.of(id).stable_end();
+            story.crash(crash);
+            assert!(story.of(id).log_end >= acknowledged, "after {steps} steps");
+        }
+    }
+}
+
+#[test]
+fn j29_the_journal_gets_nothing_of_a_large_batch_or_of_a_large_fetch() {
+    let mut story = Story::new();
+    let (produced, copied) = (story.log(DURABLE), story.log(DURABLE));
+    story.shell.store.set_bulk_bytes(5000);
+    story.append(produced, 5000);
+    let slot = story.shell.slot_of(copied).unwrap();
+    story.shell.store.expect_appends(slot, 5000);
+    story.append(copied, 2000);
+    assert!(story.shell.store.open_bytes() < 2000);
 }
 
 #[test]

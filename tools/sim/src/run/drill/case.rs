@@ -48,6 +48,8 @@ pub enum Case {
     KeyOff,
     /// One slow disk, and `chronik.version` is 0.
     LevelZero,
+    /// A restarted node copies a backlog, and all disks are cloud volumes.
+    CatchUp,
     /// One disk is slow on and off for an hour.
     FlappingDisk,
 }
@@ -76,6 +78,9 @@ impl Case {
     }
 
     pub(super) fn setup(self, seed: Seed, rng: &mut Rng) -> Setup {
+        if self == Self::CatchUp {
+            return super::catch_up::setup(seed);
+        }
         let (brokers, replicas) = if self == Self::TwoOfFive {
             (5, pick(rng, &[3, 3, 4, 5]))
         } else if self == Self::TwoReplicas {
@@ -140,7 +145,7 @@ impl Case {
                 let faults = [victim, next].map(|it| fault(it, pick(rng, &AILMENTS)));
                 (faults.into(), vec![victim, next])
             }
-            Self::Healthy => (Vec::new(), Vec::new()),
+            Self::Healthy | Self::CatchUp => (Vec::new(), Vec::new()),
             Self::AllSlow => {
                 let kinds = [FaultKind::SlowDisk, FaultKind::SlowLink, FaultKind::Stutter];
                 (each(pick(rng, &kinds)), Vec::new())
@@ -185,6 +190,7 @@ impl Case {
             | Self::AllFull
             | Self::KeyOff
             | Self::LevelZero
+            | Self::CatchUp
             | Self::FlappingDisk => Latency::Any,
         }
     }

@@ -1,0 +1,187 @@
+//! How much background work the disk gets at once (rule J28).
+//!
+//! A disk serves requests in about the order of their arrival, so a commit waits for all bytes that are queued before it.
+//! Background work is therefore cut into pieces, and only a *window* of bytes is at the disk at any time:
+//!
+//! ```text
+//! unpaced   [write-back, 8 MiB                    ][commit]
+//! paced     [piece][piece][commit][piece][piece][commit][piece]...
+//! ```
+//!
+//! The window settles at what the disk does in a few milliseconds. That keeps it busy, so an idle disk works at full speed.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use chronik_model::{Mono, mutant};
+
+/// Cloud volumes count a request of up to this size as one operation.
+pub const MIN_PIECE_BYTES: u64 = 256 << 10;
+/// However late commits are, background work keeps two pieces: one is served while the next waits.
+const MIN_WINDOW_BYTES: u64 = 2 * MIN_PIECE_BYTES;
+/// A disk that suddenly slows down delays one commit by this much.
+const MAX_WINDOW_BYTES: u64 = 4 << 20;
+/// A request is late when it takes this much longer than two of the quickest commits.
+const TOLERATED_DELAY: Duration = Duration::from_millis(3);
+
+/// The window of one disk, and the pieces in it. `P` is what the host needs to wait for a piece.
+#[derive(Debug)]
+pub struct Pacer<P> {
+    /// With their bytes and the times at which they began, oldest first.
+    pieces: VecDeque<(P, u64, Mono)>,
+    queued_bytes: u64,
+    window_bytes: u64,
+    /// The least of all times, because a recent one may include the very delay that is to be measured.
+    quickest_commit: Option<Duration>,
+}
+
+impl<P> Default for Pacer<P> {
+    fn default() -> Self {
+        Self {
+            pieces: VecDeque::new(),
+            queued_bytes: 0,
+            window_bytes: MIN_WINDOW_BYTES,
+            quickest_commit: None,
+        }
+    }
+}
+
+impl<P> Pacer<P> {
+    /// Most bytes of the next piece. A power of two.
+    #[must_use]
+    pub const fn piece_bytes(&self) -> u64 {
+        1 << (self.window_bytes / 2).ilog2()
+    }
+
+    /// The oldest piece, if the window has no room for `bytes` more. Wait for it, call [`Pacer::end_oldest`], and ask again.
+    #[must_use]
+    pub fn blocker(&self, bytes: u64) -> Option<&P> {
+        let is_full = self.queued_bytes + bytes > self.window_bytes && !mutant!(NothingIsPaced);
+        let (oldest, ..) = self.pieces.front().filter(|_| is_full)?;
+        Some(oldest)
+    }
+
+    /// The disk has finished the [blocker](Pacer::blocker). If the whole window was used up in good time, it grows.
+    pub fn end_oldest(&mut self, now: Mono) {
+        let (_, bytes, began) = self.pieces.pop_front().expect("a piece ends once");
+        self.queued_bytes -= bytes;
+        if !self.is_late(now.since(began)) {
+            self.resize(self.window_bytes + bytes / 4);
+        }
+    }
+
+    /// The disk has been given a piece.
+    pub fn begin(&mut self, now: Mono, piece: P, bytes: u64) {
+        assert!(bytes > 0, "empty pieces would never leave the window");
+        self.queued_bytes += bytes;
+        self.pieces.push_back((piece, bytes, now));
+    }
+
+    /// The journal has written a commit. A late one shrinks the window, but not below its own size: write-back then moves as
+    /// many bytes as the journal takes, and the journal does not run full.
+    pub fn committed(&mut self, bytes: u64, took: Duration) {
+        self.quickest_commit = Some(self.quickest_commit.map_or(took, |it| it.min(took)));
+        if self.is_late(took) {
+            let least = if mutant!(WriteBackStarves) { 0 } else { bytes };
+            self.resize((self.window_bytes * 3 / 4).max(least));
+        }
+    }
+
+    fn is_late(&self, took: Duration) -> bool {
+        took > self.quickest_commit.unwrap_or_default() * 2 + TOLERATED_DELAY
+    }
+
+    fn resize(&mut self, bytes: u64) {
+        self.window_bytes = bytes.clamp(MIN_WINDOW_BYTES, MAX_WINDOW_BYTES);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A disk that serves one request after another. Each then takes `delay_us` to come back.
+    #[derive(Default)]
+    struct Queue {
+        mb_per_s: u64,
+        delay_us: u64,
+        free_at_us: u64,
+        now_us: u64,
+        pacer: Pacer<u64>,
+    }
+
+    impl Queue {
+        fn new(mb_per_s: u64, delay_us: u64) -> Self {
+            let mut disk = Self {
+                mb_per_s,
+                delay_us,
+                ..Self::default()
+            };
+            disk.pacer.committed(1, Duration::from_micros(delay_us));
+            disk
+        }
+
+        /// Returns when the request is back.
+        fn submit(&mut self, bytes: u64) -> u64 {
+            self.free_at_us = self.free_at_us.max(self.now_us) + bytes / self.mb_per_s;
+            self.free_at_us + self.delay_us
+        }
+
+        /// Endless background work for 10 s, beside one commit after another. Returns its MB/s, and the last commit's time.
+        fn work(&mut self, commit_bytes: u64) -> (u64, Duration) {
+            const TIME_US: u64 = 10_000_000;
+            let end_us = self.now_us + TIME_US;
+            let (mut moved, mut committed_at, mut took) = (0, 0, Duration::ZERO);
+            while self.free_at_us < end_us {
+                if commit_bytes > 0 && committed_at <= self.now_us {
+                    committed_at = self.submit(commit_bytes);
+                    took = Duration::from_micros(committed_at - self.now_us);
+                    self.pacer.committed(commit_bytes, took);
+                }
+                let bytes = self.pacer.piece_bytes();
+                while let Some(done_at) = self.pacer.blocker(bytes) {
+                    self.now_us = self.now_us.max(*done_at);
+                    self.pacer.end_oldest(Mono(self.now_us * 1_000));
+                }
+                let done_at = self.submit(bytes);
+                self.pacer.begin(Mono(self.now_us * 1_000), done_at, bytes);
+                moved += bytes;
+            }
+            (moved / TIME_US, took)
+        }
+    }
+
+    #[test]
+    fn j28_disks_of_any_kind_work_at_full_speed_and_commits_wait_little() {
+        for (mb_per_s, delay_us) in [(125, 500), (1_000, 500), (3_000, 50), (200, 5_000)] {
+            for commit_bytes in [0, 4_096] {
+                let (speed, took) = Queue::new(mb_per_s, delay_us).work(commit_bytes);
+                assert!(speed >= mb_per_s * 9 / 10, "{speed} of {mb_per_s} MB/s");
+                let most = Duration::from_micros(2 * delay_us + 6_000);
+                assert!(took <= most, "{took:?} at {mb_per_s} MB/s");
+            }
+        }
+    }
+
+    #[test]
+    fn j28_work_yields_when_others_take_the_disk_and_speeds_up_when_they_leave() {
+        let mut disk = Queue::new(2_000, 500);
+        for mb_per_s in [2_000, 50, 2_000] {
+            disk.mb_per_s = mb_per_s;
+            let (speed, took) = disk.work(4_096);
+            assert!(speed >= mb_per_s * 9 / 10, "{speed} of {mb_per_s} MB/s");
+            assert!(took <= Duration::from_millis(12), "{took:?}");
+        }
+    }
+
+    #[test]
+    fn j28_write_back_gets_half_of_a_disk_that_commits_would_fill() {
+        let (speed, _) = Queue::new(120, 500).work(4 << 20);
+        assert!(speed >= 59, "{speed} MB/s");
+    }
+
+    chronik_model::killed_by!(
+        WriteBackStarves,
+        j28_write_back_gets_half_of_a_disk_that_commits_would_fill
+    );
+}

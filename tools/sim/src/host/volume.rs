@@ -1,0 +1,75 @@
+//! A disk with the budget of a cloud volume, and the server's pacer in front of it.
+//!
+//! It only says how long things take. Reads and writes share the budget, and are served in the order of their arrival.
+
+use std::collections::BTreeMap;
+
+use chronik_model::{LogId, Mono};
+use chronik_storage::pacer::{MIN_PIECE_BYTES, Pacer};
+use chronik_storage::request::DiskOp;
+
+/// 125 MB/s.
+const BYTE_NS: u64 = 8;
+/// 3,000 operations per second.
+const OPERATION_NS: u64 = 333_333;
+/// The way to the volume and back.
+const DELAY_NS: u64 = 500_000;
+
+/// The queue of one volume.
+#[derive(Debug, Default)]
+pub(super) struct Volume {
+    free_at: Mono,
+    /// A piece is the time at which it is done.
+    pacer: Pacer<Mono>,
+    /// Bytes of the first operation of each log that the volume has not been given yet.
+    left: BTreeMap<LogId, u64>,
+}
+
+impl Volume {
+    /// When a commit that begins now is done.
+    pub(super) fn commit(&mut self, now: Mono, bytes: u64) -> Mono {
+        let done = self.submit(now, bytes);
+        self.pacer.committed(bytes, done.since(now));
+        done
+    }
+
+    /// Goes on with the first operation of a log. Returns when to call again, or `None` if it is done.
+    pub(super) fn advance(&mut self, now: Mono, op: &DiskOp) -> Option<Mono> {
+        let mut left = self.left.remove(&op.log_id()).unwrap_or_else(|| size(op));
+        let mut next = None;
+        while left > 0 {
+            let bytes = left.min(self.pacer.piece_bytes());
+            match self.pacer.blocker(bytes).copied() {
+                Some(done) if done <= now => self.pacer.end_oldest(now),
+                Some(done) => {
+                    next = Some(done);
+                    break;
+                }
+                None => {
+                    let done = self.submit(now, bytes);
+                    self.pacer.begin(now, done, bytes);
+                    (left, next) = (left - bytes, Some(done));
+                }
+            }
+        }
+        self.left.extend(next.map(|_| (op.log_id(), left)));
+        next
+    }
+
+    fn submit(&mut self, now: Mono, bytes: u64) -> Mono {
+        let cost_ns = (bytes * BYTE_NS).max(bytes.div_ceil(MIN_PIECE_BYTES) * OPERATION_NS);
+        self.free_at = Mono(self.free_at.max(now).0 + cost_ns);
+        Mono(self.free_at.0 + DELAY_NS)
+    }
+}
+
+/// The bytes that an operation moves, if nothing is in the page cache. Whatever moves no records costs one operation.
+fn size(op: &DiskOp) -> u64 {
+    if let DiskOp::Write { buffers, .. } = op {
+        buffers.iter().map(|buffer| buffer.len() as u64).sum()
+    } else if let DiskOp::Read { selection, .. } = op {
+        (selection.end_position - selection.start.position).min(selection.max_bytes as u64)
+    } else {
+        1
+    }
+}
