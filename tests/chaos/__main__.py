@@ -4,6 +4,9 @@
     target/venv/bin/python tests/chaos long [--minutes 120] [--seed 1] [--faults kill,pause] [--features all]
 
 The run has network and mount namespaces of its own, so its addresses, rules and disks end with it.
+
+To get through many faults, the nodes have replica.lag.time.max.ms=5000, a quick return to preferred leaders and a small
+journal. Restarts hide leaks, so look for one with `--faults pause,cut-one-link,slow-disk`.
 """
 
 import os

@@ -15,7 +15,15 @@ and prints one JSON object per line: first the client and its version, then one 
     {"check": "produce-zstd", "result": "pass", "seconds": 1.2, "detail": ""}
 
 `run --build` only builds, `run CHECK...` makes only these checks.
-Exit code 3 means that the toolchain is missing. See tests/README.md.
+A build has pinned versions and a lock file, and goes to target/clients/<suite>. Exit code 3 means that the toolchain is
+missing, which skips the suite. A suite that ran to its end exits with 0, also with failed checks.
+
+A client reports every check that is listed here; clients/program/checks.py shows what each demands. The detail is the
+reason of a `fail` or `skip`, and all other output goes to stderr. A skip says what the client lacks, and fails unless
+clients/skips.py lists it. Suites of tools have checks of other names.
+
+SECURITY_* also applies to `run --build`, and a suite expects a secured broker to have an authorizer. kcat, kafka_go,
+rdkafka and confluent_kafka_javascript take no token. The last two need the headers of OpenSSL for TLS.
 
 CHRONIK_PROFILE        short (default) or full
 CHRONIK_SUITE_MINUTES  how long one suite may run, instead of the profile's limit

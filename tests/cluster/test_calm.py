@@ -1,4 +1,7 @@
-"""Without a fault nothing happens: no election on a busy machine, no work and no log line on an idle one."""
+"""Without a fault nothing happens: no election on a busy machine, no work and no log line on an idle one.
+
+CHRONIK_LOAD_SECONDS says how long the machine is busy.
+"""
 
 import os
 import subprocess

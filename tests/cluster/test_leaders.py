@@ -1,4 +1,7 @@
-"""Leaders are killed, paused and stopped, and clients go on."""
+"""Leaders are killed, paused and stopped, and clients go on.
+
+CHRONIK_ROUNDS sets the number of kills.
+"""
 
 import os
 import signal

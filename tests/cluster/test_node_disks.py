@@ -1,4 +1,7 @@
-"""Disks of a cluster lose power, are wiped, go back in time, fail and fill."""
+"""Disks of a cluster lose power, are wiped, go back in time, fail and fill.
+
+CHRONIK_CUTS is the number of power cuts of all nodes; 30 is the full length.
+"""
 
 import os
 import random

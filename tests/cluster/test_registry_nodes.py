@@ -1,4 +1,7 @@
-"""Any node serves the schema registry, also while nodes die."""
+"""Any node serves the schema registry, also while nodes die.
+
+CHRONIK_KILLS sets the number of kills.
+"""
 
 import os
 import signal

@@ -1,4 +1,7 @@
-"""deploy/rolling-restart under load. CHRONIK_ROLLING_ROUNDS says how often all nodes are restarted."""
+"""deploy/rolling-restart under load. CHRONIK_ROLLING_ROUNDS says how often all nodes are restarted.
+
+The full length is 20 rounds.
+"""
 
 import os
 import statistics

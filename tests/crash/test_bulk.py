@@ -1,4 +1,7 @@
-"""Producers that take all the disk: their records are written once, past the journal, and outlive what others do."""
+"""Producers that take all the disk: their records are written once, past the journal, and outlive what others do.
+
+CHRONIK_ROUNDS is the number of kills, and of power cuts; 14 is the full length.
+"""
 
 import os
 import random

@@ -2,6 +2,8 @@
 
 A round loads one topic, kills the broker inside a commit's write, behind a new segment, inside a checkpoint, or again
 and again while it recovers, and compares everything once it is back. In one round of three the producer dies as well.
+
+CHRONIK_ROUNDS is the number of rounds; 50 is the full length.
 """
 
 import hashlib

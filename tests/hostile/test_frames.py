@@ -1,4 +1,7 @@
-"""Random and damaged frames of every API and version, over real sockets."""
+"""Random and damaged frames of every API and version, over real sockets.
+
+CHRONIK_FRAMES is the number of frames; 5000000 is the full length.
+"""
 
 import os
 import re
@@ -13,7 +16,6 @@ from clients.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 
-# The long run sets CHRONIK_FRAMES.
 FRAMES = int(os.environ.get("CHRONIK_FRAMES", "60000"))
 PROCESSES = 3
 THREADS = 4

@@ -141,7 +141,10 @@ def old_releases() -> dict[int, str]:
 
 
 def released_server_path(level: int) -> Path:
-    """Where the server of an old release is kept, unless a variable names a built one."""
+    """Where the server of an old release is kept, unless a variable names a built one.
+
+    CHRONIK_OLD_SERVER names that of the last release, and CHRONIK_OLD_SERVER_<level> an earlier one.
+    """
     kept = TARGET / "released" / old_releases()[level] / "chronik-server"
     return Path(os.environ.get(_server_variable(level)) or kept)
 

@@ -1,4 +1,8 @@
-"""The topic of the main load is tiered to a directory. A reader asks for records that have left the disks."""
+"""The topic of the main load is tiered to a directory. A reader asks for records that have left the disks.
+
+An eviction can remove a damaged segment before it is repaired, so only a run without this feature proves the repair.
+The bucket has no faults of its own: tests/remote has those.
+"""
 
 import random
 import time

@@ -6,6 +6,9 @@
 //! no panic, no answer out of order or undecodable, no state that contradicts itself, and no more
 //! memory than four times the input and a constant of the target.
 //!
+//! A data directory that is recovered a second time must give the same logs, and no chain with a
+//! damaged leaf certificate may be accepted.
+//!
 //! `docs/internals/testing.md` says how to use the driver.
 
 pub mod allocator;

@@ -1,4 +1,5 @@
-//! The client suite of the rdkafka crate. How it is started and what it prints is told in `tests/README.md`.
+//! The client suite of the rdkafka crate. `tests/clients/suites.py` says how it is started and what
+//! it prints.
 
 mod admin;
 mod client;

@@ -3,6 +3,8 @@
 //!
 //! No clock or timer is scaled. The load is light instead, and the run keeps no history. One broker never dies, since a start
 //! would hide what it leaks.
+//!
+//! Of the other checkers, only those of drills about ISRs and leaders run.
 
 use std::cell::Cell;
 use std::rc::Rc;

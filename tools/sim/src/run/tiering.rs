@@ -1,4 +1,9 @@
 //! Runs whose topics are tiered: tiny objects, quick rounds, and a bucket with faults of its own.
+//!
+//! Records mostly leave the disks within half a second, so most reads go to the bucket. An unclean
+//! election or a power cut may not take what a committed head has. Switching tiering off may take
+//! only what no replica in sync has on its disk. `recover`, `attach` and tombstones are left to the
+//! disasters.
 
 use std::time::Duration;
 

@@ -2,6 +2,9 @@
 //!
 //! Locks and unconfirmed counts live in a leader's memory. They bind only in a *steady* time, in which the partition has had one
 //! leader, and that leader has not had to read its state again.
+//!
+//! A member that has lost an answer may hold records that it has never seen, so the rules about
+//! holders do not apply to it.
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,8 @@
 //!
 //! A delivery count proves that nobody had a record between two attempts. Such a time must not overlap for long with one in which
 //! a fetch has waited. This holds only while no fault has an effect.
+//!
+//! Runs with a bucket do not check it.
 
 use std::collections::{BTreeSet, VecDeque};
 

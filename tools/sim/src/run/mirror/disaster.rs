@@ -1,6 +1,17 @@
 //! A cluster with tiered topics, schemas, transactions, a share group and a standby loses its disks or its bucket.
 //!
 //! The operator is blocking code that runs the product's commands. Whenever it waits, both clusters and their producers go on.
+//!
+//! `chronik_client::system` and `chronik_backup::remote::simulated` give the commands the
+//! simulator's clock, random numbers, connections and buckets. So a command must not ask the
+//! operating system for these directly.
+//!
+//! Lost disks may take what the newest catalog lacks, and a command may take what it says it
+//! deletes. Only a failover, a lost bucket, or lost disks without a tiered `_schemas` may take the
+//! schema of a stored record.
+//!
+//! Consumer groups, authentication, lower levels of `chronik.version` and the registry's HTTP port
+//! are not part of these runs.
 
 mod audit;
 mod case;
