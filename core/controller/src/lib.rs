@@ -6,6 +6,8 @@
 //!
 //! **Invariant**: nothing here reads a clock, a file or a socket. The seed and the inputs decide
 //! every output of [`Controller::step`].
+//!
+//! **Invariant**: a reply leaves only when the state that it rests on is durable and published.
 
 mod acls;
 mod aside;

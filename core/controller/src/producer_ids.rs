@@ -1,4 +1,7 @@
 //! AllocateProducerIds: blocks of producer ids for brokers (KIP-730).
+//!
+//! Clusters without a mirror jump to a random id too (rule C8). A jump with the first mirror would
+//! come too late for the ids that are given out by then.
 
 use chronik_model::rng::Rng;
 use chronik_model::{ErrorCode, Level, ProducerId, mutant};

@@ -8,6 +8,9 @@
 //! ```
 //!
 //! Everything is little-endian. An enum begins with its kind, a u8.
+//!
+//! The client's request is not passed on whole, as in Kafka's Envelope. Its answer needs the
+//! addresses of the client's listener, and must wait until the asked node has the new metadata.
 
 use bytes::Bytes;
 use chronik_model::{BrokerEpoch, Form, Level, NodeId, PartitionIndex};

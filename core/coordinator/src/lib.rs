@@ -10,6 +10,9 @@
 //!
 //! **Invariant**: no reply tells of anything that a crash could take back, provided the caller holds
 //! replies as said. Nothing here reads a clock, a file or a socket.
+//!
+//! **Invariant**: the decision on a transaction never changes, and its markers leave only when its
+//! record is committed.
 
 mod group;
 mod machine;

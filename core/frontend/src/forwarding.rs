@@ -7,6 +7,9 @@
 //! another leader.
 //! A tunnel names its client first (`access.rs`), so the other node checks the client's rights, not this node's.
 //! Nothing is sent twice: when a tunnel ends, its requests fail with a code that the client retries.
+//!
+//! A Fetch goes to the leader even if this node has a replica. The client takes this node for the
+//! leader, and would reset its position if the replica lacked an offset.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;

@@ -6,6 +6,10 @@
 //! - [`groups`] brings groups and transactional ids.
 //! - [`runtime`] is the machine that runs the mirrors of one node, as a Kafka client of both clusters.
 //! - [`verify`] compares a partition with its copy.
+//!
+//! **Invariant**: all progress is in the logs and the metadata, so a node's death loses none.
+//! Nothing is appended to a log before it was compared with the source's, on this connection and
+//! with this leader.
 
 pub mod aside;
 pub mod check;

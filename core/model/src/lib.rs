@@ -1,5 +1,9 @@
 //! The words of Chronik: ids, offsets, epochs, time, error codes, record batches and configuration
 //! keys. Everything here is plain data without IO; every other crate speaks it.
+//!
+//! **Invariant**: a number with a meaning has a type of its own. Bytes from outside are parsed
+//! once, and never cause a panic. Validation, `DescribeConfigs` and the settings that the machines
+//! read all follow from the same table of configuration keys.
 
 pub mod batch;
 pub mod calendar;

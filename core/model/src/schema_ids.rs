@@ -4,6 +4,10 @@
 //!  |-- known ids --|-- lost ids --|-------- unused --------|-- new ids
 //!                known                                   floor
 //! ```
+//!
+//! The floor is a setting, which every catalog and backup holds. A record in `_schemas` would be
+//! lost with that topic. If two restores of one snapshot each register 100 schemas, their ids
+//! collide once in 5,000 times.
 
 /// The cluster-wide setting above which all new ids lie.
 pub const FLOOR_KEY: &str = "chronik.registry.id.floor";

@@ -5,6 +5,9 @@
 //! [`header::RequestHeader`] says which API it is for, and then one of [`produce::ProduceRequest`],
 //! [`fetch::FetchRequest`] and [`messages::decode_request`] reads the body. The answer is a whole
 //! frame, length prefix included.
+//!
+//! **Invariant**: an element count is trusted only if the remaining bytes could hold it, and a
+//! length prefix alone allocates nothing.
 
 #![warn(clippy::indexing_slicing)]
 

@@ -9,6 +9,10 @@
 //!
 //! The voters of that election are the whole list, absent nodes included. Nobody founds anything alone: a cluster begins with
 //! the first entry that a majority of the list commits, and Raft allows one such entry.
+//!
+//! A single founder would briefly have the only copy, and waiting for all nodes would let one wrong
+//! name block the start. The price is that a majority of empty disks forms a second cluster while
+//! the nodes with data are down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -227,7 +231,7 @@ impl Formation {
                 "waiting for {missing}. If this node is the first of its cluster, start it with --found"
             ),
             Some(_) if self.start.list.iter().any(|it| self.may_have_cluster(it)) => format!(
-                "waiting for {missing}. A node that runs may have data, so no new cluster is founded without it: check its process, and the way to it"
+                "waiting for {missing}. A node that runs may have data, so no new cluster is formed without it: check its process, and the way to it"
             ),
             Some(timeout) => format!(
                 "waiting for {missing}. When more than half of the listed nodes have answered for {} ms (formation.timeout.ms), they form a cluster without the rest",
@@ -299,7 +303,7 @@ impl Formation {
                     .to_owned(),
             )
         } else if matches!(other.standing, Standing::Founding(list) if list != other.list) {
-            Some("it founds a cluster".to_owned())
+            Some("it is forming a cluster".to_owned())
         } else {
             None
         }

@@ -1,5 +1,7 @@
 //! The controller as the node sees it: requests of frontends in, entries for the metadata log, views
 //! and answers out.
+//!
+//! **Invariant**: frontends get a view only after every shard has acted on it.
 
 mod events;
 mod formation;

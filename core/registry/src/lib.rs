@@ -3,6 +3,9 @@
 //! An [`Image`] changes only by replaying records. [`decide`] makes an answer and records of a [`Request`] and an image.
 //! A [`Replica`] keeps an image up to date with a [`Log`], and a [`Write`] brings records into that log exactly once.
 //! With an outside registry, a [`Relay`] answers in their place.
+//!
+//! **Invariant**: any compaction of the topic gives the same image. An id in an answer is
+//! committed, and never names another schema.
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 

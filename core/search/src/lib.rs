@@ -4,6 +4,9 @@
 //! reads the partitions that [`Logs`] hands it, and yields the records that match. Its [`Cursor`] holds all that is needed
 //! to go on, so no server keeps any state. An [`index`] spares the walk most reads. A record that names a schema is read as
 //! its JSON, through a [`Decoding`].
+//!
+//! **Invariant**: only the matcher says what matches. A cursor moves only over records that were
+//! returned, did not match, or were excluded by an index. So all pages together equal one scan.
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 

@@ -9,6 +9,9 @@
 //!         <------------------------------------------
 //!          the follower was answered, and has all
 //! ```
+//!
+//! Whatever gives followers news must mark the partition as due: nothing looks at one that rests. A
+//! session in the frontend, as consumers have, would read every partition in every round.
 
 use std::collections::BTreeMap;
 

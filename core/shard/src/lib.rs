@@ -1,4 +1,6 @@
 //! A shard owns partitions: it appends, reads, and keeps the replies that wait.
+//!
+//! **Invariant**: a reply waits in the shard of its partition until its condition holds.
 
 mod calls;
 mod coordinators;

@@ -1,4 +1,7 @@
 //! Hosts the share sessions of the node.
+//!
+//! One shard has them all. No frontend can own a session, because franz-go sends `ShareFetch` and
+//! `ShareAcknowledge` on different connections.
 
 use chronik_messages::{SessionReply, SessionRequest, ShardReply, ShareMember, Ticket};
 use chronik_share::session::{Sessions, Step};

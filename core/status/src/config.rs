@@ -1,5 +1,8 @@
 //! What the `config` commands ask beyond Kafka's requests, as JSON in the tagged field [`CONFIG_TAG`]. Other brokers and
 //! other clients skip that field.
+//!
+//! The condition of a revert travels there too, and the controller checks it. A check in the client
+//! would race with other changes.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,10 @@
 //! How the node that has a group's offsets learns what is ahead of them in the partitions of other nodes.
 //!
 //! Notes share a connection with Raft. So each is small, and a node gets the next question when it has answered the last.
+//!
+//! `ListOffsets` would not tell a record's age, and a Fetch would read the disk. Leaders do not
+//! push, as that would cost also where nobody scrapes. The lag of a silent leader is left out,
+//! because an old value would look current.
 
 use std::collections::BTreeMap;
 

@@ -3,6 +3,9 @@
 //! A [`Survey`] collects a [`Report`] from every node, and judges the reports together with the metadata ([`Layout`]).
 //!
 //! **Invariant:** a verdict is "yes" only on reports that were made after the question. What is not known counts as "no".
+//!
+//! A healthy cluster need not have its preferred leaders: they return only every five minutes, and
+//! no record depends on them.
 
 mod aside;
 pub mod config;

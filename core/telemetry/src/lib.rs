@@ -2,6 +2,9 @@
 //!
 //! [`Subscriptions`] gives a client its [`Terms`]. A [`Session`] holds the client to them, and reads its pushes into [`Series`].
 //! The [`Store`] of a node keeps them for scrapes and for the console.
+//!
+//! **Invariant**: a push is bounded before and after decompression, and the store has a bounded
+//! number of clients and series. Nothing reaches a disk or another node.
 
 #![warn(clippy::indexing_slicing)]
 

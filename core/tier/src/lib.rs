@@ -3,6 +3,9 @@
 //! No record leaves a disk before the bucket alone can give it back. The machines here emit [`ObjectOp`]s and are stepped with
 //! [`ObjectDone`]s. The heads that the controller holds are in [`chronik_model::tier`], and `docs/internals/formats/bucket.md`
 //! draws the objects.
+//!
+//! **Invariant**: an object is deleted only below the floor of a published head that does not reach
+//! it. So a deposed leader can leave garbage, but do no other harm.
 
 #![warn(clippy::indexing_slicing)]
 

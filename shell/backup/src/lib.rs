@@ -3,6 +3,9 @@
 //! A backup is a set of snapshots. Each names the data files that it needs, and shares them with the others. Creating
 //! one takes Kafka's own requests only, so any Kafka can be the source. `docs/internals/formats/backup.md` has the format.
 //! [`mirror`] says beforehand what such a move will not bring. [`remote`] has the commands of tiered storage.
+//!
+//! **Invariant**: a snapshot is written after every file that it names, and no stored byte is used
+//! before its hash is checked. A restore keeps no state: the leaders say where their logs end.
 
 mod args;
 mod backup;

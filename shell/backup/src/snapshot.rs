@@ -1,4 +1,7 @@
 //! A snapshot: what a cluster had at one time, and the data files that hold its records.
+//!
+//! Snapshots have numbers, not times, so that two concurrent runs collide and a loss shows as a
+//! gap.
 
 use std::collections::BTreeMap;
 

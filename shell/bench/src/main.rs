@@ -1,4 +1,7 @@
 //! `chronik-bench`: measures any Kafka-compatible cluster.
+//!
+//! **Invariant**: every run ends with a report, also after Ctrl-C or `--timeout`. A record's
+//! latency counts from when it was sent, or should have been.
 
 mod args;
 mod compare;

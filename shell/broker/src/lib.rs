@@ -1,5 +1,8 @@
 //! The broker's IO: event loops, journal, links and memory, and how they start and stop. It names no service: the [`Program`]
 //! brings them.
+//!
+//! **Invariant**: no thread polls. A standalone server without connections does not wake, and one
+//! with idle connections wakes only to close them.
 
 mod audit;
 mod clients;

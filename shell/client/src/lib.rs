@@ -1,6 +1,9 @@
 //! A Kafka client for any Kafka-compatible cluster. Blocking sockets with deadlines, and no threads.
 //!
 //! It serves the commands, the console, the search port, `backup`, and `chronik-bench` before and after its measurements.
+//!
+//! **Invariant**: every wait has a deadline, and every failure is one line that says what to do
+//! next. The fields of the structs that admin calls return are the JSON keys that users see.
 
 pub mod admin;
 mod args;

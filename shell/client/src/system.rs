@@ -1,6 +1,8 @@
 //! What a client and its commands take from the operating system: clocks, pauses, random numbers, connections and the terminal.
 //!
 //! The simulator runs commands unchanged. For that it gives one thread a [`Simulation`], whose time passes whenever the command waits.
+//!
+//! Disaster recovery is done by commands, so an imitation of them would prove nothing.
 
 use std::cell::RefCell;
 use std::io::{self, Write};

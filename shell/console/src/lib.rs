@@ -3,6 +3,9 @@
 //! The API is a Kafka client of its own node, and makes the calls that the commands make. So it has their answers, and the
 //! node checks logins, rights and quotas as it does for any client. Dispatch, the checks of input, `/openapi.json` and
 //! `/docs` all follow from one table of routes.
+//!
+//! **Invariant**: what the console takes from the node directly, it shows only for a topic or group
+//! that the caller may describe.
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 

@@ -2,6 +2,9 @@
 //!
 //! A [`Service`] is a feature beside the broker, and sees the broker as a [`Node`]. A [`Port`] is a list of services. It finds
 //! each request in its table of [`Route`]s, asks its [`Guard`], and runs what blocks in a [`Lane`].
+//!
+//! **Invariant**: every request passes route, guard, service and lane, in this order. Whatever
+//! blocks runs on a thread of its lane, so no health probe waits behind it.
 
 mod admission;
 mod bodies;

@@ -2,6 +2,10 @@
 //!
 //! A backup calls a [`Store`], which waits and repeats. A node hands the requests of `chronik_tier` to [`Objects`], which tries each
 //! once, on threads of its own.
+//!
+//! **Invariant**: a node asks the platform for keys only with
+//! `chronik.remote.credentials=platform`. A backup takes its keys from the environment, so
+//! `--every` ends when they expire.
 
 mod bucket;
 mod directory;

@@ -1,6 +1,9 @@
 //! The threads of schema validation. Checkers examine batches, and never wait for the registry: a request that needs it is parked.
 //! One more thread asks the registry. None runs before the first batch, and none wakes without one.
 //! Requests take turns at the checkers, so one with a costly schema holds up no other.
+//!
+//! The budget of steps is for one record, which is never interrupted. A budget for the batch would
+//! refuse valid small records of a large schema.
 
 mod lookups;
 mod tally;

@@ -1,6 +1,9 @@
 //! The consumers of v2. An instance lives in the memory of one node, and belongs to the principal that has created it.
 //!
 //! A request reads and commits with its own client, and holds no lock meanwhile. The instance's thread only keeps it in its group.
+//!
+//! An instance commits by itself only when its caller reads again or gives partitions up, and never
+//! when it expires. Only the next request shows that the caller has received the last answer.
 
 mod keeper;
 mod offsets;

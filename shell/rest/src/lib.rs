@@ -2,6 +2,9 @@
 //!
 //! The service is a Kafka client of its own node, in the caller's name. In a cluster the node forwards that client's
 //! requests, so nothing here looks for a leader.
+//!
+//! **Invariant**: a record is reported as stored only after `acks=all`, and a consumer's position
+//! moves only over records that an answer holds.
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 

@@ -1,6 +1,8 @@
 //! The fields of an X.509 certificate of any version (RFC 5280).
 //!
-//! docs/internals/decisions.md says why no library reads them.
+//! No library reads them, because `x509-cert` 0.3 refuses certificates that Java accepts, such as
+//! one with a padded serial number. `tests/security/test_certificate_forms.py` has those forms.
+//! This code reads bytes from strangers, so `chronik-hostile` has a target for it.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

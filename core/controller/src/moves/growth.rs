@@ -1,4 +1,6 @@
 //! Partitions that were made while the cluster had too few brokers get their other replicas when the brokers are there.
+//!
+//! Kafka refuses to create them (KIP-115), because nothing there would add the missing replicas.
 
 use std::collections::BTreeMap;
 

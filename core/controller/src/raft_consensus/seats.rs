@@ -2,6 +2,10 @@
 //!
 //! The library's own changes count when they are applied, and know no directories. So it never sees such an entry, and is only
 //! told the outcome.
+//!
+//! The library's way would also need a durable commit index. Votes change one at a time, so entries
+//! and snapshots need no joint state. The price is that there are two voters, both needed, on the
+//! way from one to three and while one of three disks is replaced.
 
 use std::collections::BTreeMap;
 

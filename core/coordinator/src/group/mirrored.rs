@@ -5,6 +5,9 @@
 //!
 //! A mark counts only while its mirror follows a topic. So the entry of the metadata that promotes the last topic opens all
 //! groups, without a request. A sweep then removes the marks.
+//!
+//! Being empty at the source does not open a group: a client must also have tried to join or commit
+//! here. Groups are often empty for a moment, and a standby would stop following their offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -6,6 +6,9 @@
 //! - From level 1 on, an upsertion with the tagged field [`SCRAM_KEYS_TAG`] brings the keys that another cluster has stored.
 //!   One request may bring those of both mechanisms, so that a user arrives whole. It gets a result for each.
 //! - Connections that are logged in stay so until their session ends.
+//!
+//! An upsertion with imported keys has 0 in its own field of iterations. So a broker that skips the
+//! tag refuses it, and does not store an empty salted password.
 
 use std::collections::BTreeMap;
 

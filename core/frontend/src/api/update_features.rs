@@ -4,6 +4,9 @@
 //! - `share.version` follows that level. The other features have one level each. Asking for that level succeeds and changes nothing.
 //! - One refused feature refuses the whole request, with INVALID_UPDATE_VERSION at the top of the answer.
 //! - v1 replaces `allow_downgrade` by a type of upgrade, and can validate only. v2 has no results per feature.
+//!
+//! `share.version` stays at 1, although Kafka 4.4 has dead letters under 2. Otherwise
+//! `kafka-features.sh upgrade --release-version 4.3` would be refused as a downgrade.
 
 use std::cmp::Ordering;
 
@@ -87,14 +90,14 @@ fn check(
     };
     match name {
         TRANSACTION_VERSION => {
-            let levels = || format!("Its levels are 0-{}.", TransactionVersion::NEWEST.level());
+            let levels = || format!("Its versions are 0-{}.", TransactionVersion::NEWEST.level());
             wanted.transaction_version =
                 Some(TransactionVersion::of_level(level).ok_or_else(levels)?);
         }
         _ if level == current => {}
         Level::FEATURE if level < current => {
             return Err(format!(
-                "The level is {current}, and never falls: the nodes have written what earlier versions can not read."
+                "The feature version is {current}, and never falls: the nodes have written what earlier versions can not read."
             ));
         }
         Level::FEATURE => {
@@ -103,18 +106,18 @@ fn check(
                 .map(Level)
                 .filter(|it| *it <= Level::NEWEST);
             wanted.level =
-                Some(known.ok_or_else(|| format!("Its levels are 0-{}.", Level::NEWEST))?);
+                Some(known.ok_or_else(|| format!("Its versions are 0-{}.", Level::NEWEST))?);
         }
         _ => {
             return Err(format!(
-                "It stays at level {current}: only {TRANSACTION_VERSION} and {} can be changed.",
+                "It stays at version {current}: only {TRANSACTION_VERSION} and {} can be changed.",
                 Level::FEATURE
             ));
         }
     }
     match (level.cmp(&current), is_downgrade) {
-        (Ordering::Less, false) => Err(format!("The level is {current}: ask for a downgrade.")),
-        (Ordering::Greater, true) => Err(format!("The level is {current}: ask for an upgrade.")),
+        (Ordering::Less, false) => Err(format!("The feature version is {current}: ask for a downgrade.")),
+        (Ordering::Greater, true) => Err(format!("The feature version is {current}: ask for an upgrade.")),
         _ => Ok(()),
     }
 }

@@ -1,4 +1,8 @@
 //! A log that may hold the last copy of records stops, until the operator has decided about them.
+//!
+//! The leader epoch signals a loss because Kafka's protocol has one log start for both deletions
+//! and losses. The epoch comes with each Fetch, needs no further permission, and survives a
+//! recovery.
 
 use chronik_model::Offset;
 

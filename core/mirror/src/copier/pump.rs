@@ -228,6 +228,8 @@ pub(super) fn prepare(
     }
     let purged_ms = (part.tombstones_ms.map(|it| now_ms.saturating_sub(it))).max(part.purged_ms);
     let is_late = part.whole_ms.is_some() && part.whole_ms < purged_ms;
+    // A removed tombstone or marker leaves a gap. By the time alone, every idle topic would be
+    // copied anew after each start.
     let may_miss = run.has_gaps && start < at && is_late;
     if may_miss && !mutant!(MirrorMissesTombstones) {
         part.is_spoilt = true;

@@ -3,6 +3,10 @@
 //! Chronik has a state for that. Kafka has none, so a topic gets a limit that only a marker fits. Tiny records pass the limit,
 //! and super users pass an ACL, so a topic gets both where it can. A topic without any ACL gets none: under
 //! `allow.everyone.if.no.acl.found` its first ACL would shut out all readers.
+//!
+//! The source has no compare-and-set for fences. So before the steward sets or lifts one, it asks
+//! the controller whether its document is the newest. A node that has lost its majority would
+//! otherwise set the fence again after an abort.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

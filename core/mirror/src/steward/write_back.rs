@@ -2,6 +2,9 @@
 //!
 //! One idempotent producer writes each partition. Its sequence numbers follow from the source's offsets, so the source takes
 //! no record twice, even from two nodes.
+//!
+//! The producer's epoch never changes: a new one would fence a replaced node only after the first
+//! write of its successor.
 
 mod offsets;
 mod parcel;

@@ -8,6 +8,9 @@
 //! magic 184D2204 | flags | block size | [content size: 8] | header checksum | blocks | 0 | [xxh32]
 //! block: length (high bit: stored as is) | bytes | [xxh32]
 //! ```
+//!
+//! Only blocks are left to a library. The frame decoders of `lz4_flex` and of the C library reserve
+//! up to 12 MiB on the word of a header, so a few hundred connections could ask for gigabytes.
 
 use std::hash::Hasher;
 

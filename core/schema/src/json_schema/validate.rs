@@ -2,6 +2,10 @@
 //!
 //! `format` and some patterns are not checked. A value passes them with a doubt. `not`, `oneOf`, `if` and `maxContains` can
 //! refuse a value because it passes a part, and do so only without a doubt. So no valid value is refused.
+//!
+//! The crate `jsonschema` takes no budget of steps, and 64 definitions that each refer twice to the
+//! next ask for 2^64 checks. It also needs the system's randomness, and changes how `serde_json`
+//! reads numbers in every crate.
 
 use std::collections::BTreeMap;
 

@@ -6,6 +6,10 @@
 //! ```
 //!
 //! A letter is written at least once: a failure, or a change of leader, may repeat one that is in its topic already.
+//!
+//! A producer id would not prevent that, as the next leader has another. Dropping a letter would
+//! lose the record, so letters that cannot be written hold their record locks, and in the end stop
+//! the partition.
 
 use std::sync::Arc;
 
@@ -224,7 +228,7 @@ impl Shard {
         if error.is_none() {
             loaded.finish_letters(spans);
         } else if error == ErrorCode::TopicAuthorizationFailed {
-            let failure = Failure::Lasting("nodes need the right to write to it".to_owned());
+            let failure = Failure::Lasting("nodes need permission to write to it".to_owned());
             loaded.fail_letters(now.mono, key, failure, out);
         } else {
             loaded.fail_letters(now.mono, key, Failure::Passing(error), out);

@@ -1,5 +1,8 @@
 //! Acknowledgements change the state when they arrive. All changes of a turn leave as one write for each share-partition, and
 //! an acknowledgement is answered when a write that has its change is committed.
+//!
+//! Kafka blocks a record during its write. Here a released record can be lent again at once, and a
+//! failed write is repeated. So an acknowledgement that got `REQUEST_TIMED_OUT` may still count.
 
 use std::collections::BTreeMap;
 

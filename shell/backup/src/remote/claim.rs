@@ -1,6 +1,9 @@
 //! `remote claim`: makes a bucket this cluster's, where its catalog is not. The bucket is new, or has lost its catalogs.
 //!
 //! The cluster takes the claim as it takes the catalog of a recovery, and keeps its heads. A run that is broken off is run again.
+//!
+//! No node claims a bucket by itself: it cannot tell a lost bucket from a wrong address or a
+//! missing mount.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

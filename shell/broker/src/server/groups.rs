@@ -1,5 +1,8 @@
 //! What metrics say of groups: the coordinator of a group is on one shard, the partitions that it consumes are on any shard of any node.
 //! The state of a share group is spread over all shards and nodes.
+//!
+//! Each node shows the lag of the share-partitions whose state it coordinates. It knows their start
+//! offsets, for which the group's coordinator would have to poll.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -6,6 +6,10 @@
 //! ```
 //!
 //! A new coordinator orders all intentions again. That does no harm, because each has its state epoch.
+//!
+//! State epochs are counted for the whole partition of `__consumer_offsets`. Kafka uses the group
+//! epoch, which restarts when a group is created again, so that a late request of the old group
+//! could overwrite the new state. A reset that has timed out may still happen.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,8 @@
 //! Aborted transactions, and the file that lists those of one closed segment. `docs/internals/formats/aborted.md` draws the bytes.
+//!
+//! A list has every aborted transaction that overlaps its segment, so a read needs only one list.
+//! Kafka notes a transaction beside its marker, and has to search later segments. The price: while
+//! a transaction hangs, the aborted ones after it stay in memory and in each checkpoint.
 
 use std::ops::Range;
 use std::sync::Arc;

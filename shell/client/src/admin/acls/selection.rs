@@ -1,4 +1,7 @@
 //! Which ACLs somebody means.
+//!
+//! `acl delete` selects here, and deletes by exact filters, so it removes only what it has shown. A
+//! wide filter could also match an ACL that was created meanwhile.
 
 use std::net::IpAddr;
 

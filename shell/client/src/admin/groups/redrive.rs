@@ -2,6 +2,9 @@
 //!
 //! A consumer group keeps the place in the topic of dead letters. It moves only after the copies are written, so a failure
 //! may repeat some copies and loses none.
+//!
+//! It copies because a finished record cannot become available again: its state has merged with
+//! that of its neighbours.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
