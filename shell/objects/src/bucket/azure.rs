@@ -1,7 +1,4 @@
 //! Azure Blob Storage: where a container is, and as whom to ask.
-//!
-//! Deletes do not go through `object_store`. It deletes a blob by a batch request, and then takes a
-//! missing container for a missing blob.
 
 use async_trait::async_trait;
 use http::header::CONTENT_LENGTH;
