@@ -14,7 +14,7 @@ image:
 # Nodes, from 3 to 64. Change it with Helm only: its hooks move the partitions.
 replicas: 3
 
-# Keys of server.properties. A change restarts the pods in turn.
+# Keys of server.properties. A change restarts the pods one at a time.
 config:
   default.replication.factor: 3
   min.insync.replicas: 2
@@ -43,7 +43,7 @@ tls:
   # A Secret with tls.crt, tls.key and ca.crt. It turns on TLS for all ports. A new certificate needs no restart.
   secretName: ""
   # The subject of that certificate, as Java writes it. Empty for CN= and the name of the StatefulSet.
-  # It has all rights, so put the namespace into it, such as CN=chronik,OU=prod.
+  # It has all permissions, so put the namespace into it, such as CN=chronik,OU=prod.
   subject: ""
   # Further subjects that count as nodes, while you change from one to another.
   otherSubjects: []
@@ -77,7 +77,7 @@ external:
   annotations: {}
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
-  # Opens this listener although there are no logins.
+  # Opens this listener although there is no authentication.
   allowAnonymous: false
 
 # These need the Prometheus operator. The metrics are on port 9990 in any case.
@@ -102,7 +102,7 @@ scaling:
   # Bytes per second that a node sends or receives for the moves, such as 50M. Empty for no limit.
   throttle: ""
 
-# How long a pod may take to stop. It waits for its turn during all but the last 60 s.
+# How long a pod may take to stop. It waits for the restart lock during all but the last 60 s.
 terminationGracePeriodSeconds: 660
 
 podDisruptionBudget:

@@ -47,7 +47,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.node_id }} of {{ $labels.job }} is set aside: {{ $labels.sickness }}"
+          summary: "Node {{ $labels.node_id }} of {{ $labels.job }} is demoted: {{ $labels.sickness }}"
           description: >-
             {{ if ne $labels.sickness "full-disk" }}It took
             {{ with printf "max(chronik_set_aside_measured_seconds{job='%s',node_id='%s',of='own'})" $labels.job $labels.node_id | query }}{{ . | first | value | humanizeDuration }}{{ end }},
@@ -223,7 +223,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} records reached the source of mirror {{ $labels.mirror }} after the promotion"
-          description: A producer still writes there. "chronik mirror status" names the topics in which the records were set aside.
+          description: A producer still writes there. "chronik mirror status" names the topics in which the records were quarantined.
 
       # A cluster without a bucket has none of these series, and counts as 0.
       - alert: ChronikRemoteFails
@@ -231,7 +231,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} can not use its bucket"
+          summary: "{{ $labels.instance }} can not use object storage"
           description: Its disk keeps all new records, and old ones may be unreadable. "chronik remote status" says why.
 
       - alert: ChronikRemoteUploadsLag
@@ -240,7 +240,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The uploads of {{ $value }} partitions of {{ $labels.instance }} are behind"
-          description: The bucket lacks their newest records. "chronik remote status" names an open transaction that holds them back.
+          description: Object storage lacks their newest records. "chronik remote status" names an open transaction that holds them back.
 
       - alert: ChronikRemoteDiskFills
         expr: (chronik_remote_disk_full_seconds or on () vector(86400)) < 7200
@@ -248,12 +248,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses records for tiered topics in {{ $value | humanizeDuration }}"
-          description: Its uploads do not keep up. Mend the store, or enlarge the disk.
+          description: Its uploads do not keep up. Repair the object store, or enlarge the disk.
 
       - alert: ChronikRemoteGap
         expr: (chronik_remote_gaps or on () vector(0)) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.instance }} have offsets that are neither in the bucket nor on its disk"
+          summary: "{{ $value }} partitions of {{ $labels.instance }} have offsets that are neither in object storage nor on its disk"
           description: Run "chronik doctor", which names them and says what to do.

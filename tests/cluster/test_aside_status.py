@@ -18,7 +18,7 @@ def test_every_view_names_the_slow_node_its_times_and_the_missing_copy(cluster: 
         cluster.create_topic("t")
         asked = cluster.controller()
         sick = cluster.others(asked)[0].node_id
-        words = rf"node {sick} is set aside: its disk took \d\d+\.\d ms, .* of t-0, t-1, t-2 have one copy less"
+        words = rf"node {sick} is demoted: its disk took \d\d+\.\d ms, .* of t-0, t-1, t-2 have one copy less"
         with Writer(cluster, "t", rate=300):
             with SlowCalls(cluster.node(sick), [], f"{WRITES},{SYNCS}", "enter", 0.1):
                 is_told = lambda it: it["current"]["ok"] and row(it, sick)["set_aside"] and row(it, sick)["ready"]["ok"]
@@ -30,7 +30,7 @@ def test_every_view_names_the_slow_node_its_times_and_the_missing_copy(cluster: 
                 assert [one["id"] for one in status["nodes"] if one["safe_to_stop"]["ok"]] == [sick]
 
                 text = ask(asked.bootstrap)
-                assert re.search(words, text) and "set aside (slow-disk)" in text, text
+                assert re.search(words, text) and "demoted (slow-disk)" in text, text
                 ask(asked.bootstrap, "--healed", expect=NO)
                 doctor = command(asked.bootstrap, "doctor")
                 assert doctor.returncode == NO and re.search(words, doctor.stdout), doctor

@@ -127,5 +127,5 @@ def test_topics_that_were_deleted_while_a_node_was_away_leave_its_disk(cluster: 
     away.start()
 
     wait_until("the files to go", 30, lambda: not list(away.data_dir.glob("topics/gone*")))
-    assert "set aside" not in away.stderr()
+    assert "quarantined" not in away.stderr()
     cluster.stop_and_compare("kept")

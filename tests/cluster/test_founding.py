@@ -32,7 +32,7 @@ def wipe_two(cluster: Cluster) -> tuple[list[Node], Node]:
 
 def outcome(node: Node, waits: str) -> str:
     """Whether the node first says that it waits for this reason, or founds a cluster."""
-    said = lambda: next((words for words in ("founding", waits) if words in node.stderr()), None)
+    said = lambda: next((words for words in ("forming", waits) if words in node.stderr()), None)
     return wait_until(f"node {node.node_id} to decide", PATIENCE_S, said)
 
 
@@ -46,7 +46,7 @@ def test_no_cluster_is_founded_beside_a_node_that_is_paused(cluster: Cluster):
     keeper.process.send_signal(signal.SIGCONT)
     for node in wiped:
         node.wait_for_line("this node's cluster is")
-    assert not any("founding" in node.stderr() for node in wiped)
+    assert not any("forming" in node.stderr() for node in wiped)
     cluster.kill9()
 
 

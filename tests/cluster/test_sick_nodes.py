@@ -29,7 +29,7 @@ WATCH_S = 3.0
 SETTLED_S, SILENCE_S, FULL_S = 3.0, 0.5, 1.0
 # Less than a server keeps in reserve.
 LEFT_BYTES = 40 << 20
-ASIDE = "is set aside"
+ASIDE = "is demoted"
 
 Fault = Callable[[Node], AbstractContextManager[object]]
 

@@ -16,7 +16,7 @@ from clients.deadline import wait_until
 pytestmark = pytest.mark.chronik_only
 
 HOOK = "--pre-stop"
-HAS_IT, ALL_WAIT = "has the turn to stop", "all running nodes wait"
+HAS_IT, ALL_WAIT = "has the restart lock", "all running nodes wait"
 
 
 @pytest.mark.gate
@@ -31,7 +31,7 @@ def test_of_two_nodes_that_ask_at_once_the_second_stops_when_the_first_has_heale
         holds = f"node {first.node.node_id} {HAS_IT}"
         second.wait_to_say(holds)
         text = ask(cluster.bootstrap)
-        assert f"Node {first.node.node_id} got the turn to stop" in text
+        assert f"Node {first.node.node_id} got the restart lock" in text
         assert f"Waiting to stop: node {second.node.node_id}." in text
         assert holds in ask(cluster.bootstrap, "--safe-to-stop", stays.node_id, expect=NO)
 

@@ -116,7 +116,7 @@ def test_a_stranger_and_a_foreign_page_change_nothing(new_broker):
     server.start()
     api = Api(server)
     for method, path, body in [*CHANGES, ("DELETE", "acls", None)]:
-        assert "need a login" in api.ask(method, path, body, 403, FROM_NETWORK)["detail"]
+        assert "need authentication" in api.ask(method, path, body, 403, FROM_NETWORK)["detail"]
         assert "other origins" in api.ask(method, path, body, 403, {"Origin": "http://other.example"})["detail"]
     assert api.get("users")["items"] == api.get("quotas")["items"] == []
     assert api.ask("GET", "acls", status=409)["code"] == "SECURITY_DISABLED"

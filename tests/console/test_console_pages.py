@@ -344,9 +344,9 @@ def test_a_stranger_is_told_what_needs_a_login(new_broker, visit, topic: str):
     server.start()
     create_topic(server.bootstrap, topic)
     person = visit(server, f"topics/{topic}", extra_http_headers=FROM_NETWORK)
-    person.sees("Records need a login")
+    person.sees("Records need authentication")
     person.page.get_by_role("button", name="Delete topic").press("Enter")
-    person.sees("Changes need a login")
+    person.sees("Changes need authentication")
 
 
 def test_three_nodes_of_which_one_dies(cluster: Cluster, visit, tmp_path: Path):
@@ -417,12 +417,12 @@ def test_a_node_that_is_set_aside(cluster: Cluster, visit):
     cluster.create_topic("t")
     person = visit(one, "nodes")
     with Writer(cluster, "t", rate=300), SlowCalls(three, [], f"{WRITES},{SYNCS}", "enter", 0.1):
-        person.sees("alive, set aside (slow-disk)", person.rows("Nodes").last)
-        person.sees("was set aside as slow", person.page.get_by_role("table", name="Elections"))
+        person.sees("alive, demoted (slow-disk)", person.rows("Nodes").last)
+        person.sees("was demoted as slow", person.page.get_by_role("table", name="Elections"))
         person.check_page()
         person.follow("Overview")
         blockers = person.page.get_by_role("list", name="What blocks")
-        expect(blockers).to_contain_text(re.compile(r"ode 3 is set aside: its disk took \d+.* have one copy less"))
+        expect(blockers).to_contain_text(re.compile(r"ode 3 is demoted: its disk took \d+.* have one copy less"))
 
 
 def test_a_failed_partition_hides_no_gap_of_the_tail(cluster: Cluster):

@@ -209,12 +209,12 @@ MEANT: tuple[Difference, ...] = (
             Row(
                 Subject.MISSING,
                 "SaslHandshake",
-                "There are no Kerberos logins (GSSAPI).",
+                "There is no Kerberos authentication (GSSAPI).",
             ),
             Row(
                 Subject.SETTINGS,
                 "`sasl.*`",
-                "The keys of [logins](../operate/logins.md) are read only at the start.",
+                "The keys of [authentication](../operate/logins.md) are read only at the start.",
             ),
         ),
         (

@@ -19,7 +19,7 @@ class Subject(StrEnum):
     TIERS = "Tiered storage"
     CLUSTER = "Cluster"
     MOVES = "Moving partitions"
-    SECURITY = "TLS, logins and ACLs"
+    SECURITY = "TLS, authentication and ACLs"
     QUOTAS = "Quotas"
     ANY = "Unusual requests"
 
@@ -174,7 +174,7 @@ OTHERS = (
     Row(
         Subject.MISSING,
         "TLS",
-        "There are no JCEKS or PKCS11 stores, and no revocation lists.",
+        "There are no JCEKS or PKCS11 keystores, and no revocation lists.",
     ),
     Row(
         Subject.RECORDS,
@@ -384,13 +384,13 @@ OTHERS = (
     Row(
         Subject.SECURITY,
         "AlterConfigs, IncrementalAlterConfigs",
-        "A request that sets a key store or trust store is answered before the store is read. Kafka refuses the "
+        "A request that sets a keystore or truststore is answered before the store is read. Kafka refuses the "
         "request if the store is bad.",
     ),
     Row(
         Subject.SECURITY,
         "`ssl.client.auth`",
-        "Client certificates need a trust store. Kafka falls back to the public authorities that Java knows.",
+        "Client certificates need a truststore. Kafka falls back to the public authorities that Java knows.",
     ),
     Row(
         Subject.SECURITY,

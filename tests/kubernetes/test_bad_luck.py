@@ -76,7 +76,7 @@ def test_two_empty_volumes_found_no_cluster_while_the_third_pod_is_away(release:
     # One of three voters has its data, so the majority is lost. The manual says how it goes on.
     release.kubelet.away.clear()
     release.wait_for_log("chronik-0", f"this node's cluster is {cluster}")
-    assert not any("founding" in release.kubelet.pod(f"chronik-{node}").log() for node in range(3))
+    assert not any("forming" in release.kubelet.pod(f"chronik-{node}").log() for node in range(3))
     release.kubelet.pod("chronik-2").sandbox.root.run("touch recover-accept-data-loss")
     release.delete(2)
     release.wait_healed()

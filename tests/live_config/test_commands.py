@@ -102,12 +102,12 @@ def test_a_dry_run_speaks_to_people(lab: Lab):
     fill(lab, topic)
     dry_run = lambda *words: run(lab.node, "config", "set", *words, "--dry-run")
     first, second, last = dry_run("--topic", topic, f"retention.ms={4 * HOUR_MS}").stdout.splitlines()
-    assert first == "retention.ms  604800000 -> 14400000 (7 days -> 4 hours), counts at the next retention check"
+    assert first == "retention.ms  604800000 -> 14400000 (7 days -> 4 hours), takes effect at the next retention check"
     assert second.startswith("  deletes 4.0 kB (12 records) in 1 of 1 partition within 20 ms; the newest is of 2")
     assert last == "nothing was changed"
     assert "compacts 9.0 kB in 1 of 1 partition" in dry_run("--topic", topic, "cleanup.policy=compact").stdout
     assert "deletes nothing now" in dry_run("--topic", topic, "retention.ms=-1").stdout
-    assert "1 -> 3, counts for new topics" in dry_run("--broker-default", "num.partitions=3").stdout
+    assert "1 -> 3, takes effect for new topics" in dry_run("--broker-default", "num.partitions=3").stdout
     for words, why in [
         (("--topic", topic, "retention.ms=soon"), "Not a number"),
         (("--topic", "absent", "retention.ms=1"), "does not exist"),

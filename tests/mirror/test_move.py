@@ -221,7 +221,7 @@ def test_each_missing_right_is_named_until_a_backup_works(
         grant(source.peer, *granted)
         source.peer.settle()
         found = findings(target, source.secure, "--from-config", config, "--topic", f"{topic}*", status=status)
-        assert all("a right is missing" in it["message"] for it in found if "not checked" in it["message"]), found
+        assert all("a permission is missing" in it["message"] for it in found if "not checked" in it["message"]), found
         return {
             it["message"].split(" lacks ")[1].split(":")[0]: it["subjects"] for it in found if it["check"] == "rights"
         }
@@ -235,7 +235,7 @@ def test_each_missing_right_is_named_until_a_backup_works(
     rest = [Acl("mover", it, "Topic", name) for it in ("Read", "DescribeConfigs") for name in (seen, hidden)]
     assert lacking(*rest, Acl("mover", "Describe", "Group", "*"), status=0) == {}
     for_fence = lambda: findings(target, source.secure, "--from-config", config, "--topic", seen)
-    assert subjects(for_fence(), "warning", "fence", "lacks a right") == [seen]
+    assert subjects(for_fence(), "warning", "fence", "lacks a permission") == [seen]
     is_kafka = isinstance(source.broker, KafkaBroker)
     lacking(Acl("mover", "AlterConfigs", "Topic", seen) if is_kafka else Acl("mover", "Alter", "Cluster"), status=0)
     assert not [it for it in for_fence() if it["check"] == "fence"]

@@ -218,7 +218,7 @@ def test_a_mirror_copies_a_tiered_source_and_finds_it_equal(started, new_broker,
     assert told(target, "mirror", "verify", "old")["records"] == 6_000
     assert_equal(logs_of([target], "orders"), logs)
     checked = command(target.bootstrap, "mirror", "check", "--from", source.bootstrap).stdout
-    assert "lack what the source has in a bucket" in checked, checked
+    assert "lack what the source has in object storage" in checked, checked
 
 
 def test_the_way_back_to_a_tiered_source_at_level_1_says_what_to_do_and_where(started, new_broker, tmp_path):

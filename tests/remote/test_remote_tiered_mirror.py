@@ -93,7 +93,7 @@ def test_the_way_back_after_a_failover_asks_before_it_empties_a_bucket(mirror, s
     upload(mirror.target, 2_000, 10)
     mirror.run("reverse", "--within", "10s", status=1)
     back = Mirror(NAME, mirror.target, source)
-    assert "deletes 300 older ones" in wait_status(back, "sets 20 offsets aside")
+    assert "deletes 300 older ones" in wait_status(back, "quarantines 20 offsets")
 
     follow_advice(back, "--set-aside")
 

@@ -229,7 +229,7 @@ def test_bad_input_changes_nothing_and_says_what_to_do(admin: Commands):
         ("user set-password x", "secret", 1, "user list"),
         ("acl create --allow x --operation read --topic t", "", 2, "User:x"),
         ("user create User:x", "secret", 2, "write x"),
-        (f"user delete {ADMIN.user}", "", 2, "log in as another user"),
+        (f"user delete {ADMIN.user}", "", 2, "authenticate as another user"),
         ("quota set --user User:x producer_byte_rate=1", "", 2, "write x"),
         ("acl create --deny user:x --operation read --topic t", "", 2, "write User:x"),
         ("acl create --deny User:x\r --operation read --topic t", "", 2, "white space"),

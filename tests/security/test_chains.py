@@ -102,7 +102,7 @@ BOTH_REFUSE = {
     "common-name-of-issuer": Kind([ca(), ca(BUT_HOSTS), ca(name="/CN=bad.example"), leaf()], NAMES),
     "mail-in-subject": Kind([ca(), ca(ONLY_MAIL), leaf(name="/CN=a/emailAddress=a@bad.example")], NAMES),
     "host-outside": Kind([ca(), ca(ONLY_HOSTS), leaf("subjectAltName=DNS:a.bad.example")], NAMES),
-    "other-root": Kind([ca(), ca(), leaf()], "issuer that is not in the trust store", stranger("/CN=Other")),
+    "other-root": Kind([ca(), ca(), leaf()], "issuer that is not in the truststore", stranger("/CN=Other")),
     "other-key": Kind([ca(), leaf()], "has another key", stranger("/CN=Level 0")),
     "expired": Kind([ca(), leaf(days=-1)], "has expired (subject CN=svc"),
     "expired-issuer": Kind([ca(), ca(days=-1), leaf()], "has expired (subject CN=Level 1"),

@@ -240,7 +240,7 @@ def test_errors_say_what_to_do(site: Site, topic: str):
     for listener, properties, expected in [
         ("BOTH", {}, "security.protocol=SSL or SASL_SSL"),
         ("BOTH", without_tls, "security.protocol=SASL_SSL"),
-        ("BOTH", site.authority.java(), "it wants a login"),
+        ("BOTH", site.authority.java(), "it requires authentication"),
         ("OPEN", {}, "security.protocol=SASL_PLAINTEXT, a sasl.mechanism of SCRAM-SHA-256"),
         ("OPEN", without_tls, "it does not offer SCRAM-SHA-512"),
         ("OPEN", good, "security.protocol=SASL_PLAINTEXT"),

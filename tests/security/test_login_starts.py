@@ -59,7 +59,7 @@ def test_the_first_user_is_made_once(new_broker):
     # The second start reads a snapshot.
     broker.properties["metadata.log.max.record.bytes.between.snapshots"] = "1"
     status, said = refusal(broker)
-    assert (status, "nobody could log in" in said, "--bootstrap-user admin" in said) == (78, True, True), said
+    assert (status, "nobody could authenticate" in said, "--bootstrap-user admin" in said) == (78, True, True), said
     broker.extra_args = ["--bootstrap-user", ADMIN.user]
     status, said = refusal(broker)
     assert (status, "--bootstrap-user has no password" in said) == (78, True), said
@@ -102,7 +102,7 @@ def test_the_jaas_file_of_kafka_opts_is_read(new_broker):
     )
     start_with(broker, KAFKA_OPTS=f"-Xmx1g -Djava.security.auth.login.config={path}")
     assert Login(PLAIN, "bob", "hunter2").attempt(broker.port).code == 0
-    logged(broker, "clients log in, and nothing authorises", "authorizer.class.name")
+    logged(broker, "clients authenticate, and nothing authorises", "authorizer.class.name")
     logged(broker, "listener.name.CLIENTS.plain.sasl.jaas.config", "it is not read")
 
 

@@ -201,7 +201,7 @@ def stranger(site: Site, subject: str = "/CN=Other CA") -> Certificate:
 
 
 LEAF = "basicConstraints=CA:FALSE"
-UNTRUSTED, UNUSABLE = "an issuer that is not in the trust store", "can not be verified"
+UNTRUSTED, UNUSABLE = "an issuer that is not in the truststore", "can not be verified"
 NO_CA = "is no authority"
 # The certificate, and the cause in the log.
 REFUSED = {
@@ -332,7 +332,7 @@ def written(folder: Path, content: bytes) -> str:
 
 STORE = "ssl.keystore.location"
 MISTAKES = {
-    "no key store: set ssl.keystore.location": lambda site: {STORE: ""},
+    "no keystore: set ssl.keystore.location": lambda site: {STORE: ""},
     "can not read /missing": lambda site: {STORE: "/missing"},
     "no regular file": lambda site: {STORE: str(site.ca.folder)},
     "none of PEM, PKCS12 and JKS": lambda site: {STORE: written(site.ca.folder, b"hello")},
@@ -345,7 +345,7 @@ MISTAKES = {
     "belongs to its private key": lambda site: {
         STORE: written(site.ca.folder, site.pinned.key.read_bytes() + site.own.certificate.read_bytes())
     },
-    "no trust store": lambda site: {"ssl.client.auth": "requested", "ssl.truststore.location": ""},
+    "no truststore": lambda site: {"ssl.client.auth": "requested", "ssl.truststore.location": ""},
     "older versions are not built": lambda site: {"ssl.enabled.protocols": "TLSv1.1"},
     "no suite that is built": lambda site: {"ssl.cipher.suites": "TLS_RSA_WITH_AES_128_CBC_SHA"},
     "names Java code": lambda site: {"ssl.engine.factory.class": "com.example.Engine"},

@@ -100,7 +100,7 @@ def test_a_node_for_another_host_is_refused_until_it_is_renewed(nodes: list[Encr
 
 @pytest.mark.parametrize(
     ("options", "said"),
-    [({"days": -1}, "has expired"), (None, "an issuer that is not in the trust store")],
+    [({"days": -1}, "has expired"), (None, "an issuer that is not in the truststore")],
     ids=["expired", "untrusted"],
 )
 def test_a_node_that_could_not_reach_itself_does_not_start(nodes: list[EncryptedNode], options: dict | None, said: str):

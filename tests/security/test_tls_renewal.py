@@ -134,7 +134,7 @@ def test_a_bad_store_leaves_the_old_one_in_use_until_a_good_one_comes(site: Site
     assert site.metric("stale_stores", "CHECKED") == 1
     doctor = [server_binary(), "doctor", "--brokers", site.broker.bootstrap]
     findings = lambda: subprocess.run(doctor, capture_output=True, text=True, timeout=PATIENCE_S).stdout
-    wait_until("doctor to say so", PATIENCE_S, lambda: "new stores are refused" in findings())
+    wait_until("doctor to say so", PATIENCE_S, lambda: "a new keystore or truststore is refused" in findings())
     wider = site.ca.server(names="DNS:localhost,DNS:more,IP:127.0.0.1,IP:::1")
     replace(site.stores["CHECKED"], wider.pem.read_bytes())
     site.wait_for("CHECKED", wider)

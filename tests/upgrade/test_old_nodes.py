@@ -12,6 +12,7 @@ from versions import (
     NEWEST_MARK,
     Release,
     install,
+    knows_only,
     level,
     mark,
     refused_start,
@@ -73,7 +74,7 @@ def test_a_cluster_with_an_old_founder_begins_at_its_level(cluster: Cluster, rel
     cluster.start()
     cluster.create_topic("t")
     assert level(cluster.bootstrap) == release.level
-    wait_refusal(cluster.bootstrap, f"node {founder.node_id} runs a version that knows only level {release.level}")
+    wait_refusal(cluster.bootstrap, *knows_only(founder.node_id, release.level))
 
 
 def test_an_old_node_that_comes_later_is_not_admitted(cluster: Cluster, add_node, old: Path):

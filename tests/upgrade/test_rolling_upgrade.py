@@ -17,6 +17,7 @@ from versions import (
     NEWEST_MARK,
     Release,
     install,
+    knows_only,
     level,
     mark,
     refused_start,
@@ -97,8 +98,8 @@ class Walk:
         for program, asked in sorted(turns, key=lambda turn: not runs(self.cluster.controller(), turn[0])):
             controller = self.elect(program)
             self.chores.change(asked)
-            reason = f"node {behind.node_id} runs a version that knows only level {self.release.level}"
-            wait_refusal(self.cluster.bootstrap, reason)
+            reasons = knows_only(behind.node_id, self.release.level)
+            wait_refusal(self.cluster.bootstrap, *reasons)
         assert self.ranges(new) == self.released_ranges
         lines = [f"{len(self.forwarded) + number}" for number in range(6)]
         at = ("--bootstrap-server", f"{HOST}:{self.outside[new.node_id]}", "--topic", "forwarded")

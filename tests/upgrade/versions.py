@@ -59,11 +59,22 @@ def wait_raisable(brokers: str) -> None:
     wait_until("a dry run to pass", PATIENCE_S, lambda: upgrade(brokers, "--finalize", "--dry-run").returncode == 0)
 
 
-def wait_refusal(brokers: str, words: str) -> None:
-    """Returns once a raise is refused with these words. Only then is it really asked for."""
-    wait_until(
-        f"the refusal {words!r}", PATIENCE_S, lambda: words in upgrade(brokers, "--finalize", "--dry-run").stderr
+def knows_only(node_id: int, known: int) -> tuple[str, str]:
+    """How a controller of this build, and one of 0.2.0, names a node that prevents a raise."""
+    return (
+        f"node {node_id} runs a release that knows only feature version {known}",
+        f"node {node_id} runs a version that knows only level {known}",
     )
+
+
+def wait_refusal(brokers: str, *wordings: str) -> None:
+    """Returns once a raise is refused with one of these wordings. Only then is it really asked for."""
+
+    def is_refused() -> bool:
+        said = upgrade(brokers, "--finalize", "--dry-run").stderr
+        return any(words in said for words in wordings)
+
+    wait_until(f"the refusal {wordings[0]!r}", PATIENCE_S, is_refused)
     done = upgrade(brokers, "--finalize")
     assert done.returncode == 1 and "INVALID_UPDATE_VERSION" in done.stderr, done
 

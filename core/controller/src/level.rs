@@ -119,7 +119,7 @@ pub(crate) fn refusal(
 ) -> Option<RequestError> {
     let behind = members.filter(|(_, known)| *known < Some(level));
     let reasons = behind.map(|(NodeId(id), known)| match known {
-        Some(known) => format!("node {id} runs a version that knows only level {known}"),
+        Some(known) => format!("node {id} runs a release that knows only feature version {known}"),
         None => format!("node {id} is not connected"),
     });
     let reasons = reasons.collect::<Vec<_>>().join(", ");

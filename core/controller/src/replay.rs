@@ -33,7 +33,7 @@ pub enum ReplayError {
     #[error("partition {} does not fit a topic with {} partitions", .0.0, .1)]
     NoPartition(PartitionIndex, usize),
     /// A record that the cluster's level does not have.
-    #[error("a record of mirrors or of tiered storage stands before level 1")]
+    #[error("a record of mirrors or of tiered storage stands before feature version 1")]
     BeforeLevel,
     /// Producer ids that would be handed out twice.
     #[error("producer ids from {} on were already free at {}", .next.0, .was.0)]

@@ -103,7 +103,7 @@ pub(crate) fn decide(context: &Context<'_>, request: TurnRequest, next_offset: O
 
 /// Rules R1 and R2.
 fn check(image: &MetadataImage, node_id: NodeId, seen: Offset) -> Result<(), RequestError> {
-    let allowed = (image.level()).allows("the turn to stop", Form::Question(TURN).level());
+    let allowed = (image.level()).allows("the restart lock", Form::Question(TURN).level());
     allowed.map_err(|message| RequestError::new(ErrorCode::UnsupportedVersion, message))?;
     if !image.has_node(node_id) {
         let message = format!("node {} is no member of this cluster", node_id.0);
@@ -114,9 +114,12 @@ fn check(image: &MetadataImage, node_id: NodeId, seen: Offset) -> Result<(), Req
         return Ok(());
     };
     let message = if last.stage != TurnStage::Over && !mutant!(TurnGivenTwice) {
-        format!("node {} has the turn to stop", last.node_id.0)
+        format!("node {} has the restart lock", last.node_id.0)
     } else if seen < last.offset {
-        format!("the turn of node {} has only just ended", last.node_id.0)
+        format!(
+            "the restart lock of node {} has only just ended",
+            last.node_id.0
+        )
     } else {
         return Ok(());
     };

@@ -53,7 +53,7 @@ pub enum FrontendOutput {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Notice {
     /// A login has succeeded or failed.
-    #[error("a login has ended")]
+    #[error("authentication has ended")]
     Login(Arc<Client>, Box<LoginReport>),
 }
 
@@ -70,7 +70,7 @@ pub enum CloseReason {
     #[error("its address connects more often than the quota connection_creation_rate allows")]
     ConnectionRate,
     /// A [`Notice::Login`] has told the cause.
-    #[error("it is not logged in")]
+    #[error("it is not authenticated")]
     Login,
     /// Its client shall ask another node who leads. Every earlier request is answered.
     #[error("this node has lost touch, and another one knows who leads")]

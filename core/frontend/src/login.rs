@@ -54,17 +54,17 @@ pub enum LoginFailure {
     Mechanism,
     /// Another request came in place of SaslHandshake or SaslAuthenticate.
     #[error(
-        "{0} came before the end of a login: the client needs a security.protocol with SASL, and a sasl.mechanism"
+        "{0} came before the end of authentication: the client needs a security.protocol with SASL, and a sasl.mechanism"
     )]
     Unexpected(&'static str),
     /// A request of the login can not be read.
-    #[error("a request of the login is malformed, or of an unknown version")]
+    #[error("an authentication request is malformed, or of an unknown version")]
     Malformed,
     /// [`LOGIN_DEADLINE_MS`] has passed.
-    #[error("the login was not finished within 30 s")]
+    #[error("authentication was not finished within 30 s")]
     Late,
     /// A request came after the end of the session.
-    #[error("the session has expired, and the client has not logged in again")]
+    #[error("the session has expired, and the client has not re-authenticated")]
     Expired,
     /// A second login is of another kind than the first.
     #[error("the principal and the mechanism of a connection can not change")]

@@ -234,7 +234,7 @@ async fn create(here: &Cluster, name: &TopicName) -> Result<(), Failure> {
 
 fn unfit((name, index): &Key, why: &dyn std::fmt::Display) -> Failure {
     let text = format!(
-        "records of {name} [{}] can not be set aside: {why}",
+        "records of {name} [{}] can not be quarantined: {why}",
         index.0
     );
     Failure::Refused(ErrorCode::InvalidRecord, text)

@@ -81,8 +81,8 @@ fn of_turn(before: &MetadataImage, image: &MetadataImage) -> Option<String> {
     let [old, new] = [before, image].map(|it| it.turn().map(|turn| turn.node_id.0));
     match new {
         _ if old == new => None,
-        Some(node) => Some(format!("node {node} has the turn to stop")),
-        None => old.map(|node| format!("the turn of node {node} is over")),
+        Some(node) => Some(format!("node {node} has the restart lock")),
+        None => old.map(|node| format!("the restart lock of node {node} has ended")),
     }
 }
 
@@ -150,10 +150,7 @@ fn of_broker(NodeId(node): NodeId, fenced: Option<Cause>) -> (Severity, String) 
 
 fn of_aside(NodeId(node): NodeId, aside: &Aside) -> (Severity, String) {
     if aside.until_ms.is_some() {
-        return (
-            Severity::Info,
-            format!("node {node} is no longer set aside"),
-        );
+        return (Severity::Info, format!("node {node} is no longer demoted"));
     }
     let [own, others] = [aside.own_us, aside.others_us].map(|us| f64::from(us) / 1e3);
     let why = match aside.sickness {
@@ -170,7 +167,7 @@ fn of_aside(NodeId(node): NodeId, aside: &Aside) -> (Severity, String) {
     };
     let (sickness, seconds) = (aside.sickness, aside.probation().as_secs());
     let line = format!(
-        "node {node} is set aside ({sickness}): {why}. It returns when it has been well for {seconds} s"
+        "node {node} is demoted ({sickness}): {why}. It returns when it has been healthy for {seconds} s"
     );
     (Severity::Warning, line)
 }

@@ -303,7 +303,7 @@ impl Formation {
                     .to_owned(),
             )
         } else if matches!(other.standing, Standing::Founding(list) if list != other.list) {
-            Some("it is forming a cluster".to_owned())
+            Some("it forms a cluster".to_owned())
         } else {
             None
         }

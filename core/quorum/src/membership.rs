@@ -279,7 +279,7 @@ impl Membership {
         if present().count() >= self.formation.list().len() {
             return (
                 Severity::Info,
-                format!("no listed node has a cluster: founding {id}"),
+                format!("no listed node has a cluster: forming {id}"),
             );
         }
         let absent = self.formation.list().iter().filter(|listed| {
@@ -287,7 +287,7 @@ impl Membership {
         });
         let absent: Vec<String> = absent.map(|it| it.quorum.to_string()).collect();
         let line = format!(
-            "founding the new, empty cluster {id} without {}. A node that has data of an earlier cluster can not join it",
+            "forming the new, empty cluster {id} without {}. A node that has data of an earlier cluster can not join it",
             absent.join(", ")
         );
         (Severity::Warning, line)

@@ -101,7 +101,7 @@ impl Shard {
     pub fn set_aside(&self) -> Vec<String> {
         let lines = self.unclaimed().map(|log| {
             format!(
-                "{}: no topic has the id {}; the files are set aside and can be removed by hand",
+                "{}: no topic has the id {}; the files are quarantined and can be removed by hand",
                 log.directory, log.partition.topic_id
             )
         });

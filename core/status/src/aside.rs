@@ -15,7 +15,7 @@ pub struct SetAside {
     pub own_us: u64,
     /// The same of the slowest node that it was compared with.
     pub others_us: u64,
-    /// It returns when it has been well for this long.
+    /// It returns when it has been healthy for this long.
     pub probation_ms: u64,
     /// Its partitions whose ISR it has left: their new records are acknowledged with one copy less.
     pub one_copy_less: Partitions,
@@ -38,7 +38,7 @@ impl SetAside {
             _ => format!("Records of {} have one copy less", self.one_copy_less),
         };
         Reason::SetAside.says(format!(
-            "node {id} is set aside: {why}. {copies}. It returns when it has been well for {} s",
+            "node {id} is demoted: {why}. {copies}. It returns when it has been healthy for {} s",
             self.probation_ms / 1_000
         ))
     }

@@ -303,7 +303,7 @@ fn machine(id: Node, vitals: Vitals) -> impl Iterator<Item = Finding> {
 
 fn certificates(id: Node, vitals: Vitals) -> Option<Finding> {
     const CHECK: &str = "certificates";
-    const RENEW: &str = "Replace its key store. The node takes the new one without a restart.";
+    const RENEW: &str = "Replace its keystore. The node takes the new one without a restart.";
     let (seconds, stale) = (vitals.certificate_seconds?, vitals.stale_stores?);
     if seconds < 0 {
         return Some(Finding::problem(
@@ -319,7 +319,7 @@ fn certificates(id: Node, vitals: Vitals) -> Option<Finding> {
             "Look for `keeps its old certificates` in its log: the line says what is wrong.";
         return Some(Finding::warning(
             CHECK,
-            format!("{message}, and new stores are refused"),
+            format!("{message}, and a new keystore or truststore is refused"),
             advice,
         ));
     }

@@ -138,7 +138,7 @@ fn a_node_that_is_set_aside_is_not_healed_and_stands_in_for_nobody() {
     assert!(status.nodes[2].ready.ok && status.nodes[2].safe_to_stop.ok);
     assert_eq!(
         examine(&status)[0].message,
-        "node 3 is set aside: its disk took 101.2 ms, and those of the others 0.4 ms. Records of t-0 have one copy less. It returns when it has been well for 20 s"
+        "node 3 is demoted: its disk took 101.2 ms, and those of the others 0.4 ms. Records of t-0 have one copy less. It returns when it has been healthy for 20 s"
     );
 }
 

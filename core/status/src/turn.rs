@@ -25,7 +25,7 @@ pub struct Turn {
 impl Turn {
     /// What this turn means for another node.
     pub(crate) fn blocker(self) -> Blocker {
-        Reason::Turn.says(format!("node {} has the turn to stop", self.node))
+        Reason::Turn.says(format!("node {} has the restart lock", self.node))
     }
 }
 
@@ -134,7 +134,7 @@ impl ClusterStatus {
     #[must_use]
     pub fn turns(&self, age: impl Fn(i64) -> String) -> Option<String> {
         let holder = self.turn.map(|Turn { node, since_ms }| {
-            format!("Node {node} got the turn to stop {} ago.", age(since_ms))
+            format!("Node {node} got the restart lock {} ago.", age(since_ms))
         });
         let waits = |it: &&NodeStatus| it.report.as_ref().is_some_and(|it| it.waits_to_stop);
         let waiting = self.nodes.iter().filter(waits).map(|it| it.id);

@@ -33,7 +33,11 @@ impl fmt::Display for Build {
             write!(f, " {commit}")?;
         }
         let nodes = list(self.nodes.iter().copied());
-        write!(f, " (knows level {}) on node {nodes}", self.highest_level)
+        write!(
+            f,
+            " (knows feature version {}) on node {nodes}",
+            self.highest_level
+        )
     }
 }
 

@@ -24,7 +24,7 @@
 {{- else if lt (include "chronik.bytes" .storage.size | int64) 1000000000 -}}
   {{- fail (printf "storage.size is %v: set it to 1Gi or more" .storage.size) -}}
 {{- else if lt (int .terminationGracePeriodSeconds) 90 -}}
-  {{- fail "terminationGracePeriodSeconds leaves a node no time to wait for its turn and to stop: set it to 90 or more" -}}
+  {{- fail "terminationGracePeriodSeconds leaves a node no time to wait for the restart lock and to stop: set it to 90 or more" -}}
 {{- else if and .metrics.prometheusRule.enabled (not .metrics.serviceMonitor.enabled) -}}
   {{- fail "metrics.prometheusRule needs the job of the ServiceMonitor: set metrics.serviceMonitor.enabled=true" -}}
 {{- end -}}
@@ -82,7 +82,7 @@
 {{- else if and .auth.secretName (not .tls.secretName) -}}
   {{- fail "auth needs TLS, because the nodes know each other by their certificate: set tls.secretName" -}}
 {{- else if and .auth.superUsers (not .auth.secretName) -}}
-  {{- fail "auth.superUsers has no effect without logins: set auth.secretName" -}}
+  {{- fail "auth.superUsers has no effect without authentication: set auth.secretName" -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

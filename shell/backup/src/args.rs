@@ -8,7 +8,7 @@ use chronik_mirror::document::{Names, matches};
 use chronik_model::TopicName;
 use clap::{Args, Subcommand};
 
-/// Copy a cluster to a directory or a bucket, and bring it back with its offsets.
+/// Copy a cluster to a directory or object storage, and bring it back with its offsets.
 #[derive(Debug, Clone, Subcommand)]
 pub enum BackupCommand {
     /// Write a snapshot of topics, settings and group offsets. Only what is new is copied.

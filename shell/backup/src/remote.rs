@@ -1,4 +1,4 @@
-//! The commands of `chronik-server remote`, which look at tiered storage and bring a cluster back from its bucket.
+//! The commands of `chronik-server remote`, which look at tiered storage and recover a cluster from object storage.
 
 mod attach;
 mod bucket;
@@ -27,7 +27,7 @@ use clap::Subcommand;
 /// The timestamp with which ListOffsets asks for the first offset on the leader's disk.
 const LOCAL_START: i64 = -4;
 
-/// Look at tiered storage, and bring a cluster back from its bucket.
+/// Look at tiered storage, and recover a cluster from object storage.
 #[derive(Debug, Clone, Subcommand)]
 pub enum RemoteCommand {
     /// Show what each tiered topic has in the bucket and on its leaders' disks, and how each node's uploads are doing. The status is 3 if uploads are stopped.

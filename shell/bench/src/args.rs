@@ -30,7 +30,7 @@ pub(crate) struct Args {
         value_name = "HOST:PORT"
     )]
     pub(crate) bootstrap_servers: Vec<BrokerAddress>,
-    /// TLS and the login.
+    /// TLS and authentication.
     #[command(flatten)]
     pub(crate) login: LoginArgs,
     /// What is measured.
@@ -269,7 +269,7 @@ impl Args {
         let rules = [
             (
                 secured,
-                "librdkafka measures plaintext listeners only: for TLS and logins, replace -X by --driver native --command-config FILE",
+                "librdkafka measures plaintext listeners only: for TLS and authentication, replace -X by --driver native --command-config FILE",
             ),
             (
                 native && self.mode == Mode::Consume && self.pipeline.is_some_and(|it| it > 1),

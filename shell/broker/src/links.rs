@@ -235,7 +235,7 @@ impl Links {
         while let Some((id, connection)) = self.connections.iter_mut().find(|(_, it)| is_late(it)) {
             connection.give_up_login();
             let id = *id;
-            self.lost(id, "the login was not finished within 30 s");
+            self.lost(id, "authentication was not finished within 30 s");
         }
         if self.accept_again.take_if(|at| *at <= now.mono).is_some() {
             for place in 0..self.listeners.len() {

@@ -51,7 +51,7 @@ pub struct GlobalArgs {
     /// ends after this long without a record, and `search` and `cluster wait-turn` after this long.
     #[arg(long, global = true, value_parser = parse_duration, value_name = "DURATION")]
     pub timeout: Option<Duration>,
-    /// TLS and the login.
+    /// TLS and authentication.
     #[command(flatten)]
     pub login: LoginArgs,
 }
@@ -364,7 +364,7 @@ impl GroupResetArgs {
 /// What to do with configuration.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ConfigCommand {
-    /// Show values, where they come from, and when a change counts.
+    /// Show values, where they come from, and when a change takes effect.
     Get {
         /// Whose configuration.
         #[command(flatten)]

@@ -17,7 +17,7 @@ use crate::args::GlobalArgs;
 pub enum ClusterCommand {
     /// Show nodes, quorum, running work and elections, or say whether a node may be stopped.
     Status(status::StatusArgs),
-    /// Wait until a node may stop, and take the turn that one node has at a time. Exit with 0 then, else with 3.
+    /// Wait until a node may stop, and take the restart lock, which one node has at a time. Exit with 0 then, else with 3.
     WaitTurn(turn::TurnArgs),
     /// Show how far an upgrade has come, or finish it.
     Upgrade(upgrade::UpgradeArgs),

@@ -14,7 +14,7 @@ use crate::terminal;
 /// How a change is made.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct ChangeArgs {
-    /// Change nothing: say when the change would count, and what it would do to stored records.
+    /// Change nothing: say when it would take effect, and what it would do to stored records.
     #[arg(long)]
     pub dry_run: bool,
     /// Do not ask before a change that deletes records. Scripts are never asked.

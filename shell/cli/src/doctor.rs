@@ -113,7 +113,7 @@ fn of_seed((address, visit): &Visited, cluster_id: &str) -> Finding {
         Err(error @ ClientError::Refused { .. }) => Finding::problem(
             CHECK,
             format!("{address}: {}", why(error)),
-            "Log in as a principal with this right, by --command-config.",
+            "Authenticate as a principal with this permission, by --command-config.",
         ),
         Err(error) => Finding::problem(
             CHECK,

@@ -17,7 +17,7 @@ use crate::terminal;
 /// What to do with the users of SCRAM.
 #[derive(Debug, Clone, Subcommand)]
 pub enum UserCommand {
-    /// Create a user. It has no rights until `acl create` gives it some.
+    /// Create a user. It has no permissions until `acl create` gives it some.
     Create {
         /// Who, and with which password.
         #[command(flatten)]
@@ -26,7 +26,7 @@ pub enum UserCommand {
         #[arg(long)]
         if_not_exists: bool,
     },
-    /// Give a user a new password, for its next logins.
+    /// Give a user a new password, for the next time it authenticates.
     SetPassword(PasswordArgs),
     /// Bring users from Apache Kafka, with their passwords, out of a dump of its metadata.
     Import(import::ImportArgs),
@@ -46,7 +46,7 @@ pub enum UserCommand {
 /// A user and its new password.
 #[derive(Debug, Clone, Args)]
 pub struct PasswordArgs {
-    /// The name that it logs in with, such as ann.
+    /// The name that it authenticates with, such as ann.
     #[arg(value_parser = parse_non_empty)]
     user: String,
     /// File whose first line is the password [default: standard input; a terminal is asked].

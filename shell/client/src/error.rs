@@ -46,7 +46,7 @@ pub enum ClientError {
         reason: String,
     },
     /// TLS or the login has failed, and would fail again; nothing was sent.
-    #[error("cannot log in to {address}: {why}")]
+    #[error("cannot authenticate to {address}: {why}")]
     Login {
         /// The broker.
         address: BrokerAddress,

@@ -31,7 +31,7 @@ use token::Tokens;
 /// The option of all clients that names their properties.
 #[derive(Debug, Clone, Default, Args)]
 pub struct LoginArgs {
-    /// Kafka's client properties, for TLS and logins: security.protocol, ssl.*, sasl.*, client.id.
+    /// Kafka's client properties, for TLS and SASL: security.protocol, ssl.*, sasl.*, client.id.
     #[arg(
         long,
         global = true,

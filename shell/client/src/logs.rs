@@ -243,7 +243,7 @@ impl<'a> ClusterLogs<'a> {
             Some(Fetched::OutOfRange) => Ok(None),
             Some(Fetched::Refused(code)) => Err(refusal(code)),
             Some(Fetched::Batches { .. }) | None => Err(Trouble::Passing(format!(
-                "its leader has no records at offset {}, or waits for its bucket",
+                "its leader has no records at offset {}, or waits for object storage",
                 from.1
             ))),
         }

@@ -84,8 +84,8 @@ pub fn ask_turn(
     let answer = TurnResponse::decode(&connection.call(&request, timeout)?.0);
     let answer = answer.map_err(|error| malformed(error.to_string()))?;
     let what = match answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-        true => "ask for the turn, which needs Alter on the cluster",
-        false => "get the turn",
+        true => "ask for the restart lock, which needs Alter on the cluster",
+        false => "get the restart lock",
     };
     check(answer.error_code, answer.message.as_deref(), what)?;
     let status = (!answer.status.is_empty()).then(|| serde_json::from_slice(&answer.status));

@@ -9,7 +9,7 @@ use crate::routes::{ROUTES, Route};
 use crate::shape::Shape::{Integer, Text};
 use crate::shape::{Field, object_schema};
 
-pub(crate) const ABOUT: &str = "Any node answers for its whole cluster. A caller has the rights and quotas that it has as a Kafka client.";
+pub(crate) const ABOUT: &str = "Any node answers for its whole cluster. A caller has the permissions and quotas that it has as a Kafka client.";
 pub(crate) const PROBLEM: &[Field] = fields! {
     has "type": Text, "Always about:blank.";
     has "title": Text, "The name of the status.";

@@ -90,12 +90,12 @@ impl Route {
     /// Who may use it.
     pub(crate) const fn access(&self) -> &'static str {
         match (self.handler, self.need) {
-            (None, _) => "Needs no login.",
-            (_, Need::Look) => "Needs a login where clients log in.",
+            (None, _) => "Needs no authentication.",
+            (_, Need::Look) => "Needs authentication where Kafka clients do.",
             (_, Need::Read) => {
-                "Gives records or checks a schema: needs a login, except on localhost."
+                "Gives records or checks a schema: needs authentication, except on localhost."
             }
-            (_, Need::Change) => "A change: needs a login, except on localhost.",
+            (_, Need::Change) => "A change: needs authentication, except on localhost.",
         }
     }
 }

@@ -97,12 +97,12 @@ impl Spare {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                 log!(
                     INFO,
-                    "this filesystem sets no space aside for a start on a full disk"
+                    "this filesystem reserves no space for a start on a full disk"
                 );
                 self.wanted_bytes = 0;
             }
             // The next look at free space tries again.
-            Err(error) => log!(DEBUG, %error, "no space is set aside for a start"),
+            Err(error) => log!(DEBUG, %error, "no space is reserved for a start"),
         }
     }
 }

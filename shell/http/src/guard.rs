@@ -139,16 +139,16 @@ impl Guard {
                 let is_alike = |key| is_alike(config, listener, port, key);
                 if rules.needs_certificate && !(asks && KEYS_OF_TRUST.into_iter().all(is_alike)) {
                     rules.closed = Some(format!(
-                        "the listener {} wants a certificate beside a login, and this port does not ask for the same: {add_tls}, give it the trust store of that listener, and set listener.name.{}.ssl.client.auth=requested",
+                        "the listener {} wants a certificate beside SASL authentication, and this port does not ask for the same: {add_tls}, give it the truststore of that listener, and set listener.name.{}.ssl.client.auth=requested",
                         config.listeners[index].name,
                         name.to_ascii_lowercase()
                     ));
                 }
                 if !is_public(config, index) {
-                    let why = "clients log in to this node on loopback only, and so do the callers of this API";
+                    let why = "clients authenticate to this node on loopback only, and so do the callers of this API";
                     rules.closed_to_network = Some(why.to_owned());
                 } else if has_tls(listener) && !has_tls(port) {
-                    let why = "clients log in through TLS, and this port has none";
+                    let why = "clients authenticate through TLS, and this port has none";
                     rules.closed_to_network = Some(format!("{why}: {add_tls}"));
                 }
             }

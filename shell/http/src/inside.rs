@@ -174,7 +174,7 @@ impl Inside {
         found.ok_or_else(|| {
             let names: Vec<&str> = self.mechanisms.iter().map(|it| it.name()).collect();
             format!(
-                "log in as at a listener with {}: send Authorization with Basic for a password, with Bearer for a token",
+                "authenticate as at a listener with {}: send Authorization with Basic for a password, with Bearer for a token",
                 names.join(", ")
             )
         })

@@ -107,7 +107,7 @@ impl Rules {
                 Some(_) => Ok(Need::Change),
                 None => Err(Problem::new(
                     401,
-                    "log in as at the listener for clients: send Authorization with Basic for a password, with Bearer for a token",
+                    "authenticate as at the listener for clients: send Authorization with Basic for a password, with Bearer for a token",
                 )),
             };
         }
@@ -142,9 +142,9 @@ impl Need {
         match self {
             _ if self <= most => None,
             Self::Look | Self::Read => Some(
-                "records need a login, except on localhost. To show them to everybody, set console.anonymous.records.enable=true",
+                "records need authentication, except on localhost. To show them to everybody, set console.anonymous.records.enable=true",
             ),
-            Self::Change => Some("changes need a login, except on localhost"),
+            Self::Change => Some("changes need authentication, except on localhost"),
         }
     }
 }

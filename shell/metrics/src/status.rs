@@ -29,7 +29,7 @@ pub(super) const STATUS: &[Family] = &[
     ),
     of_status(
         "chronik_cluster_healed",
-        "Whether every node is healed",
+        "Whether every node is healthy",
         &[],
         |s, out| out.put(&[], u64::from(s.healed.ok)),
     ),
@@ -51,7 +51,7 @@ pub(super) const STATUS: &[Family] = &[
     ),
     of_status(
         "chronik_set_aside",
-        "Whether a node is set aside; the sickness is empty while it is not",
+        "Whether a node is demoted; the sickness is empty while it is not",
         &["node_id", "sickness"],
         |s, out| {
             for (id, aside) in asides(s) {
@@ -62,7 +62,7 @@ pub(super) const STATUS: &[Family] = &[
     ),
     of_status(
         "chronik_set_aside_measured_seconds",
-        "The times for which it was set aside: its `own`, and that of the `others`; 0 while it is not",
+        "The times for which it was demoted: its `own`, and that of the `others`; 0 while it is not",
         &["node_id", "of"],
         |s, out| {
             for (id, aside) in asides(s) {
@@ -76,7 +76,7 @@ pub(super) const STATUS: &[Family] = &[
     ),
     of_status(
         "chronik_set_aside_partitions",
-        "Partitions whose records have one copy less because it is set aside",
+        "Partitions whose records have one copy less because it is demoted",
         &["node_id"],
         |s, out| {
             for (id, aside) in asides(s) {

@@ -60,7 +60,7 @@ pub(super) const TABLE: &[Section] = &[
         families: transactions::TRANSACTIONS,
     },
     Section {
-        question: "Does the bucket keep up?",
+        question: "Does tiered storage keep up?",
         families: remote::REMOTE,
     },
     Section {
@@ -88,7 +88,7 @@ pub(super) const TABLE: &[Section] = &[
         families: clients::TELEMETRY,
     },
     Section {
-        question: "Do logins succeed?",
+        question: "Does authentication succeed?",
         families: logins::LOGINS,
     },
     Section {

@@ -232,7 +232,7 @@ impl Current {
                 return error;
             }
             TlsError(format!(
-                "{error}. Or set {}=none: then whoever reaches this port may act as a node, unless it has logins",
+                "{error}. Or set {}=none: then whoever reaches this port may act as a node, unless it has SASL authentication",
                 plan.own_key("ssl.client.auth")
             ))
         })
@@ -256,7 +256,7 @@ impl Current {
                 ),
                 Err(failure) => {
                     return Err(TlsError(format!(
-                        "a node with these stores could not connect to this one: {failure}"
+                        "a node with these keystores could not connect to this one: {failure}"
                     )));
                 }
             }

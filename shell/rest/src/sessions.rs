@@ -63,7 +63,7 @@ impl Sessions {
     /// Of a caller within [`Self::with`].
     pub(crate) fn principal(&self, visit: &Visit) -> Done<Principal> {
         let principal = self.inside.claimed_principal(visit.caller());
-        principal.ok_or_else(|| Refusal::new(NOT_LOGGED_IN, "the login names no user"))
+        principal.ok_or_else(|| Refusal::new(NOT_LOGGED_IN, "the credentials name no user"))
     }
 
     fn take(&self, visit: &Visit) -> Done<Session> {

@@ -46,7 +46,7 @@ pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
         let is_set = |key: &&str| config.static_broker.contains_key(*key);
         let idle = [SUPER_USERS, ALLOW_EVERYONE].into_iter().filter(is_set);
         let warning =
-            |key| format!("{key} has no effect without {CLASS}: nobody's rights are checked");
+            |key| format!("{key} has no effect without {CLASS}: nobody's permissions are checked");
         return idle.map(warning).collect();
     };
     if !authorizer.is_super_user(&Principal::ANONYMOUS) {

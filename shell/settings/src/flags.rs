@@ -44,7 +44,7 @@ pub struct ServerFlags {
     /// Begin a new cluster without waiting for the other listed nodes, unless one that answers has a cluster.
     #[arg(long)]
     pub found: bool,
-    /// Make the first user of a cluster, with SCRAM and all rights. It works once.
+    /// Make the first user of a cluster, with SCRAM and all permissions. It works once.
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub bootstrap_user: Option<String>,
     /// File whose first line is that user's password [default: standard input].

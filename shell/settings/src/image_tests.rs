@@ -117,7 +117,7 @@ fn what_is_empty_is_refused_where_the_default_is_another_server() {
     let [warning] = &load("", "KAFKA_LOG_RETENTION_MS=").unwrap().warnings[..] else {
         panic!("not one warning")
     };
-    assert!(warning.contains("the default counts"), "{warning}");
+    assert!(warning.contains("the default applies"), "{warning}");
 }
 
 #[test]

@@ -428,7 +428,7 @@ fn data_dir(settings: &Settings, failure: &mut ConfigFailure) -> Option<PathBuf>
     // A flag names one directory, whatever characters are in it.
     if !is_flag && items(&setting.value).count() > 1 {
         failure.add(setting.problem(
-            "there is one data directory: name one. For more space, tier topics to a bucket (chronik.remote.url), or join the disks with RAID or LVM. To lose only one disk at a time, run a node on each, with the machine as broker.rack",
+            "there is one data directory: name one. For more space, tier topics to object storage (chronik.remote.url), or join the disks with RAID or LVM. To lose only one disk at a time, run a node on each, with the machine as broker.rack",
         ));
     }
     if let Some(metadata) = settings.get("metadata.log.dir")

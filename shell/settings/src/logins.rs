@@ -319,13 +319,13 @@ fn check_nodes(
         && logins.brokers.is_none()
     {
         return Err(ConfigFailure::invalid(setting.problem(
-            "the listener between brokers has no logins: give it this protocol in listener.security.protocol.map",
+            "the listener between brokers has no authentication: give it this protocol in listener.security.protocol.map",
         )));
     }
     let own = logins.quorum.as_ref().map(|(own, _)| own);
     match own.and_then(|own| lacks_rights(&given.static_broker, own)) {
         Some(user) => Err(ConfigFailure::invalid(format!(
-            "this node logs in to the quorum as {user}, before any ACL is known: add {user} to super.users on every node"
+            "this node authenticates to the quorum as {user}, before any ACL is known: add {user} to super.users on every node"
         ))),
         None => Ok(()),
     }
@@ -351,7 +351,7 @@ pub(super) fn warnings(settings: &Settings, config: &ServerConfig) -> Vec<String
         && logins.listeners.is_empty()
     {
         warnings.push(format!(
-            "{asked} is set, and no listener has SASL, so no client is asked for a password: for logins, write {}:SASL_SSL in listener.security.protocol.map",
+            "{asked} is set, and no listener has SASL, so no client is asked for a password: for authentication, write {}:SASL_SSL in listener.security.protocol.map",
             first.name
         ));
     }
@@ -361,7 +361,7 @@ pub(super) fn warnings(settings: &Settings, config: &ServerConfig) -> Vec<String
     if (!logins.listeners.is_empty() || config.static_broker.iter().any(asks_for_certificates))
         && Authorizer::of(&config.static_broker).is_none()
     {
-        warnings.push("clients log in, and nothing authorises: each of them may do everything, also change other users. Set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned());
+        warnings.push("clients authenticate, and nothing authorises: each of them may do everything, also change other users. Set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned());
     }
     for (index, (rules, _)) in &logins.listeners {
         let name = &config.listeners[*index].name;
@@ -369,12 +369,12 @@ pub(super) fn warnings(settings: &Settings, config: &ServerConfig) -> Vec<String
         let mut mechanisms = rules.mechanisms.keys();
         let open = mechanisms.find(|it| !is_encrypted && !matches!(it, Mechanism::Scram(_)));
         warnings.extend(open.map(|mechanism| {
-            format!("listener {name} takes {mechanism} without TLS: whoever reads the network can log in. Use SASL_SSL")
+            format!("listener {name} takes {mechanism} without TLS: whoever reads the network can steal the credentials. Use SASL_SSL")
         }));
     }
     let own = logins.brokers.as_ref();
     warnings.extend(own.and_then(|own| lacks_rights(&config.static_broker, own)).map(|user| {
-        format!("this node logs in to other brokers as {user}: add it to super.users, unless an ACL allows it ClusterAction")
+        format!("this node authenticates to other brokers as {user}: add it to super.users, unless an ACL allows it ClusterAction")
     }));
     if let Some(cluster) = config
         .cluster
@@ -386,7 +386,7 @@ pub(super) fn warnings(settings: &Settings, config: &ServerConfig) -> Vec<String
         let is_closed = (brokers || has_tls(super::Place::Brokers))
             && (logins.quorum.is_some() || has_tls(super::Place::Quorum));
         if !is_closed {
-            warnings.push("clients log in, and a port between nodes lets anybody in: keep it in a private network, or give it SASL or TLS in listener.security.protocol.map".to_owned());
+            warnings.push("clients authenticate, and a port between nodes lets anybody in: keep it in a private network, or give it SASL or TLS in listener.security.protocol.map".to_owned());
         }
     }
     let is_unread = |it: &&Setting| is_misprefixed(&it.name, |name| has_sasl(&protocols, name));

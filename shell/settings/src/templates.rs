@@ -110,7 +110,7 @@ pub(super) fn check_empty(
         if is_vital {
             failure.add(setting.problem("it is empty: give it a value, or remove it"));
         } else if unset.contains(setting) {
-            warnings.push(setting.problem("it is empty, so the default counts"));
+            warnings.push(setting.problem("it is empty, so the default applies"));
         }
     }
     warnings

@@ -228,7 +228,7 @@ fn values_of_config_providers_are_not_printed() {
     check(
         "log.dirs",
         "/hunter2,/hunter3",
-        "there is one data directory: name one. For more space, tier topics to a bucket (chronik.remote.url), or join the disks with RAID or LVM. To lose only one disk at a time, run a node on each, with the machine as broker.rack",
+        "there is one data directory: name one. For more space, tier topics to object storage (chronik.remote.url), or join the disks with RAID or LVM. To lose only one disk at a time, run a node on each, with the machine as broker.rack",
     );
     let hidden = "what this stands for is no value for this key";
     check("listeners", "hunter2", hidden);

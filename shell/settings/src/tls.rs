@@ -158,7 +158,7 @@ pub(super) fn resolve(given: &Given<'_>, network: &Network) -> Result<Vec<TlsPor
     if let Some(setting) = between.filter(|it| it.value.ends_with("SSL") && brokers.is_some())
         && !ports.iter().any(|it| it.places.contains(&Place::Brokers))
     {
-        failure.add(setting.problem("the listener between brokers speaks plain text: give it a key store, and this protocol in listener.security.protocol.map"));
+        failure.add(setting.problem("the listener between brokers speaks plain text: give it a keystore, and this protocol in listener.security.protocol.map"));
     }
     add_http(given, network, &protocols, &mut ports, &mut failure);
     for port in &mut ports {

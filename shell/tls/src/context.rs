@@ -90,9 +90,9 @@ impl TlsContext {
     /// A store is damaged or lacks something, or a password is wrong.
     pub fn new(settings: TlsSettings, files: &TlsFiles) -> Result<Self, TlsError> {
         let of = |kind: &str, source: &Option<Source>, TlsError(why)| match source {
-            Some(Source::File(path)) => TlsError(format!("the {kind} store {path}: {why}")),
+            Some(Source::File(path)) => TlsError(format!("the {kind}store {path}: {why}")),
             Some(Source::Text(_)) | None => {
-                TlsError(format!("the {kind} store in the settings: {why}"))
+                TlsError(format!("the {kind}store in the settings: {why}"))
             }
         };
         let identity = files.key_store.as_ref().map(|bytes| {
@@ -182,7 +182,7 @@ impl TlsContext {
     /// A store that the settings need is missing, or the mapping rules are wrong.
     pub fn acceptor(&self, may_resume: bool) -> Result<Acceptor, TlsError> {
         let identity = self.identity.as_ref().ok_or(
-            "there is no key store: set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
+            "there is no keystore: set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
         )?;
         let builder = ServerConfig::builder_with_provider(self.provider())
             .with_protocol_versions(&self.settings.versions)
@@ -190,7 +190,7 @@ impl TlsContext {
         let asks = self.settings.client_auth != ClientAuth::None;
         let builder = if asks {
             let trusted = self.trusted.clone().ok_or(
-                "certificates of the other end are asked for, and there is no trust store: set ssl.truststore.location or ssl.truststore.certificates",
+                "certificates of the other end are asked for, and there is no truststore: set ssl.truststore.location or ssl.truststore.certificates",
             )?;
             let demands = Demands {
                 certificate: self.settings.client_auth == ClientAuth::Required,

@@ -76,7 +76,7 @@ impl From<&Error> for TlsFailure {
             return Self::new(of_mismatch(why), &format!("{why:?}"));
         }
         if *error == Error::NoCertificatesPresented {
-            let cause = "the other end has shown no certificate, and this port requires one: give it a key store with a certificate that this trust store accepts, and a key of RSA, P-256, P-384 or Ed25519";
+            let cause = "the other end has shown no certificate, and this port requires one: give it a keystore with a certificate that this truststore accepts, and a key of RSA, P-256, P-384 or Ed25519";
             return Self::new(cause, "");
         }
         Self::new("the other end breaks the rules of TLS", &error.to_string())
@@ -90,11 +90,11 @@ fn of_alert(alert: AlertDescription) -> &'static str {
     if alert == CertificateExpired {
         "the other end says that the certificate of this end has expired"
     } else if alert == UnknownCA {
-        "the other end does not trust the issuer of this end's certificate: add the issuer to its trust store"
+        "the other end does not trust the issuer of this end's certificate: add the issuer to its truststore"
     } else if alert == CertificateRequired {
         "the other end requires a certificate: set ssl.keystore.location"
     } else if [BadCertificate, CertificateUnknown].contains(&alert) {
-        "the other end refuses the certificate of this end: check its host names and dates, and the other's trust store"
+        "the other end refuses the certificate of this end: check its host names and dates, and the other's truststore"
     } else {
         "the other end has given up on TLS"
     }

@@ -11,13 +11,13 @@ use super::name::rfc_2253;
 pub(super) const WRONG_PURPOSE: &str = "the key usage of the other end's certificate does not allow this: a server needs serverAuth, a client clientAuth, a node both, and each digitalSignature";
 pub(super) const UNUSABLE: &str = "the other end's certificate can not be verified";
 pub(super) const TOO_LONG: &str =
-    "the other end's certificate has too many issuers: put one of them into the trust store";
+    "the other end's certificate has too many issuers: put one of them into the truststore";
 pub(super) const UNCHECKED_NAMES: &str = "name constraints are not built for a certificate of version 1 or with CA:TRUE: issue it with CA:FALSE";
 const MALFORMED: &str = "a certificate of the other end is malformed: issue it anew";
 const UNKNOWN_ISSUER: &str =
-    "the other end's certificate has an issuer that is not in the trust store";
+    "the other end's certificate has an issuer that is not in the truststore";
 const SELF_SIGNED: &str =
-    "the other end's certificate is self-signed, and is not in the trust store";
+    "the other end's certificate is self-signed, and is not in the truststore";
 const OTHER_SPELLING: &str = "the other end's certificate names its issuer in another case or encoding than the issuer does: issue it anew";
 const OTHER_KEY: &str =
     "the other end's certificate can not be verified: the issuer of that name has another key";

@@ -149,7 +149,7 @@ impl fmt::Debug for TlsSettings {
 
 fn check_built(text: &dyn Fn(&str) -> Option<String>) -> Result<(), TlsError> {
     if text("ssl.engine.factory.class").is_some_and(|it| !OWN_ENGINES.contains(&it.as_str())) {
-        return Err("ssl.engine.factory.class names Java code, which can not run here: remove it, and name the stores in ssl.keystore.location and ssl.truststore.location".into());
+        return Err("ssl.engine.factory.class names Java code, which can not run here: remove it, and name the keystore and truststore in ssl.keystore.location and ssl.truststore.location".into());
     }
     for key in ["ssl.keystore.type", "ssl.truststore.type"] {
         let is_read = |it: &String| ["JKS", "PKCS12", "PEM"].contains(&it.to_uppercase().as_str());

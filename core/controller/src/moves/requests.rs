@@ -132,7 +132,7 @@ fn elect_preferred(draft: &mut Draft, partition: TopicPartition) -> Result<(), R
     })?;
     if let Some(aside) = draft.image().aside(preferred) {
         let message = format!(
-            "the preferred replica is set aside ({}), and leads again once it is well",
+            "the preferred replica is demoted ({}), and leads again once it is healthy",
             aside.sickness
         );
         let code = ErrorCode::PreferredLeaderNotAvailable;

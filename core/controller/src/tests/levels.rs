@@ -73,7 +73,7 @@ fn a_level_that_the_controller_does_not_know_is_refused() {
         ..RAISE
     })));
     assert!(
-        reply.contains("node 0 runs a version that knows only level"),
+        reply.contains("node 0 runs a release that knows only feature version"),
         "{reply}"
     );
     assert_eq!(node.controller.level_of(NodeId(0)), Some(Level::NEWEST));

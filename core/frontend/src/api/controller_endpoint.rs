@@ -70,7 +70,7 @@ pub fn answer(
         decode(&request)
             .and_then(|body| describe_quorum::answer((view, now), reply, body, positions))
     } else {
-        return Err("no login is expected here: check security.protocol".to_owned());
+        return Err("no authentication is expected here: check security.protocol".to_owned());
     };
     answered.map_err(|error: HandlerError| error.to_string())
 }

@@ -11,7 +11,8 @@ pub(super) fn handle(
     _context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
-    let words = "no login is under way: this listener has no SASL, or the client is logged in";
+    let words =
+        "no authentication is under way: this listener has no SASL, or the client is authenticated";
     let answer = SaslAnswer {
         error: Some((ErrorCode::IllegalSaslState, words)),
         ..SaslAnswer::default()

@@ -60,7 +60,7 @@ pub(super) fn message((error, message): Refusal) -> Option<StrBytes> {
 /// The message of a code that comes without one.
 pub(super) fn explain(error: ErrorCode) -> Option<String> {
     let message = if error == ErrorCode::UnsupportedVersion {
-        "share groups need level 1 of chronik.version: finish the upgrade of the cluster"
+        "share groups need chronik.version 1: finish the upgrade of the cluster"
     } else if error == ErrorCode::UnknownTopicOrPartition {
         "there is no such topic or partition"
     } else if error == ErrorCode::InvalidGroupId {

@@ -35,7 +35,7 @@ pub(super) fn handle(
         }
     });
     let level = context.view.image.level();
-    if let Err(message) = level.allows("the turn to stop", decision.level()) {
+    if let Err(message) = level.allows("the restart lock", decision.level()) {
         return unsupported(message);
     }
     let finish = move |_: &Context<'_>, decided| {

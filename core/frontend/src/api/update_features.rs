@@ -116,8 +116,12 @@ fn check(
         }
     }
     match (level.cmp(&current), is_downgrade) {
-        (Ordering::Less, false) => Err(format!("The feature version is {current}: ask for a downgrade.")),
-        (Ordering::Greater, true) => Err(format!("The feature version is {current}: ask for an upgrade.")),
+        (Ordering::Less, false) => Err(format!(
+            "The feature version is {current}: ask for a downgrade."
+        )),
+        (Ordering::Greater, true) => Err(format!(
+            "The feature version is {current}: ask for an upgrade."
+        )),
         _ => Ok(()),
     }
 }

@@ -76,13 +76,14 @@ impl Caller {
     /// Why the login has failed, for the log.
     pub fn take(&mut self, now: Mono, frame: &Bytes) -> Result<CallerStep, String> {
         if !self.is_busy() || !frame.starts_with(&self.correlation_id.to_be_bytes()) {
-            let early = || "it has sent something else before the end of the login".to_owned();
+            let early = || "it has sent something else before the end of authentication".to_owned();
             return self
                 .has_logged_in
                 .then_some(CallerStep::Other)
                 .ok_or_else(early);
         }
-        let malformed = |error: WireError| format!("the answer to a login is malformed: {error}");
+        let malformed =
+            |error: WireError| format!("an authentication response is malformed: {error}");
         let mut reader = Reader::new(frame, false);
         let code = reader.i32().and_then(|_| reader.i16()).map_err(malformed)?;
         if code != 0 {
@@ -111,7 +112,7 @@ impl Caller {
         let code = ErrorCode::from_code(code).map_or("an unknown error", ErrorCode::name);
         let (mechanism, user) = (self.credentials.mechanism(), self.credentials.user());
         format!(
-            "it refuses the login of {} by {mechanism} with {code}: compare the SASL settings of both nodes",
+            "it refuses to authenticate {} by {mechanism} with {code}: compare the SASL settings of both nodes",
             user.unwrap_or("this node")
         )
     }

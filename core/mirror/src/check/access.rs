@@ -82,9 +82,9 @@ pub(super) fn rights(survey: &Survey, found: &mut Findings) -> String {
         (is_denied(&target.broker), "DescribeConfigs on the cluster"),
     ];
     for (_, right) in here.into_iter().filter(|it| it.0) {
-        let advice = "Give --command-config the login of a super user. The source's ACLs could lock any other out.";
+        let advice = "Give --command-config the credentials of a super user. The source's ACLs could lock any other out.";
         found
-            .problem("this cluster's user lacks rights", advice)
+            .problem("this cluster's user lacks permissions", advice)
             .about(right);
     }
     "the source's user may read what moves, and this cluster's may create the topics".to_owned()
@@ -103,14 +103,17 @@ pub(super) fn logins(survey: &Survey, found: &mut Findings) -> String {
     let here = found
         .seen(&survey.target.broker, "the listeners of this cluster")
         .map(ways_in);
-    let Some(there) = found.seen(&survey.source.broker, "the logins of the source") else {
+    let Some(there) = found.seen(
+        &survey.source.broker,
+        "the authentication settings of the source",
+    ) else {
         return String::new();
     };
     for way in ways_in(there) {
         let (protocol, mechanism) = &way;
         match mechanism.as_deref() {
             Some(name) if Mechanism::from_name(name).is_none() => found.problem(
-                "the source offers logins that Chronik does not have",
+                "the source offers authentication mechanisms that Chronik does not have",
                 "Change the clients that use them to SCRAM, PLAIN, OAUTHBEARER or certificates.",
             ).about(name),
             _ if here.as_ref().is_some_and(|it| !it.contains(&way)) => found.warning(
@@ -133,7 +136,7 @@ pub(super) fn logins(survey: &Survey, found: &mut Findings) -> String {
             found
                 .problem(
                     "the source has plug-ins in Java, whose rules do not hold in Chronik",
-                    "Express their rules with ACLs, quotas and the logins that are built in.",
+                    "Express their rules with ACLs, quotas and the built-in authentication.",
                 )
                 .about(format!("{key}={class}"));
         }

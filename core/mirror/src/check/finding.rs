@@ -81,8 +81,8 @@ impl Findings {
     pub(super) fn unseen(&mut self, why: &Unseen, what: &str) {
         let (why, advice) = match why {
             Unseen::Denied => (
-                "a right is missing",
-                "Grant the rights above, and check again.",
+                "a permission is missing",
+                "Grant the permissions above, and check again.",
             ),
             Unseen::Failed(why) => (why.as_str(), "Check again, or look at that yourself."),
         };

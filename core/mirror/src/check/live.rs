@@ -38,7 +38,7 @@ pub(super) fn fence(survey: &Survey, found: &mut Findings) -> String {
         let (why, advice) = match &topic.fence {
             Ok(()) => continue,
             Err(Unseen::Denied) => (
-                "the source's user lacks a right",
+                "the source's user lacks a permission",
                 "Grant it AlterConfigs on the topics, or Alter on the cluster if that is Chronik. The copy needs neither.",
             ),
             Err(Unseen::Failed(why)) => (

@@ -311,7 +311,7 @@ fn every_refused_or_idle_setting_of_a_topic_is_named() {
     check(
         change,
         &[
-            ("Warning disk", "in a bucket", &[]),
+            ("Warning disk", "in object storage", &[]),
             ("Problem settings", "confluent.tier.enable", &["a", "b"]),
             ("Problem settings", "a conflict", &["b"]),
             ("Warning settings", "schema validation", &["a", "b"]),
@@ -530,7 +530,7 @@ fn a_mirror_needs_ids_steady_batches_and_a_fence() {
         &[
             ("Problem mirror", "two reads", &["a [1]"]),
             ("Warning mirror", "no ids", &["a"]),
-            ("Warning fence", "lacks a right", &["b"]),
+            ("Warning fence", "lacks a permission", &["b"]),
         ],
     );
 }

@@ -101,7 +101,7 @@ pub(super) fn disk(survey: &Survey, found: &mut Findings) -> String {
         .any(|it| it.settings.as_ref().is_ok_and(TopicTiering::is_on))
     {
         found.warning(
-            &format!("{message}, but these sizes lack what the source has in a bucket"),
+            &format!("{message}, but these sizes lack what the source has in object storage"),
             "Add that yourself: it is the metric RemoteLogSizeBytes, or in `chronik remote status`.",
         );
     }

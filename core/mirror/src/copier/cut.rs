@@ -129,7 +129,7 @@ async fn set_aside(
             return Ok(aside::keep(&copier.here, key, rest, count).await?);
         }
         let reason = format!(
-            "the source has lost offsets {} to {}, which are more than {most} bytes here. To set them aside in topic {}{SUFFIX} and go on: `mirror resume {} --aside-limit {}`",
+            "the source has lost offsets {} to {}, which are more than {most} bytes here. To quarantine them in topic {}{SUFFIX} and go on: `mirror resume {} --aside-limit {}`",
             rest.start.0,
             rest.end.0 - 1,
             key.0,

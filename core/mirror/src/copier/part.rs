@@ -190,7 +190,7 @@ impl Hold {
         let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         if error == ErrorCode::TopicAuthorizationFailed {
             return Self::stopped(
-                "the source refuses the mirror's login: allow it Read on the topic",
+                "the source refuses the mirror's user: allow it Read on the topic",
             );
         }
         if error == ErrorCode::UnsupportedForMessageFormat {

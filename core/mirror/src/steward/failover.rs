@@ -36,7 +36,7 @@ pub(super) async fn step(steward: &Steward, order: &Order, skip: i32) -> Done {
         "Opened {} without the source.",
         promotion::size(&topics)
     )];
-    report.push("The source is not fenced. If it runs or returns, keep its producers away: for 24 hours the mirror sets their records aside.".to_owned());
+    report.push("The source is not fenced. If it runs or returns, keep its producers away: for 24 hours the mirror quarantines their records.".to_owned());
     // A report is cut short, so what matters most comes first.
     let (torn, aborted) = transactions(steward, &places, &ends).await?;
     let (sums, lags) = lags(&places, &ends, now_ms);

@@ -145,7 +145,7 @@ fn remedy(steward: &Steward, topic: &TopicImage, points: &[Offset], ends: &[Ends
     decision.map(|it| it.remedy).ok_or_else(|| {
         let tail: i64 = all().map(|(point, ends)| ends.log_end.since(point).max(0)).sum();
         let command = Remedy::SetAside.command(&steward.name, topic.name.as_str());
-        format!("{command} at the former source sets {tail} offsets aside that only it has. As its bucket can not be cut, that also deletes {older} older ones there, and copies them anew")
+        format!("{command} at the former source quarantines {tail} offsets that only it has. As its bucket can not be cut, that also deletes {older} older ones there, and copies them anew")
     })
 }
 

@@ -93,7 +93,7 @@ async fn keep(steward: &Steward, place: &Place, seam: Offset, end: Offset) -> Do
         }
         if known.bytes > steward.aside_limit() {
             return Err(format!(
-                "the source has taken too much of {topic} since it was opened here, so {place} is not set aside from offset {}. Stop its producers, and see `mirror resume --aside-limit`",
+                "the source has taken too much of {topic} since it was opened here, so {place} is not quarantined from offset {}. Stop its producers, and see `mirror resume --aside-limit`",
                 next.0
             ));
         }

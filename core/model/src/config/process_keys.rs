@@ -24,13 +24,13 @@ config_keys! { PROCESS:
     "chronik.cores" Int ["0"] between(0, 1024), ReadOnly Honoured
         "Cores for which the server starts threads. 0 means all that its CPU affinity and the CPU limit of its cgroup allow.";
     "chronik.mirror.config.dir" String [] ANY, ReadOnly Honoured
-        "Directory with the files of client properties, for TLS and logins, that mirrors may name. If it is unset, mirrors reach only sources without either.";
+        "Directory with the files of client properties, for TLS and authentication, that mirrors may name. If it is unset, mirrors reach only sources without either.";
     "chronik.remote.attach.urls" List [""] ANY, ReadOnly Honoured
         "The buckets of other clusters that topics may be attached to. A node only reads them, with the keys in rsm.config.attach.*, or else with those of its own bucket.";
     "chronik.remote.credentials" String ["keys"] Validator::OneOf(&["keys", "platform"]), ReadOnly Honoured
-        "Where the login for the bucket comes from. With keys it is in the settings or the environment. With platform the node may also ask its cloud's metadata service.";
+        "Where the credentials for object storage come from. With keys they are in the settings or the environment. With platform the node may also ask its cloud's metadata service.";
     "chronik.remote.memory.bytes" Long ["67108864"] at_least(8 << 20), ReadOnly Honoured
-        "Memory for uploads and for reads from the bucket, half for each. A node with a bucket takes it beside chronik.memory.bytes.";
+        "Memory for uploads and for reads from object storage, half for each. A node with a bucket takes it beside chronik.memory.bytes.";
     "chronik.remote.url" String [] ANY, ReadOnly Honoured
         "The bucket of tiered storage: s3://BUCKET/PREFIX, gs://, az://, or a directory that all nodes share. It must be the same on all nodes.";
     "chronik.removed.exit.enable" Boolean ["true"] ANY, ReadOnly Honoured
@@ -38,7 +38,7 @@ config_keys! { PROCESS:
     "cluster.id" String [] ANY, ReadOnly Honoured
         "Id of the cluster. If it is unset, the node takes the id in its data directory, or a new cluster chooses one.";
     "console.anonymous.records.enable" Boolean ["false"] ANY, ReadOnly Honoured
-        "Shows records in the console to callers on other machines without a login, if a listener without logins would give them those records.";
+        "Shows records in the console to anonymous callers on other machines, if a listener without authentication would give them those records.";
     "console.enable" Boolean ["true"] ANY, ReadOnly Honoured
         "Serves the console and its API on the metrics port.";
     "console.hosts" List [""] ANY, ReadOnly Honoured
@@ -60,9 +60,9 @@ config_keys! { PROCESS:
     "org.apache.kafka.sasl.oauthbearer.allowed.urls" Password [] ANY, ReadOnly Honoured
         "URLs that sasl.oauthbearer.jwks.endpoint.url may name, separated by commas. The value is hidden, as a URL can hold a password.";
     "registry.basic.auth.credentials.source" String ["USER_INFO"] Validator::OneOf(&["USER_INFO", "URL"]), ReadOnly Honoured
-        "Where the login for registry.url stands. A user in the address comes first in either case.";
+        "Where the credentials for registry.url come from. A user in the address comes first in either case.";
     "registry.basic.auth.user.info" Password [] ANY, ReadOnly Honoured
-        "Login for registry.url, as user:password.";
+        "Credentials for registry.url, as user:password.";
     "registry.bearer.auth.credentials.source" String ["STATIC_TOKEN"] Validator::OneOf(&["STATIC_TOKEN"]), ReadOnly Honoured
         "Where the token for registry.url comes from.";
     "registry.bearer.auth.token" Password [] ANY, ReadOnly Honoured

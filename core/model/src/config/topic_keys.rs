@@ -120,11 +120,11 @@ config_keys! { TOPIC:
     "redpanda.value.subject.name.strategy" String ["TopicNameStrategy"] Validator::OneOf(STRATEGIES), PerTopic Honoured(NewRecords) Internal
         "Another name of confluent.value.subject.name.strategy, which wins if both are set.";
     "remote.log.copy.disable" Boolean ["false"] ANY, PerTopic Honoured
-        "Pauses the uploads of a tiered topic. The bucket is still read.";
+        "Pauses the uploads of a tiered topic. Object storage is still read.";
     "remote.log.delete.on.disable" Boolean ["false"] ANY, PerTopic Honoured
-        "Allows remote.storage.enable=false, which gives up the records that only the bucket has.";
+        "Allows remote.storage.enable=false, which gives up records that only object storage has.";
     "remote.storage.enable" Boolean ["false"] ANY, PerTopic Honoured
-        "Copies records to the bucket, so that the disks need to keep only the newest ones.";
+        "Copies records to object storage, so that the disks need to keep only the newest ones.";
     "retention.bytes" Long ["-1"] ANY, PerTopic Honoured(NextCheck)
         "Bytes that each partition keeps before old segments are deleted; negative for no limit."
         <- "log.retention.bytes" Same;

@@ -137,7 +137,7 @@ impl Relay<'_> {
             (401 | 403, _) => Refusal::new(
                 NOT_FORWARDED,
                 format!(
-                    "{told}: give the node a login that may read all subjects, in registry.basic.auth.user.info or registry.bearer.auth.token"
+                    "{told}: give the node credentials that may read all subjects, in registry.basic.auth.user.info or registry.bearer.auth.token"
                 ),
             ),
             (408 | 429 | 500.., _) => Refusal::unavailable(told),

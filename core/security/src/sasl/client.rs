@@ -31,7 +31,7 @@ pub enum ClientLoginError {
     #[error("the login module needs the option {0}")]
     MissingOption(&'static str),
     /// OAUTHBEARER was given a password.
-    #[error("OAUTHBEARER logs in with a token, not with a password")]
+    #[error("OAUTHBEARER authenticates with a token, not with a password")]
     NeedsToken,
     /// The server's message can not be read.
     #[error("the server's answer is no message of this mechanism")]
@@ -43,7 +43,7 @@ pub enum ClientLoginError {
     #[error("the server asks for {0} iterations, which is too few or too many")]
     Iterations(u32),
     /// The server has refused in a message of the mechanism.
-    #[error("the server refuses the login: {0}")]
+    #[error("the server refuses authentication: {0}")]
     Refused(String),
 }
 

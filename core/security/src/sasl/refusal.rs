@@ -15,10 +15,10 @@ pub enum Refusal {
     #[error("the password is wrong")]
     WrongPassword,
     /// The client wants to act as somebody else.
-    #[error("the authorization id is not the name that logs in")]
+    #[error("the authorization id is not the name that authenticates")]
     OtherIdentity,
     /// The last message of SCRAM belongs to another login.
-    #[error("the nonce is not the one of this login")]
+    #[error("the nonce is not the one of this authentication")]
     WrongNonce,
     /// No delegation token has this id.
     #[error("there is no such delegation token, or delegation.token.secret.key is another one")]

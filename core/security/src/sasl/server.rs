@@ -127,7 +127,7 @@ impl ServerLogin {
         checks: &Checks<'_>,
         entropy: &mut Entropy,
     ) -> Result<Step, Refusal> {
-        let over = State::Over(Refusal::Malformed("the login is over"));
+        let over = State::Over(Refusal::Malformed("authentication is over"));
         let message = str::from_utf8(message).or(Err(Refusal::Malformed("it is not UTF-8")));
         match (std::mem::replace(&mut self.state, over), self.mechanism) {
             (State::Over(refusal), _) => Err(refusal),

@@ -29,7 +29,7 @@ fn of_reports(reports: &[(Node, &RemoteStatus)]) -> Vec<Finding> {
             Finding::warning(
                 CHECK,
                 format!("node {id}: a topic can not leave the bucket because of {first}"),
-                "It uploads and evicts nothing meanwhile. Mend that, or see `chronik remote return --help` for how to give up.",
+                "It uploads and evicts nothing meanwhile. Repair that, or see `chronik remote return --help` for how to give up.",
             )
         }));
         findings.extend((!status.unclaimed.is_empty()).then(|| {

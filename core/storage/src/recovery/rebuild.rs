@@ -50,7 +50,7 @@ pub(super) fn checkpoint(
             }
             None => report
                 .warnings
-                .push(format!("{directory}: not a log directory, set aside")),
+                .push(format!("{directory}: not a log directory, quarantined")),
         }
     }
     report.rebuilt |= !checkpoint.logs.is_empty();

@@ -243,7 +243,7 @@ impl Replayer {
                     self.deleted.push(log.directory.to_string());
                 } else {
                     warnings.push(format!(
-                        "{}: its partition has a newer log, set aside",
+                        "{}: its partition has a newer log, quarantined",
                         log.directory
                     ));
                 }

@@ -45,7 +45,7 @@ pub struct CreateArgs {
     /// Copy the offsets of only these groups, with * for any characters [default: all].
     #[arg(long, value_delimiter = ',', value_name = "GROUP")]
     groups: Vec<String>,
-    /// Copy all ACLs and quotas, only the rights on the mirrored topics, or none [default: all; with --topic: topics].
+    /// Copy all ACLs and quotas, only the permissions on the mirrored topics, or none [default: all; with --topic: topics].
     #[arg(long, value_parser = parse_rules, value_name = "all|topics|none")]
     rules: Option<Rules>,
     /// Leave out records that are older than this now (12h, 7d). Compacted topics are copied whole.
@@ -67,10 +67,10 @@ pub struct ResumeArgs {
     /// Lift the limit of --rate.
     #[arg(long, conflicts_with = "rate")]
     unlimited: bool,
-    /// Set up to so many bytes of a partition aside, if the source has lost them [default: 1G].
+    /// Quarantine up to so many bytes of a partition, if the source has lost them [default: 1G].
     #[arg(long, value_parser = parse_size, value_name = "BYTES")]
     aside_limit: Option<u64>,
-    /// Move the records that the source has lost, as the status names them, to TOPIC.aside. With * for any characters.
+    /// Quarantine the records that the source has lost, as the status names them, in TOPIC.aside. With * for any characters.
     #[arg(long, value_delimiter = ',', value_name = "TOPIC")]
     set_aside: Vec<String>,
     /// Delete those records, although this may be their last copy.
@@ -197,7 +197,7 @@ pub(super) fn pause(NameArgs { name }: &NameArgs, globals: &GlobalArgs) -> Resul
 pub(super) fn resume(args: &ResumeArgs, globals: &GlobalArgs) -> Result<(), BackupError> {
     let mut admin = Admin::new(globals)?;
     let (remedy, patterns, fate) = match args.discard.is_empty() {
-        true => (Remedy::SetAside, &args.set_aside, "set aside"),
+        true => (Remedy::SetAside, &args.set_aside, "quarantined"),
         false => (Remedy::Discard, &args.discard, "deleted"),
     };
     let topics = undecided(&mut admin, &args.name, patterns)?;

@@ -139,7 +139,7 @@ fn connect(
     let source = &document.source;
     if let (Some(file), None) = (&source.config, &args.from_config) {
         return Err(Usage(format!(
-            "the mirror logs in at the source with {file}, which only the nodes can read. Give such a file with --from-config"
+            "the mirror authenticates to the source with {file}, which only the nodes can read. Give such a file with --from-config"
         )));
     }
     let own = source.bootstrap.iter().filter_map(|it| it.parse().ok());

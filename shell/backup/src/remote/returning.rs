@@ -183,7 +183,7 @@ fn watch(cluster: &mut Cluster, name: &str, patience: Duration) -> Result<(), Ba
             }
             Some(progress) if is_stuck => {
                 return Err(Faulty(format!(
-                    "the return of topic {name} stands still: {progress}. It goes on by itself once that is mended. Give it up with --cancel, or with --accept-data-loss if the bucket is lost"
+                    "the return of topic {name} stands still: {progress}. It goes on by itself once that is repaired. Give it up with --cancel, or with --accept-data-loss if the bucket is lost"
                 )));
             }
             Some(progress) if now >= tell_at => {

@@ -61,7 +61,7 @@ pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> Result<(), BackupErr
     let topics = BTreeSet::from_iter(cuts.iter().map(|it| &it.0.topic));
     if !cuts.is_empty() && !args.accept_data_loss {
         return Err(Usage(format!(
-            "{}. A compacted topic loses each key without a newer record. If a standby has them, promote it instead: below level 2 it would delete them too. A backup with --allow-missing saves the readable ones. To delete them, run `chronik remote trim {} --topic {} --accept-data-loss`",
+            "{}. A compacted topic loses each key without a newer record. If a standby has them, promote it instead: below feature version 2 it would delete them too. A backup with --allow-missing saves the readable ones. To delete them, run `chronik remote trim {} --topic {} --accept-data-loss`",
             lines.join("; "),
             bucket.url,
             Vec::from_iter(topics.iter().map(|it| it.as_str())).join(",")

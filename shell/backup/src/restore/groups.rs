@@ -28,7 +28,7 @@ pub(super) fn check(
     if let Some(group) = groups.first()
         && let Err(error) = cluster.share_starts(&group.name)
     {
-        return Err(Usage(format!("{error}. Mend that, or {CHOOSE}")));
+        return Err(Usage(format!("{error}. Repair that, or {CHOOSE}")));
     }
     for group in groups {
         let (name, found) = (&group.name, existing.get(&group.name));

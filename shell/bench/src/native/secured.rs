@@ -107,5 +107,5 @@ impl Secured {
 }
 
 fn refused(why: String) -> io::Error {
-    io::Error::other(format!("it can not log in again: {why}"))
+    io::Error::other(format!("it can not re-authenticate: {why}"))
 }

@@ -26,7 +26,7 @@ impl EventLoop {
             let Some((.., other)) = holding.max() else {
                 break;
             };
-            let reason = "too many clients stand still in the middle of a login";
+            let reason = "too many clients stand still in the middle of authentication";
             self.log_close(self.client(other), reason.to_owned());
             self.close(now, other);
         }

@@ -328,7 +328,9 @@ impl Tunnel {
             }
         }
         if connection.deadline().is_some_and(|due| due <= now) {
-            return Err("the TLS handshake or the login was not finished within 30 s".to_owned());
+            return Err(
+                "the TLS handshake or authentication was not finished within 30 s".to_owned(),
+            );
         }
         self.frames
             .drain(..)

@@ -101,7 +101,7 @@ pub(super) fn settle(
         "Make the first one with --bootstrap-user admin --bootstrap-password-file FILE"
     };
     let message = format!(
-        "nobody could log in: every listener needs SCRAM, and there is no user for its mechanisms. {remedy}."
+        "nobody could authenticate: every listener needs SCRAM, and there is no user for its mechanisms. {remedy}."
     );
     give_up(process, message)
 }

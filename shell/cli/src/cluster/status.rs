@@ -26,7 +26,7 @@ pub struct StatusArgs {
     /// Exit with 0 if this node may be stopped now, else with 3.
     #[arg(long, value_name = "NODE", group = "question")]
     pub safe_to_stop: Option<i32>,
-    /// Exit with 0 if this node, or without one the whole cluster, is healed, else with 3.
+    /// Exit with 0 if this node, or without one the whole cluster, is healthy, else with 3.
     #[arg(long, value_name = "NODE", group = "question")]
     pub healed: Option<Option<i32>>,
     /// Ask again until the answer is yes, for at most this long (30s, 10m).
@@ -136,8 +136,8 @@ fn needs_downtime(verdict: &Verdict) -> bool {
 fn sentence(question: Question, verdict: &Verdict) -> String {
     let (subject, state) = match question {
         Question::SafeToStop(id) => (format!("node {id}"), "safe to stop"),
-        Question::Healed(Some(id)) => (format!("node {id}"), "healed"),
-        Question::Healed(None) => ("the cluster".to_owned(), "healed"),
+        Question::Healed(Some(id)) => (format!("node {id}"), "healthy"),
+        Question::Healed(None) => ("the cluster".to_owned(), "healthy"),
     };
     if verdict.ok {
         return format!("{subject} is {state}");

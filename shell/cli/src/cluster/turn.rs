@@ -29,13 +29,13 @@ pub struct TurnArgs {
     /// The node that is to stop. The wait lasts at most --timeout, here 15m by default.
     #[arg(value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
     pub node: i32,
-    /// Take the turn although partitions without a spare replica, or a quorum without a spare voter, are unavailable while the node is stopped. Use it in a hook that can not prevent the stop.
+    /// Take the restart lock although partitions without a spare replica, or a quorum without a spare voter, are unavailable while the node is stopped. Use it in a hook that can not prevent the stop.
     #[arg(long)]
     pub accept_downtime: bool,
     /// For a hook that runs before every stop. The wait also ends when all running nodes wait in this way, which stops the cluster, or if the node is no member.
     #[arg(long)]
     pub pre_stop: bool,
-    /// Give the turn back, because the node will not stop after all.
+    /// Release the restart lock, because the node will not stop after all.
     #[arg(long, conflicts_with_all = ["accept_downtime", "pre_stop"])]
     pub release: bool,
 }
@@ -67,9 +67,12 @@ type Done = (&'static str, &'static str);
 
 const NO_MEMBER: Done = ("no-member", "may stop: it is no member of the cluster");
 const ALL_WAIT: Done = ("all-wait", "may stop: all running nodes wait to stop");
-const SAFE: Done = ("safe", "is safe to stop; turns need chronik.version 1");
-const TURN: Done = ("turn", "has the turn to stop");
-const RELEASED: Done = ("released", "does not have the turn to stop");
+const SAFE: Done = (
+    "safe",
+    "is safe to stop; the restart lock needs chronik.version 1",
+);
+const TURN: Done = ("turn", "has the restart lock");
+const RELEASED: Done = ("released", "does not have the restart lock");
 
 /// Asks until the node may stop, or the wait is over. Meanwhile standard error says what blocks.
 fn wait(nodes: &mut Nodes<'_>, args: TurnArgs, timeout: Duration) -> ClientResult<Done> {
@@ -215,7 +218,7 @@ impl Nodes<'_> {
     fn decide(&mut self, step: TurnStep) -> ClientResult<()> {
         let Some((address, mut connection)) = self.current.take() else {
             let why = "no majority of the voters confirms a controller";
-            return Err(ClientError::cannot("ask about the turn", why));
+            return Err(ClientError::cannot("ask about the restart lock", why));
         };
         let node_id = self.node_id;
         let request = TurnRequest { node_id, step };

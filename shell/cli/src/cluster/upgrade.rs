@@ -16,10 +16,10 @@ use crate::output::write_json;
 /// Arguments of `cluster upgrade`.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct UpgradeArgs {
-    /// Raise chronik.version to the newest level, once every node knows it. No node can go back afterwards.
+    /// Raise chronik.version to the newest feature version, once every node knows it. No node can go back afterwards.
     #[arg(long)]
     pub finalize: bool,
-    /// Check whether the level could be raised, and change nothing.
+    /// Check whether the feature version could be raised, and change nothing.
     #[arg(long, requires = "finalize")]
     pub dry_run: bool,
 }
@@ -54,19 +54,19 @@ pub(crate) fn run(
     for setting in &status.dormant_settings {
         writeln!(
             out,
-            "The stored setting {} acts from level {newest} on.",
+            "The stored setting {} takes effect at feature version {newest}.",
             plain(setting)
         )?;
     }
     let outcome = if newest == before {
-        "That is the newest level that these nodes know.".to_owned()
+        "That is the newest feature version that these nodes know.".to_owned()
     } else if is_raised {
         format!("Raised to {newest}. Earlier versions refuse the data directories from now on.")
     } else if args.dry_run {
         format!("It can be raised to {newest}. Nothing was changed.")
     } else {
         format!(
-            "Every node can still go back. When all know level {newest}, finish with `cluster upgrade --finalize`."
+            "Every node can still go back. When all know feature version {newest}, finish with `cluster upgrade --finalize`."
         )
     };
     Ok(writeln!(out, "{outcome}")?)
@@ -93,7 +93,7 @@ fn survey(client: &mut Client) -> ClientResult<(NodeId, ClusterStatus, u8)> {
         }
     }
     earlier.ok_or_else(|| failure.unwrap_or_else(|| {
-        ClientError::Usage("no node knows chronik.version: restart the nodes in turn with the new version of Chronik first".to_owned())
+        ClientError::Usage("no node knows chronik.version: restart the nodes one at a time with the new version of Chronik first".to_owned())
     }))
 }
 

@@ -52,7 +52,7 @@ fn of_topic(told: &Value) -> Vec<Finding> {
     named.collect()
 }
 
-/// Warns if a recovery from the bucket would bring records back without their schemas.
+/// Warns if a recovery from object storage would bring records back without their schemas.
 fn of_tiering(client: &mut Client) -> Option<Finding> {
     let mut tiers = topics::tiers(client)?;
     tiers
@@ -65,7 +65,7 @@ fn of_tiering(client: &mut Client) -> Option<Finding> {
     (!is_in_bucket).then(|| {
         Finding::warning(
             CHECK,
-            format!("other topics are tiered, and {name} is not: a recovery from the bucket would bring their records back without the schemas"),
+            format!("other topics are tiered, and {name} is not: a recovery from object storage would bring their records back without the schemas"),
             format!("Run `chronik config set --topic {name} remote.storage.enable=true`."),
         )
     })

@@ -49,7 +49,7 @@ pub struct Credential {
 /// How a password is stored.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Salting {
-    /// Let the user log in by this mechanism only, repeatable; without it a new user gets both, and another keeps its own.
+    /// Let the user authenticate by this mechanism only, repeatable; without it a new user gets both, and another keeps its own.
     #[arg(long, value_parser = MECHANISMS)]
     pub mechanism: Vec<Word>,
     /// Rounds of hashing, from 4096 to 16384; without it a new user gets 8192, and another keeps its own.
@@ -123,7 +123,9 @@ pub fn set_password(
 pub fn delete(client: &mut Client, user: &str) -> ClientResult<()> {
     if client.login().scram_user() == Some(user) {
         let user = plain(user);
-        let why = format!("you are logged in as {user}: log in as another user to delete this one");
+        let why = format!(
+            "you are authenticated as {user}: authenticate as another user to delete this one"
+        );
         return Err(ClientError::Usage(why));
     }
     let what = format!("delete user {}", plain(user));

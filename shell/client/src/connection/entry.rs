@@ -66,7 +66,7 @@ impl Connection {
             unconnected(format!("{reason}{hint}"))
         };
         (connection.learn_versions(timeout)).map_err(|error| as_none(error, hint))?;
-        (connection.log_in(timeout)).map_err(|error| as_none(error, " during the login"))?;
+        (connection.log_in(timeout)).map_err(|error| as_none(error, " during authentication"))?;
         Ok(connection)
     }
 
@@ -101,7 +101,7 @@ impl Connection {
         let offered = SaslExchange::offered(&probe.call(&request, PROBE_TIME).ok()?)?;
         let protocol = protocol_name(self.login.tls().is_some(), true);
         Some(self.refused(format!(
-            "it wants a login: give --command-config a file with security.protocol={protocol}, a sasl.mechanism of {offered}, and sasl.jaas.config"
+            "it requires authentication: give --command-config a file with security.protocol={protocol}, a sasl.mechanism of {offered}, and sasl.jaas.config"
         )))
     }
 

@@ -110,7 +110,7 @@ impl Properties {
         let named: Vec<_> = named.filter_map(parse).collect();
         let is_named = |address: &&String| address.parse().is_ok_and(|it| named.contains(&it));
         addresses.iter().find(|it| !is_named(it)).map_or(Ok(()), |address| {
-            Err(format!("its login is only for the addresses in its bootstrap.servers: add {address} there"))
+            Err(format!("its credentials are only for the addresses in its bootstrap.servers: add {address} there"))
         })
     }
 

@@ -70,7 +70,7 @@ impl SaslExchange {
     /// # Errors
     /// The broker refuses, or makes no sense.
     pub fn step(&mut self, answer: Bytes) -> Result<SaslStep, String> {
-        let malformed = |why| format!("its answer to the login is malformed: {why}");
+        let malformed = |why| format!("its authentication response is malformed: {why}");
         let Some(mechanism) = &mut self.mechanism else {
             let answer = decode_answer::<SaslHandshakeRequest>(answer, VERSION);
             self.check_handshake(&answer.map_err(malformed)?)?;
@@ -116,7 +116,7 @@ impl SaslExchange {
         } else {
             let protocol = protocol_name(self.login.tls().is_some(), false);
             Err(format!(
-                "this port has no SASL: set security.protocol={protocol}, or use the broker's port for logins"
+                "this port has no SASL: set security.protocol={protocol}, or use the broker's SASL port"
             ))
         }
     }

@@ -182,5 +182,5 @@ fn trusted(
     let password = option("ssl.truststore.password");
     bytes
         .and_then(|bytes| read_trust_store(&bytes, password).map_err(|error| error.0))
-        .map_err(|why| format!("the trust store {path} of the identity provider: {why}"))
+        .map_err(|why| format!("the truststore {path} of the identity provider: {why}"))
 }

@@ -22,7 +22,7 @@ const CLIENT: &[Field] = fields! {
     has "connected": Flag, "Whether it is still connected there.";
     may "pushed_ago_ms": Integer, "The time since its last push.";
     may "latency_ms": Number, "Its mean time for a request to the slowest node.";
-    may "errors": Number, "Records, logins and rebalances that have failed since its start.";
+    may "errors": Number, "Records, authentications and rebalances that failed since its start.";
 };
 const SERIES: &[Field] = fields! {
     has "name": Text, "As in /metrics, with its labels.";

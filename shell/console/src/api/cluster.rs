@@ -18,7 +18,7 @@ pub(crate) const SESSION: Route = Route {
     id: "session",
     method: "GET",
     path: "/v1/session",
-    about: "Checks the login, and says what the port keeps from this caller. ACLs apply on top.",
+    about: "Checks credentials, and says what the port keeps from this caller. ACLs apply on top.",
     need: Need::Look,
     query: &[],
     body: &[],
@@ -37,7 +37,7 @@ pub(crate) const STATUS: Route = Route {
     need: Need::Look,
     query: &[fields! {
         may "safe_to_stop": Integer, "May this node be stopped?";
-        may "healed": Text, "Is this node healed, or with all the whole cluster?";
+        may "healed": Text, "Is this node healthy, or with all the whole cluster?";
     }],
     body: &[],
     answer: &[fields! {
@@ -45,13 +45,13 @@ pub(crate) const STATUS: Route = Route {
         may "answered_by": Integer, "The node that made the status.";
         may "at_ms": Integer, "Its clock, in ms since 1970.";
         may "current": Object(&[VERDICT]), "Whether the quorum works, and that node has its metadata.";
-        may "healed": Object(&[VERDICT]), "Whether every node is healed.";
-        may "level": Integer, "The level of chronik.version.";
+        may "healed": Object(&[VERDICT]), "Whether every node is healthy.";
+        may "level": Integer, "The feature version, chronik.version.";
         may "dormant_settings": List(&Text), "Stored settings that begin to act when it is raised.";
         may "removed_directories": List(&Text), "The directory.id of the last nodes that were removed.";
         may "nodes": List(&Any), "Each node with its state, replicas, leaderships and verdicts.";
         may "quorum": Any, "The controller, its term, voters and learners.";
-        may "turn": Any, "The node that has the turn to stop, and since when; null if none has.";
+        may "turn": Any, "The node that has the restart lock, and since when; null if none has.";
         may "work": List(&Any), "What is under way.";
         may "elections": List(&Any), "The last 100 with their causes, newest first.";
         may "hanging_transactions": List(&Any), "Those that seem to hang, each with the command that aborts it.";

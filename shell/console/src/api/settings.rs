@@ -13,10 +13,10 @@ use crate::shape::Shape::{Any, Flag, Integer, List, Object, Table, Text};
 
 const SETTING: &[Field] = fields! {
     has "key": Text, "Its name.";
-    may "value": Text, "What counts now.";
+    may "value": Text, "What is in effect now.";
     has "source": Text, "Where that is set.";
     has "read_only": Flag, "Whether it can not be changed.";
-    may "counts": Text, "When a change counts.";
+    may "counts": Text, "When a change takes effect.";
 };
 const INTERNAL: &[Field] = fields! {
     may "internal": Flag, "Change retention or cleanup policy even if the topic's name begins with two underscores.";

@@ -30,7 +30,7 @@ const TIERED: &[Field] = fields! {
     may "bucket": Object(&[BUCKET]), "Null unless it is tiered.";
 };
 const BUCKET: &[Field] = fields! {
-    has "bytes": Integer, "Of its batches in the bucket.";
+    has "bytes": Integer, "Of its batches in object storage.";
     may "uploaded_ms": Integer, "Its last upload, in ms since 1970. Null before the first one.";
 };
 const OUTCOME: &[Field] = fields! {

@@ -13,7 +13,7 @@ use crate::shape::Shape::{Integer, List, Object, Table, Text, Word};
 
 const USER: &[Field] = fields! {
     has "user": Text, "Its name.";
-    has "mechanisms": Table(&Integer), "Those that it can log in by, each with its iterations.";
+    has "mechanisms": Table(&Integer), "Those it can authenticate by, each with its iterations.";
 };
 const OUTCOME: &[Field] = fields! {
     has "user": Text, "Its name.";

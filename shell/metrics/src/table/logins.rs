@@ -5,7 +5,7 @@ use crate::text::Label;
 
 pub(super) const LOGINS: &[Family] = &[counters(
     "chronik_logins_total",
-    "Logins at SASL listeners that have had any: `first` or `repeated` on their connection, with `success` or `failure`",
+    "Authentications at SASL listeners that have had any: `first` or `repeated` on their connection, with `success` or `failure`",
     &["listener", "kind", "result"],
     |s, out| {
         for (index, listener) in s.listeners.iter().enumerate() {

@@ -62,13 +62,13 @@ pub(super) const MIRRORS: &[Family] = &[
     ),
     counters(
         "chronik_mirror_aside_records_total",
-        "Records that the source has lost, and that were moved to the topic `NAME.aside`",
+        "Records that the source has lost, and that were quarantined in the topic `NAME.aside`",
         TOPIC,
         |s, out| put(s, out, |it| it.aside_records),
     ),
     gauges(
         "chronik_mirror_late_records",
-        "Records that reached the source after a promotion, and were set aside",
+        "Records that reached the source after a promotion, and were quarantined",
         &["mirror"],
         |s, out| {
             for it in &s.store.mirrors {

@@ -51,7 +51,7 @@ pub(super) const REMOTE: &[Family] = &[
     ),
     gauges(
         "chronik_remote_log_bytes",
-        "Bytes of their batches in the bucket",
+        "Bytes of their batches in object storage",
         &[],
         |s, out| put(s, out, |it| it.bucket_bytes),
     ),
@@ -86,7 +86,7 @@ pub(super) const REMOTE: &[Family] = &[
     ),
     gauges(
         "chronik_remote_gaps",
-        "Partitions with offsets that are neither in the bucket nor on this disk; at most 10",
+        "Partitions with offsets that are neither in object storage nor on this disk; at most 10",
         &[],
         |s, out| put(s, out, |it| it.gaps.len() as u64),
     ),
@@ -139,13 +139,13 @@ pub(super) const REMOTE: &[Family] = &[
     ),
     gauges(
         "chronik_remote_cache_bytes",
-        "Memory of the reads from the bucket",
+        "Memory of the reads from object storage",
         &[],
         |s, out| put(s, out, |it| it.cache_bytes),
     ),
     gauges(
         "kafka_server_brokertopicmetrics_remotelogsizebytes",
-        "Bytes in the bucket, in total and by topic",
+        "Bytes in object storage, in total and by topic",
         TOPIC,
         |s, out| by_topic(s, out, |it| it.bucket_bytes),
     ),
@@ -181,7 +181,7 @@ pub(super) const REMOTE: &[Family] = &[
     ),
     counters(
         "kafka_server_brokertopicmetrics_remotefetchrequests_total",
-        "Reads of a partition from the bucket, in total and by topic",
+        "Reads of a partition from object storage, in total and by topic",
         TOPIC,
         |s, out| by_topic(s, out, |it| it.fetches),
     ),
@@ -193,7 +193,7 @@ pub(super) const REMOTE: &[Family] = &[
     ),
     counters(
         "kafka_server_brokertopicmetrics_remotefetcherrors_total",
-        "Reads from the bucket that have failed, in total and by topic",
+        "Reads from object storage that have failed, in total and by topic",
         TOPIC,
         |s, out| by_topic(s, out, |it| it.fetch_errors),
     ),

@@ -8,7 +8,7 @@ use crate::text::Series;
 pub(super) const TLS: &[Family] = &[
     gauges(
         "chronik_tls_certificate_expiry_time_seconds",
-        "When a certificate in use expires, in seconds since 1970: each of the key store's chain, and the first of the trust store",
+        "When a certificate in use expires, in seconds since 1970: each of the keystore's chain, and the first of the truststore",
         &["listener", "store", "subject"],
         |s, out| {
             for port in &s.store.tls {
@@ -21,19 +21,19 @@ pub(super) const TLS: &[Family] = &[
     ),
     counters(
         "chronik_tls_renewals_total",
-        "Times that key and trust stores were reloaded",
+        "Times that keystores and truststores were reloaded",
         &["listener"],
         |s, out| put(s, out, |port| port.renewals),
     ),
     counters(
         "chronik_tls_failed_renewals_total",
-        "Times that new stores were refused; the log says why",
+        "Times that new keystores or truststores were refused; the log says why",
         &["listener"],
         |s, out| put(s, out, |port| port.failed_renewals),
     ),
     gauges(
         "chronik_tls_stale_stores",
-        "Whether the stores that the settings name now are refused, so that old ones are in use",
+        "Whether a configured keystore or truststore is refused, so that the old ones are in use",
         &["listener"],
         |s, out| put(s, out, |port| port.is_stale.into()),
     ),

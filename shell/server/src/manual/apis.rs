@@ -49,7 +49,7 @@ const SUBJECTS: [(&str, &[i16]); 9] = [
     ("Producers and transactions", &[22, 24, 25, 26, 27, 28, 61, 65, 66]),
     ("Settings and quotas", &[32, 33, 44, 48, 49, 74]),
     ("Client metrics", &[71, 72]),
-    ("Logins and ACLs", &[17, 29, 30, 31, 36, 38, 39, 40, 41, 50, 51]),
+    ("Authentication and ACLs", &[17, 29, 30, 31, 36, 38, 39, 40, 41, 50, 51]),
     ("Cluster", &[18, 34, 35, 43, 45, 46, 55, 57, 60, 64]),
 ];
 

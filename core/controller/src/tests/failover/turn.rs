@@ -43,7 +43,7 @@ fn of_two_nodes_that_ask_at_once_one_gets_the_turn() {
     // The first grant is not even committed.
     let first = TurnRequest::Take(NodeId(2), seen);
     bench.node.send(ControllerRequest::Turn(first));
-    let refusal = Err("node 2 has the turn to stop".to_owned());
+    let refusal = Err("node 2 has the restart lock".to_owned());
     assert_eq!(bench.decides(TurnRequest::Take(NodeId(3), seen)), refusal);
     assert_eq!(bench.takes(3), refusal);
     assert_eq!(bench.decides(first), Ok(()));
@@ -69,7 +69,7 @@ fn a_turn_ends_when_a_later_process_is_in_sync() {
     let refusal = bench
         .decides(TurnRequest::Take(NodeId(2), seen))
         .unwrap_err();
-    assert_eq!(refusal, "the turn of node 3 has only just ended");
+    assert_eq!(refusal, "the restart lock of node 3 has only just ended");
     assert_eq!(bench.takes(2), Ok(()));
 }
 

@@ -10,7 +10,7 @@ config_keys! { REPLICATION:
     "auto.leader.rebalance.enable" Boolean ["true"] ANY, ClusterWide Honoured
         "Moves leadership back to the preferred replicas at intervals.";
     "chronik.slow.node.detection.enable" Boolean ["true"] ANY, ClusterWide Honoured
-        "Sets a node aside while it is much slower than the others, or while its disk is full.";
+        "Demotes a node while it is much slower than the others, or while its disk is full.";
     "default.replication.factor" Int ["1"] at_least(1), ClusterWide Honoured(NewTopics)
         "Replication factor of a new topic that does not name one.";
     "fetch.max.bytes" Int ["57671680"] at_least(1024), ClusterWide Honoured

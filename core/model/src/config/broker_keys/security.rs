@@ -61,9 +61,9 @@ config_keys! { SECURITY:
     "sasl.login.retry.backoff.ms" Long ["100"] ANY, ReadOnly AcceptedNoEffect
         "First wait in milliseconds before a login provider is asked again.";
     "sasl.mechanism.controller.protocol" String ["GSSAPI"] ANY, ReadOnly Honoured
-        "SASL mechanism with which this node logs in to controllers.";
+        "SASL mechanism with which this node authenticates to controllers.";
     "sasl.mechanism.inter.broker.protocol" String ["GSSAPI"] ANY, ReadOnly Honoured
-        "SASL mechanism with which this node logs in to other brokers.";
+        "SASL mechanism with which this node authenticates to other brokers.";
     "sasl.oauthbearer.assertion.algorithm" String ["RS256"] Validator::OneOfIgnoreCase(ASSERTION_ALGORITHMS), ReadOnly AcceptedNoEffect
         "Signature of the assertion that this broker gets its own tokens with (KIP-1139).";
     "sasl.oauthbearer.assertion.claim.aud" String [] ANY, ReadOnly AcceptedNoEffect
@@ -119,7 +119,7 @@ config_keys! { SECURITY:
     "sasl.oauthbearer.token.endpoint.url" String [] ANY, ReadOnly AcceptedNoEffect
         "Where this broker gets tokens of its own.";
     "sasl.server.callback.handler.class" Class [] ANY, ReadOnly Honoured
-        "Java class that checks SASL logins; only Kafka's own are accepted.";
+        "Java class that checks SASL credentials; only Kafka's own are accepted.";
     "sasl.server.max.receive.size" Int ["524288"] ANY, ReadOnly Honoured
         "Largest message in bytes before a connection has authenticated.";
     "ssl.allow.dn.changes" Boolean ["false"] ANY, ReadOnly Honoured
@@ -147,9 +147,9 @@ config_keys! { SECURITY:
     "ssl.keystore.location" String [] ANY, PerBroker Honoured(NewConnections)
         "File with the private key and its certificates.";
     "ssl.keystore.password" Password [] ANY, PerBroker Honoured(NewConnections)
-        "Password of the key store.";
+        "Password of the keystore.";
     "ssl.keystore.type" String ["JKS"] ANY, PerBroker Honoured(NewConnections)
-        "Format of the key store: PEM, PKCS12 or JKS. The format of a file is detected from its content.";
+        "Format of the keystore: PEM, PKCS12 or JKS. The format of a file is detected from its content.";
     "ssl.principal.mapping.rules" String ["DEFAULT"] ANY, ReadOnly Honoured
         "How the subject of a certificate becomes a user name (KIP-371).";
     "ssl.protocol" String ["TLSv1.3"] ANY, PerBroker AcceptedNoEffect
@@ -165,9 +165,9 @@ config_keys! { SECURITY:
     "ssl.truststore.location" String [] ANY, PerBroker Honoured(NewConnections)
         "File with the trusted certificates.";
     "ssl.truststore.password" Password [] ANY, PerBroker Honoured(NewConnections)
-        "Password of the trust store.";
+        "Password of the truststore.";
     "ssl.truststore.type" String ["JKS"] ANY, PerBroker Honoured(NewConnections)
-        "Format of the trust store: PEM, PKCS12 or JKS. The format of a file is detected from its content.";
+        "Format of the truststore: PEM, PKCS12 or JKS. The format of a file is detected from its content.";
     "super.users" String [""] ANY, ReadOnly Honoured
         "Users that are allowed everything whatever the ACLs say, separated by semicolons.";
 }

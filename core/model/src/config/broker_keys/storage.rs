@@ -16,7 +16,7 @@ config_keys! { STORAGE:
     "chronik.search.enable" Boolean ["false"] ANY, ClusterWide Honoured
         "Keeps a search index of every topic that has no value of its own.";
     "chronik.version.initial" Int [] between(0, Level::NEWEST.0 as i64), ReadOnly Honoured
-        "Highest level of the feature chronik.version at which a new cluster or standalone server begins.";
+        "Highest feature version (chronik.version) at which a new cluster or standalone server begins.";
     "compression.gzip.level" Int ["-1"] GZIP_LEVELS, ClusterWide Honoured(NewRecords)
         "Compression level where compression.type is gzip; -1 is the library's default.";
     "compression.lz4.level" Int ["9"] LZ4_LEVELS, ClusterWide AcceptedNoEffect

@@ -17,9 +17,9 @@ pub(super) fn write(
     let quorum = &status.quorum;
     let id = plain(status.cluster_id.as_deref().unwrap_or("-"));
     let healed = if status.healed.ok {
-        "healed"
+        "healthy"
     } else {
-        "not healed"
+        "not healthy"
     };
     let (node, at) = (status.answered_by, calendar::format(status.at_ms));
     writeln!(out, "Cluster {id} is {healed}, says node {node} at {at}.")?;
@@ -82,7 +82,7 @@ fn nodes(status: &ClusterStatus) -> Table {
         "leads",
         "away",
         "ready",
-        "healed",
+        "healthy",
         "safe_to_stop",
     ]);
     let quorum = &status.quorum;
@@ -118,7 +118,7 @@ fn state(node: &NodeStatus) -> String {
     let mut text = json!(node.state).as_str().unwrap_or_default().to_owned();
     text.extend(node.cause.iter().map(|cause| format!(" ({cause})")));
     let aside = node.set_aside.as_ref();
-    text.extend(aside.map(|it| format!(", set aside ({})", it.sickness)));
+    text.extend(aside.map(|it| format!(", demoted ({})", it.sickness)));
     text.extend(node.cordoned.then_some(", cordoned"));
     text
 }
@@ -128,7 +128,7 @@ fn blockers(status: &ClusterStatus) -> Table {
     let mut table = Table::new(["blocked", "by"]);
     let of_healing = &status.healed.blocked_by;
     for blocker in of_healing {
-        table.push(vec![json!("healing"), json!(blocker.message)]);
+        table.push(vec![json!("health"), json!(blocker.message)]);
     }
     for node in &status.nodes {
         let blockers = node.safe_to_stop.blocked_by.iter();

@@ -252,6 +252,6 @@ fn key_line(
     let said = said.map_or_else(String::new, |(from, to)| format!(" ({from} -> {to})"));
     let counts = counts
         .as_ref()
-        .map_or_else(String::new, |when| format!(", counts {when}"));
+        .map_or_else(String::new, |when| format!(", takes effect {when}"));
     format!("{key}  {from} -> {to}{said}{counts}")
 }

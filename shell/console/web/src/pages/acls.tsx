@@ -78,7 +78,7 @@ function CreateDialog({ onClose }: { onClose: () => void }) {
         </Field>
       </div>
       <div class="row even">
-        <Choice name="Rights" field="rights" options={["producer", "consumer", ...Object.keys(OPERATIONS)]} onChange={setWhat} />
+        <Choice name="Access" field="rights" options={["producer", "consumer", ...Object.keys(OPERATIONS)]} onChange={setWhat} />
         {operations && <Choice key={what} name="Operation" field="operation" options={operations} />}
       </div>
       {what !== "cluster" && name(operations ? what : "topic")}

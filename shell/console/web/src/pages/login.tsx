@@ -32,7 +32,7 @@ export function Login({ refusal, onDone }: { refusal: Problem; onDone: (name: st
       }}
     >
       <Title text="Log in" />
-      <p class="dim">Use the login of a Kafka client. You get the same rights.</p>
+      <p class="dim">Use the credentials of a Kafka client. You get the same permissions.</p>
       {takesPasswords && (
         <>
           <Field name="User">

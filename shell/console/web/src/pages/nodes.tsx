@@ -18,7 +18,7 @@ const CAUSES: Record<string, string> = {
   silent: "the former leader fell silent",
   restarted: "the former leader was started again",
   stuck: "a disk or a thread of the former leader hung",
-  slow: "the former leader was set aside as slow or silent",
+  slow: "the former leader was demoted as slow or silent",
   full: "the former leader's disk was full",
   damaged: "the former leader's log was damaged",
   "best-log": "all replicas had crashed, and this one had most",
@@ -28,7 +28,7 @@ export const State = ({ node }: { node: NodeStatus }) => (
   <Badge tone={node.state !== "alive" && node.state !== "joining" ? "bad" : node.state === "joining" || node.set_aside ? "warn" : "good"}>
     {node.state}
     {node.cause && ` (${node.cause})`}
-    {node.set_aside && `, set aside (${node.set_aside.sickness})`}
+    {node.set_aside && `, demoted (${node.set_aside.sickness})`}
     {node.cordoned && ", cordoned"}
   </Badge>
 );
@@ -53,7 +53,7 @@ export const Nodes = ({ status }: { status: Polled<Status> }) => (
                 ["Replicas", (it) => number(it.replicas), "number"],
                 ["Up", (it) => duration(it.report && it.report.uptime_ms / 1000), "number"],
                 ["Version", (it) => it.report?.version ?? NONE],
-                ["Healed", (it) => <Answer verdict={it.healed} />],
+                ["Healthy", (it) => <Answer verdict={it.healed} />],
               ]}
             />
           </Card>

@@ -11,7 +11,7 @@ const MOST_DAYS = 3650;
 export function health(status: Status): [Tone, string] {
   if (status.healed.ok) return ["good", "Healthy"];
   const isDown = !status.current.ok || status.healed.blocked_by.some((it) => it.reason === "no-leader");
-  return isDown ? ["bad", "Impaired"] : ["warn", "Not healed"];
+  return isDown ? ["bad", "Impaired"] : ["warn", "Degraded"];
 }
 
 export function Overview({ status }: { status: Polled<Status> }) {
@@ -111,7 +111,7 @@ function Tiers({ status }: { status: Status }) {
         rows={rows}
         columns={[
           ["Node", (it) => it.id],
-          ["In the bucket", (it) => size(it.bucket_bytes), "number"],
+          ["In object storage", (it) => size(it.bucket_bytes), "number"],
           ["On the disk", (it) => size(it.local_bytes), "number"],
           ["Waiting", (it) => size(it.waiting_bytes), "number"],
           ["Lag", (it) => duration(it.lag_ms / 1000), "number"],

@@ -30,7 +30,7 @@ export function Settings({ name }: { name: string }) {
               ["Key", (it) => it.key, "mono"],
               ["Value", (it) => <Value name={it.key} value={it.value} />, "name"],
               ["Set by", (it) => (isOwn(it) ? <Badge tone="good">this topic</Badge> : <span class="dim">{it.source}</span>)],
-              ["A change counts", (it) => it.counts ?? NONE, "dim"],
+              ["A change takes effect", (it) => it.counts ?? NONE, "dim"],
               [
                 "",
                 (it) =>

@@ -49,7 +49,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
             {data.mirror && <Mirrored by={data.mirror} />}
             {data.bucket && (
               <p class="row dim">
-                <Badge tone="plain">tiered</Badge> {size(data.bucket.bytes)} in the bucket, and {size(data.now?.bytes)} on the disks.
+                <Badge tone="plain">tiered</Badge> {size(data.bucket.bytes)} in object storage, and {size(data.now?.bytes)} on the disks.
                 {data.bucket.uploaded_ms !== null && ` Last upload: ${moment(data.bucket.uploaded_ms)}.`}
               </p>
             )}
@@ -71,7 +71,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
         <DeleteDialog
           kind="topic"
           name={name}
-          warning={`Its ${count(doomed.partitions, "partition")} with ${size(doomed.now?.bytes)} of records${doomed.bucket ? ` and ${size(doomed.bucket.bytes)} in the bucket` : ""} go, and do not come back.`}
+          warning={`Its ${count(doomed.partitions, "partition")} with ${size(doomed.now?.bytes)} of records${doomed.bucket ? ` and ${size(doomed.bucket.bytes)} in object storage` : ""} go, and do not come back.`}
           submit={() => remove(doomed.id)}
           onClose={() => setDoomed(undefined)}
         />

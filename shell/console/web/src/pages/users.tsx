@@ -21,7 +21,7 @@ export const Users = () => (
           <DeleteDialog
             kind="user"
             name={user}
-            warning="It can not log in any more. Its ACLs, quotas and open connections stay."
+            warning="It can not authenticate any more. Its ACLs, quotas and open connections stay."
             submit={() => call<Done>("DELETE", url`users/${user}`)}
             onClose={onClose}
           />

@@ -78,7 +78,7 @@ fn the_level_rises_only_when_every_member_is_connected_and_knows_it() {
         let refusal = raise(&mut world, other, false).unwrap_err();
         assert!(
             refusal.contains(&format!(
-                ": node {id} runs a version that knows only level 0."
+                ": node {id} runs a release that knows only feature version 0."
             )),
             "{refusal}"
         );
