@@ -102,7 +102,7 @@ def test_every_algorithm_logs_in(server: ChronikBroker, keys: KeyServer):
 def test_a_token_that_breaks_a_rule_is_refused(server: ChronikBroker, keys: KeyServer, claims: dict, said: str):
     answer = keys.issuer.login("carol", **claims).attempt(server.port)
     assert (answer.code, answer.words) == (FAILED, '{"status":"invalid_token"}')
-    assert len(logged(server, "authentication failed", said)) == 1
+    assert len(logged(server, "login failed", said)) == 1
 
 
 def test_a_forged_token_is_refused(server: ChronikBroker, keys: KeyServer, tmp_path):
@@ -123,7 +123,7 @@ def test_a_forged_token_is_refused(server: ChronikBroker, keys: KeyServer, tmp_p
     with wire.Connection(server.port, PATIENCE_S) as connection:
         shake_hands(connection, BEARER)
         assert say(connection, f"n,a=admin,\x01auth=Bearer {header}.{claims}.{signature}\x01\x01").code == FAILED
-    logged(server, "authentication failed", "the token is unsigned")
+    logged(server, "login failed", "the token is unsigned")
     assert "/forged" not in keys.asked
 
 

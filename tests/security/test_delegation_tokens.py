@@ -61,7 +61,7 @@ def test_a_token_stands_for_its_owner_and_makes_no_tokens(server: ChronikBroker)
     )
     session = Session(server, login_of(token, SHA_512))
     assert session.ask("DescribeUserScramCredentials", users=None)["errorCode"] == 0
-    logged(server, "authenticated", "User:admin", f"DelegationToken:{token['tokenId']}")
+    logged(server, "logged in", "User:admin", f"DelegationToken:{token['tokenId']}")
     assert create(session)["errorCode"] == NOT_ALLOWED
     for api in ("RenewDelegationToken", "ExpireDelegationToken"):
         assert session.ask(api, hmac=token["hmac"])["errorCode"] == NOT_ALLOWED
@@ -106,7 +106,7 @@ def test_a_token_and_its_sessions_expire(server: ChronikBroker):
     assert 3_000_000 < login_of(token).attempt(server.port).lifetime_ms <= 3_600_000
     ann.ask("ExpireDelegationToken", hmac=token["hmac"], expiryTimePeriodMs=50)
     wait_until("the token to expire", PATIENCE_S, lambda: login_of(token).attempt(server.port).code == FAILED)
-    logged(server, "authentication failed", "the delegation token has expired")
+    logged(server, "login failed", "the delegation token has expired")
     renew = lambda: ann.ask("RenewDelegationToken", hmac=token["hmac"], renewPeriodMs=-1)["errorCode"]
     assert (renew(), token["tokenId"] in seen(ann)) == (EXPIRED, False)
     create(ann)

@@ -109,7 +109,7 @@ def is_served(connection: wire.Connection) -> bool:
 def test_librdkafka_logs_in(server: Server, mechanism: str, topic: str):
     login = server.login(mechanism)
     round_trip(server.bootstrap, topic, VALUES, login.librdkafka())
-    logged(server, "authenticated", f"User:{login.user}", f"{mechanism} at CLIENTS")
+    logged(server, "logged in", f"User:{login.user}", f"{mechanism} at CLIENTS")
 
 
 @pytest.mark.parametrize("mechanism", MECHANISMS)
@@ -156,7 +156,7 @@ def test_a_wrong_password_is_answered_late_and_logged_once(server: Server, mecha
             assert time.monotonic() - began >= DELAY_MS / 1_000
             assert connection.closed_by_peer()
     assert [answer.code for answer in answers] == [FAILED], "both get the same answer"
-    logged(server, "authentication failed", f"User:{known}", mechanism, "the password is wrong")
+    logged(server, "login failed", f"User:{known}", mechanism, "the password is wrong")
     (line,) = logged(server, stranger)
     assert "there is no such user" in line and "127.0.0.1" in line
     assert server.logins("CLIENTS", "first", "failure") >= before + 2
@@ -171,7 +171,7 @@ def test_an_unknown_mechanism_gets_the_list(server: Server):
     with wire.Connection(server.brief, PATIENCE_S) as connection:
         assert shake_hands(connection, SHA_512) == (UNSUPPORTED_MECHANISM, [PLAIN, SHA_256])
         assert connection.closed_by_peer()
-    logged(server, "authentication failed", "at BRIEF", "sasl.enabled.mechanisms")
+    logged(server, "login failed", "at BRIEF", "sasl.enabled.mechanisms")
 
 
 def test_nothing_is_served_before_the_login(server: Server, topic: str):
@@ -198,7 +198,7 @@ def test_nothing_is_served_before_the_login(server: Server, topic: str):
             assert connection.closed_by_peer(), request
     asked = [{"name": topic, "partitions": [{"partitionIndex": 0, "timestamp": -1}]}]
     assert session.ask("ListOffsets", replicaId=-1, topics=asked)["topics"][0]["partitions"][0]["offset"] == 8
-    logged(server, "authentication failed", "Produce came before the end of authentication")
+    logged(server, "login failed", "Produce came before the end of authentication")
 
 
 def test_a_stranger_can_not_ask_for_versions_without_end(server: Server):
@@ -295,7 +295,7 @@ def test_a_proof_counts_for_its_own_nonce_only(server: Server):
         with wire.Connection(server.port, PATIENCE_S) as connection:
             shake_hands(connection, SHA_256)
             assert say(connection, answer(say(connection, f"n,,{bare}").message)).code == FAILED
-    logged(server, "authentication failed", "the nonce is not the one of this authentication")
+    logged(server, "login failed", "the nonce is not the one of this authentication")
 
 
 def test_a_challenge_does_not_tell_whether_a_user_exists(server: Server):
@@ -322,7 +322,7 @@ def test_a_session_ends_unless_the_client_logs_in_again(server: Server):
         assert EVE.on(renewing).lifetime_ms == SESSION_MS
         with EVE.connect(server.brief) as other:
             wait_until("the session to end", PATIENCE_S, lambda: not is_served(other))
-        logged(server, "authentication failed", "User:eve", "the session has expired")
+        logged(server, "login failed", "User:eve", "the session has expired")
         assert EVE.on(renewing).code == 0
 
 

@@ -98,7 +98,7 @@ def test_nodes_log_in_to_each_other_and_let_nobody_else_in(nodes: list[Node], to
         with wire.Connection(first.port_of(kind), PATIENCE_S) as connection:
             connection.send(10_000, 0, 1)
             assert connection.closed_by_peer()
-        logged(first, "authentication failed", f"at {listener}", "came before the end of authentication")
+        logged(first, "login failed", f"at {listener}", "came before the end of authentication")
         with socket.create_connection(("127.0.0.1", first.port_of(kind)), PATIENCE_S) as connection:
             connection.sendall((1 << 20).to_bytes(4))
             assert connection.recv(1) == b""
@@ -111,7 +111,7 @@ def test_nodes_log_in_to_each_other_and_let_nobody_else_in(nodes: list[Node], to
     key = "listener.name.controller.plain.sasl.jaas.config"
     third.properties[key] = third.properties[key].replace(NODE.secret, "outdated")
     third.spawn()
-    logged(third, "authentication failed", "User:node", "the password is wrong")
+    logged(third, "login failed", "User:node", "the password is wrong")
     logged(first, "no connection to node 3", "refuses to authenticate node by PLAIN")
     assert third.stderr().count("Kafka Server started") == 1
 

@@ -53,8 +53,8 @@ fn line(event: &AuditEvent, repeats: Option<u64>) {
         AuditKind::Allowed => "allowed",
         AuditKind::AclCreated => "ACL created",
         AuditKind::AclDeleted => "ACL deleted",
-        AuditKind::LoggedIn => "authenticated",
-        AuditKind::LoginFailed => "authentication failed",
+        AuditKind::LoggedIn => "logged in",
+        AuditKind::LoginFailed => "login failed",
     };
     log!(
         INFO,

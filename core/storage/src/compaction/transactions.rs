@@ -1,4 +1,4 @@
-//! What a compaction knows of transactions (rule X8). It goes no further than the last stable offset, so each transaction
+//! What a compaction knows of transactions (rule J23). It goes no further than the last stable offset, so each transaction
 //! that it meets has ended.
 
 use std::collections::BTreeMap;
