@@ -12,6 +12,8 @@ from statuses import command, output_of
 from clients.deadline import wait_until
 from clients.harness import ChronikBroker
 from clients.reading import admin, create_topic
+from differential.exchange import Peer
+from differential.scenarios.settings import BROKER, replace_all
 
 pytestmark = pytest.mark.chronik_only
 
@@ -83,6 +85,17 @@ def test_no_client_deletes_the_registry_until_a_setting_allows_it(started, name:
     output_of(broker.bootstrap, *(told.stdout + told.stderr).split("`chronik ")[1].split("`")[0].split())
     output_of(broker.bootstrap, "topic", "delete", name)
     assert register(broker, "a", fixed(2)) > number
+
+
+def test_a_tool_that_replaces_all_settings_leaves_the_gap(started):
+    broker = started({"chronik.registry.topic.delete.enable": "true"})
+    lost = register(broker, "a", fixed(1))
+    output_of(broker.bootstrap, "topic", "delete", "_schemas")
+    peer = Peer(broker)
+    peer.prepare()
+    answer = peer.exchange(replace_all("the defaults of brokers", BROKER, "", **{"log.retention.ms": "86400000"}), 2)
+    assert [it["error_code"] for it in answer["responses"]] == [0]
+    assert register(broker, "a", fixed(2)) > lost
 
 
 def test_the_commands_hide_and_spare_internal_topics_without_a_flag(started):

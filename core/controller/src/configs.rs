@@ -1,6 +1,7 @@
 //! AlterConfigs and IncrementalAlterConfigs (KIP-339) of topics, brokers, groups and client metrics.
 
 use chronik_model::config::Subscription;
+use chronik_model::schema_ids::FLOOR_KEY;
 use chronik_model::{ErrorCode, NodeId, Principal};
 
 use crate::config_history::{ChangedKey, KEYS_PER_CHANGE, topic_id_of};
@@ -61,11 +62,9 @@ fn alter(
         let message = format!("{key} is changed more than once");
         return Err(RequestError::new(ErrorCode::InvalidRequest, message));
     }
-    let mut altered = if *incremental {
-        current.clone()
-    } else {
-        ConfigMap::new()
-    };
+    let mut altered = current.clone();
+    // A tool that replaces all settings does not know of the floor, without which ids of lost schemas are given out again.
+    altered.retain(|key, _| *incremental || key == FLOOR_KEY);
     for change in &request.changes {
         apply(context, &target, change, current, &mut altered)?;
     }
