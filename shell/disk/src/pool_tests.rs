@@ -267,7 +267,8 @@ fn a_segment_keeps_no_reserved_space_once_it_is_sealed() {
     let content = vec![7; 5 << 20];
     fixture.run_all(vec![write(&file, 0, &content)]);
     let path = fixture.directory.path().join(file.log_path());
-    let taken = || path.metadata().unwrap().blocks() * 512;
+    // In whole MiB: the filesystem may add a block to list the pieces of the file.
+    let taken = || (path.metadata().unwrap().blocks() * 512) >> 20 << 20;
     let reserved = taken();
     let length = content.len() as u64;
     let other = tempfile::tempfile_in(fixture.directory.path()).unwrap();

@@ -58,7 +58,7 @@ const UNSAFE_FILES: &[&str] = &[
     "shell/bench/src/librdkafka/native_calls.rs",
     // System calls that no library wraps.
     "shell/disk/src/lease.rs",
-    "shell/disk/src/write_out.rs",
+    "shell/disk/src/pacing.rs",
     "shell/server/src/static_libc.rs",
     // Fills memory that was not zeroed first.
     "shell/broker/src/event_loop/receive.rs",
