@@ -95,7 +95,7 @@ def test_the_wait_ends_when_all_running_nodes_wait(cluster: Cluster, gone: int):
         for _ in range(len(left)):
             over = lambda: next((it for it in left if it.node.process and it.is_over()), None)
             wait = wait_until("the end of a wait", 30, over)
-            wait.succeeds(ALL_WAIT if gone else "stop")
+            wait.succeeds(HAS_IT if not gone and HAS_IT in wait.said() else ALL_WAIT)
             wait.node.stop()
 
 

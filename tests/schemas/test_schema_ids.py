@@ -94,7 +94,7 @@ def test_a_tool_that_replaces_all_settings_leaves_the_gap(started):
     peer = Peer(broker)
     peer.prepare()
     answer = peer.exchange(replace_all("the defaults of brokers", BROKER, "", **{"log.retention.ms": "86400000"}), 2)
-    assert [it["error_code"] for it in answer["responses"]] == [0]
+    assert [it["errorCode"] for it in answer["responses"]] == [0]
     assert register(broker, "a", fixed(2)) > lost
 
 

@@ -15,16 +15,18 @@ use crate::world::World;
 
 /// Of each of the two topics, so that each node leads one.
 const PARTITIONS: u16 = 3;
-/// The backlog is written at this pace and for this long, which makes some 30 MB.
+/// The backlog is written at this pace and for this long. The copy must last until the other ISRs have the node again.
 const BACKLOG_GAP_NS: u64 = SECOND / 100_000;
-const BACKLOG_NS: u64 = 2 * SECOND;
-const AWAY_NS: u64 = 10 * SECOND;
+const BACKLOG_NS: u64 = 4 * SECOND;
+const AWAY_NS: u64 = 25 * SECOND;
 /// What the catch-up may add to the usual p99, for any record.
 const MOST_DELAY_NS: u64 = 25 * MS;
 
 /// Three nodes on volumes, with segments written in pieces as large as the server's.
 pub(super) fn setup(seed: Seed) -> Setup {
     let mut setup = steady::setup(seed, 3, 3);
+    // Partitions of different shards never share a fetch session.
+    setup.shards = 1;
     (setup.journal_file_bytes, setup.write_back_bytes) = (8 << 20, 256 << 10);
     (setup.pace.has_volume, setup.pace.journal_ns) = (true, MS);
     setup
