@@ -93,6 +93,12 @@ def test_what_is_deleted_begins_anew(servers: Cluster, topic: str, whole: bool) 
         topics = [{"topicName": topic}]
         return code(queue.ask("DeleteShareGroupOffsets", queue.coordinator, groupId=queue.group, topics=topics))
 
+    def has_preferred_coordinators() -> bool:
+        (offsets,) = queue.ask("Metadata", topics=[{"name": "__consumer_offsets"}])["topics"]
+        return all(it["leaderId"] == it["replicaNodes"][0] for it in offsets["partitions"])
+
+    # After the kill of another test, coordinators move back. A deletion that is repeated for that finds nothing.
+    wait_until("the preferred coordinators", PATIENCE_S, has_preferred_coordinators)
     assert delete() == NON_EMPTY_GROUP
     member.leave()
     assert delete() == 0
