@@ -19,8 +19,9 @@ const PARTITIONS: u16 = 3;
 const BACKLOG_GAP_NS: u64 = SECOND / 100_000;
 const BACKLOG_NS: u64 = 4 * SECOND;
 const AWAY_NS: u64 = 25 * SECOND;
-/// What the catch-up may add to the usual p99, for any record.
-const MOST_DELAY_NS: u64 = 25 * MS;
+/// What the catch-up may add to the usual p99, for any record. One may wait for the batch before it, and each
+/// batch for a commit at the leader and one at a follower: that is 10 ms for each of four commits.
+const MOST_DELAY_NS: u64 = 40 * MS;
 
 /// Three nodes on volumes, with segments written in pieces as large as the server's.
 pub(super) fn setup(seed: Seed) -> Setup {
