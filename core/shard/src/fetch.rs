@@ -17,8 +17,9 @@ impl Shard {
         let mut round = self.reads.begin(now.mono, &mut fetch);
         let fetch = round.fetch;
         for part in &fetch.parts {
+            let round = &mut round;
             if fetch.replica.is_none() && self.replicas.is_attached(part.partition) {
-                self.read_attached(&mut round, part, out);
+                self.with_tiering(now, out, move |it, cx| it.read_attached(round, part, cx));
                 continue;
             }
             let mut fetched = FetchedPart::empty(part.part, ErrorCode::None);
@@ -26,9 +27,11 @@ impl Shard {
             let replicas = &mut self.replicas;
             replicas.count_read(part.partition, &fetched);
             if self.tiering.has(part.partition) {
-                self.read_tiered(&mut round, part, fetched, bound, out);
+                self.with_tiering(now, out, move |it, cx| {
+                    it.read(round, part, fetched, bound, cx)
+                });
             } else {
-                self.reads.read(replicas, &mut round, part, fetched, bound);
+                self.reads.read(replicas, round, part, fetched, bound);
             }
         }
         self.reads.end(&self.replicas, round, out);

@@ -30,6 +30,16 @@ pub(super) struct Leading {
     pub(super) check_at: Option<Mono>,
 }
 
+impl Leading {
+    /// The followers of a partition may lack something.
+    #[inline]
+    pub(super) fn note_news(&mut self, partition: TopicPartition) {
+        if self.replicated > 0 {
+            self.restless.insert(partition);
+        }
+    }
+}
+
 impl Shard {
     /// Whether other nodes fetch from this shard.
     #[must_use]
@@ -139,7 +149,7 @@ impl Shard {
             self.leading.replicated -= usize::from(led.replica.has_followers());
             led.refuse_waiting(error, out);
             self.refuse_waits(partition, error, out);
-            self.end_rounds(partition, error, out);
+            self.tiering.resign(partition, error, out);
             self.end_shares(partition, error, out);
             self.wake_followers(partition, out);
             self.leading.restless.remove(&partition);
@@ -240,9 +250,7 @@ impl Shard {
 
     /// The leader has news for the followers of a partition: their waiting fetches look again.
     pub(super) fn wake_followers(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
-        if self.has_followers() {
-            self.leading.restless.insert(partition);
-        }
+        self.leading.note_news(partition);
         self.reads.wake_followers(partition, out);
     }
 }

@@ -5,6 +5,7 @@
 mod calls;
 mod coordinators;
 mod disk;
+mod features;
 mod feeds;
 mod fetch;
 mod follower_reads;
@@ -322,7 +323,7 @@ impl Shard {
             .maintenance
             .next()
             .into_iter()
-            .chain(self.tiering.due)
+            .chain(self.tiering.deadline())
             .chain(self.txn.deadline())
             .chain(self.shares.deadline())
             .chain(self.state_calls.tries.deadline())
@@ -381,7 +382,8 @@ impl Shard {
             ShardRequest::CancelFetch(ticket) => self.reads.cancel(ticket),
             ShardRequest::EndSession(frontend, connection) => {
                 self.reads.end_session(frontend, connection);
-                self.forget_reader(frontend, connection, out);
+                self.tiering
+                    .end_session(&self.replicas, frontend, connection, out);
             }
             ShardRequest::Share(request) => self.share_request(now, *request, out),
             ShardRequest::ShareSession(request) => self.share_sessions.request(*request, out),
@@ -438,8 +440,8 @@ impl Shard {
                 self.advance(now, slot, out);
             }
         }
-        if self.has_transfers() {
-            self.hand_over_transfers(now.mono, out);
+        if self.tiering.has_transfers() {
+            self.with_tiering(now, out, Tiering::settle);
         }
         self.report_damage(now, out);
         if !self.reports.is_empty() {
@@ -463,7 +465,7 @@ impl Shard {
         self.tick_transactions(now, out);
         self.shares.tick(now.mono, out);
         self.state_calls.tries.wake(now.mono);
-        self.tick_tiering(now, out);
+        self.with_tiering(now, out, Tiering::tick);
         self.check_lag(now, out);
         for partition in self.reads.throttles.release(now.mono) {
             self.wake_followers(partition, out);

@@ -59,8 +59,7 @@ impl Shard {
                 self.take_role(now, &view, partition, out);
             }
         }
-        self.follow_heads(now, delta, out);
-        self.follow_attached(delta, out);
+        self.with_tiering(now, out, |it, cx| it.see_view(delta, cx));
         self.follow_shares(delta);
         if all_configs {
             self.maintenance
@@ -133,7 +132,8 @@ impl Shard {
             // Also if the same view has unregistered this node.
             self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
             self.following.unfollow(partition);
-            self.end_tiering(partition, out);
+            self.tiering
+                .drop_replica(&mut self.replicas, partition, out);
             // A view from before the registration may be older than a move back to this node (rule P4).
             if view.is_current {
                 self.delete_log(partition, out);
@@ -161,16 +161,16 @@ impl Shard {
         if view.is_current {
             self.cut_as_ordered(topic, log.slot, out);
         }
-        self.follow_tiering(now, partition, log.slot, out);
+        self.with_tiering(now, out, |it, cx| it.see_replica(partition, log.slot, cx));
         // Views from before the registration of this process are history: their leader epochs may have ended.
         let leader = state.leader.filter(|_| view.is_current);
         let is_damaged = self.replicas.damage_of(log.slot, state).is_some();
         if leader == Some(view.node_id) {
-            if self.takes_over(now.mono, log.slot, state.leader_epoch, out) {
+            if self.takes_over(now, log.slot, state.leader_epoch, out) {
                 self.lead(now, topic, state, log.slot, out);
                 self.replicas.note_restore(topic, log.slot);
                 self.replicas.note_mirror(now, topic, log.slot);
-                self.begin_rounds(now, log.slot, out);
+                self.with_tiering(now, out, |it, cx| it.lead(log.slot, cx));
             }
         } else {
             self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
@@ -221,7 +221,8 @@ impl Shard {
             assert!(!self.metadata.is_in(slot), "the metadata log is no replica");
             self.resign(partition, ErrorCode::UnknownTopicOrPartition, out);
             self.following.unfollow(partition);
-            self.end_tiering(partition, out);
+            self.tiering
+                .drop_replica(&mut self.replicas, partition, out);
             self.maintenance.flushed(slot);
             self.replicas.store.delete(slot);
         }

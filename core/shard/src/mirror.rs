@@ -12,15 +12,17 @@ use chronik_controller::TopicImage;
 use chronik_messages::{Asker, PartitionAnswer, error_code};
 use chronik_model::batch::{BatchHeader, batches};
 use chronik_model::mirror::{Phase, Seam};
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, mutant};
 use chronik_protocol::own::mirror::{Append, Ends, MAX_OPEN_TRANSACTIONS};
 use chronik_storage::LogSlot;
 use chronik_storage::log::PartitionLog;
 
+use super::ShardOutputs;
+use super::features::TierContext;
 use super::parked::{Parked, ParkedAnswer};
 use super::partition::check_epoch;
 use super::replicas::Replicas;
-use super::{Shard, ShardOutputs};
+use super::tiering::Tiering;
 
 /// What a leader keeps of the mirror or the fence of its topic.
 #[derive(Debug, Default)]
@@ -54,106 +56,111 @@ impl LedMirror {
     }
 }
 
-impl Shard {
-    /// Carries out the cuts that a replica has missed, before it leads, follows or tells its end (rules C4 and C6).
-    pub(super) fn cut_as_ordered(
-        &mut self,
-        topic: &TopicImage,
-        slot: LogSlot,
-        out: &mut ShardOutputs,
-    ) {
-        let log = self.replicas.held_log(slot);
-        if log.failed.is_some() || self.replicas.store.offline().is_some() {
-            return;
-        }
-        let (partition, known) = (log.partition, log.cut_in);
-        let missed = topic.cut_after(partition.partition, known.unwrap_or(LeaderEpoch::NONE));
-        let seam = topic.seam(partition.partition);
-        // A log with batches from behind the seam has been compared since all cuts. So has, as a rule, one that lost its note.
-        let is_behind_seam = seam.is_some_and(|it| log.epochs.latest() > Some(it.leader_epoch));
-        let ordered = missed.filter(|_| known.is_some()).map(|cut| cut.end);
-        let has_batches = log.log_start < log.log_end && log.epochs.latest().is_some();
-        let bound = seam.filter(|_| has_batches && !mutant!(TailBehindSeamKept));
-        let end = ordered.into_iter().chain(bound.map(|it| it.end)).min();
-        let mut end = end.filter(|end| *end < log.log_end && !is_behind_seam);
-        if mutant!(CutOnlyAtLeader) {
-            end = end.filter(|_| self.replicas.view().leads(topic, partition.partition));
-        }
-        if let Some(end) = end {
-            let why = match topic.is_mirrored() || end > Offset::ZERO {
-                true => "for its mirror",
-                false => "as its source or bucket replaces it",
-            };
-            out.notes.push(format!(
-                "{}: cut from offset {} to {end} {why}",
-                log.directory, log.log_end
-            ));
-            self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
-            self.following.unfollow(partition);
-            self.replicas.store.truncate(slot, end, None);
-        }
-        if missed.is_some() || known.is_none() {
-            let done = missed.map_or(LeaderEpoch::NONE, |cut| cut.leader_epoch);
-            self.replicas.store.note_cut(slot, done);
-        }
-    }
+/// The cuts that the controller has ordered, and that a replica has not carried out yet (rules C4 and C6).
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct MissedCuts {
+    /// The log is truncated to this offset.
+    pub(super) end: Option<Offset>,
+    /// The log then notes that it has had all cuts up to this leader epoch.
+    pub(super) done_in: Option<LeaderEpoch>,
+}
 
-    /// Takes what a copier has for a partition. The answer to batches waits for the high watermark.
-    pub(super) fn append_mirrored(
-        &mut self,
-        now: Now,
-        asker: Asker,
-        slot: LogSlot,
-        append: &Append,
-        out: &mut ShardOutputs,
-    ) -> Result<Option<PartitionAnswer>, ErrorCode> {
-        self.replicas.admit_copier(slot, append)?;
-        let continues =
-            self.replicas.held_log(slot).log_end == append.at || mutant!(CopierAppendsAnywhere);
-        // Deleting comes first: it may be what a full disk needs.
-        self.follow_log_start(now.mono, slot, continues.then_some(append.start), out);
-        if continues && self.replicas.append_source_batches(slot, append)? {
-            self.show(slot, out);
-        }
-        let mut ends = self.replicas.ends(slot)?;
-        ends.progress = Bytes::new();
-        let until = ends.log_end;
-        if append.records.is_empty() || until <= ends.high_watermark || mutant!(CopyAnsweredEarly) {
-            return Ok(Some(PartitionAnswer::Ends(Box::new(ends))));
-        }
-        ends.high_watermark = until;
-        ends.last_stable = self.replicas.held_log(slot).last_stable_offset(until);
-        let parked = &mut self.replicas.led_mut(slot).parked;
-        parked.park(Parked::Answer(ParkedAnswer {
-            asker,
-            answer: PartitionAnswer::Ends(Box::new(ends)),
-            until,
-            deadline: None,
-        }));
-        Ok(None)
+/// What the log in `slot` has missed. One that has failed is left as it is.
+pub(super) fn missed_cuts(
+    replicas: &Replicas,
+    topic: &TopicImage,
+    slot: LogSlot,
+    out: &mut ShardOutputs,
+) -> MissedCuts {
+    let Ok(log) = replicas.online(slot) else {
+        return MissedCuts::default();
+    };
+    let (partition, known) = (log.partition, log.cut_in);
+    let missed = topic.cut_after(partition.partition, known.unwrap_or(LeaderEpoch::NONE));
+    let seam = topic.seam(partition.partition);
+    // A log with batches from behind the seam has been compared since all cuts. So has, as a rule, one that lost its note.
+    let is_behind_seam = seam.is_some_and(|it| log.epochs.latest() > Some(it.leader_epoch));
+    let ordered = missed.filter(|_| known.is_some()).map(|cut| cut.end);
+    let has_batches = log.log_start < log.log_end && log.epochs.latest().is_some();
+    let bound = seam.filter(|_| has_batches && !mutant!(TailBehindSeamKept));
+    let end = ordered.into_iter().chain(bound.map(|it| it.end)).min();
+    let mut end = end.filter(|end| *end < log.log_end && !is_behind_seam);
+    if mutant!(CutOnlyAtLeader) {
+        end = end.filter(|_| replicas.view().leads(topic, partition.partition));
     }
+    if let Some(end) = end {
+        let why = match topic.is_mirrored() || end > Offset::ZERO {
+            true => "for its mirror",
+            false => "as its source or bucket replaces it",
+        };
+        out.notes.push(format!(
+            "{}: cut from offset {} to {end} {why}",
+            log.directory, log.log_end
+        ));
+    }
+    let done_in = missed.map_or(LeaderEpoch::NONE, |cut| cut.leader_epoch);
+    let done_in = (missed.is_some() || known.is_none()).then_some(done_in);
+    MissedCuts { end, done_in }
+}
 
-    fn follow_log_start(
-        &mut self,
-        now: Mono,
-        slot: LogSlot,
-        told: Option<Offset>,
-        out: &mut ShardOutputs,
-    ) {
-        let led = self.replicas.led_mut(slot);
-        let mirror = led.mirror.as_mut().expect("the copier was admitted");
-        mirror.start = mirror.start.max(told.unwrap_or_default());
-        let start = mirror.start.min(led.replica.high_watermark());
-        let partition = led.partition;
-        if self.tiering.has(partition) {
-            let beyond = told.filter(|it| *it > self.replicas.held_log(slot).log_end);
-            self.copy_tiered_start(now, partition, beyond.unwrap_or(start), out);
-            self.apply_log_start(slot, out);
-        } else if start > self.replicas.held_log(slot).log_start {
-            self.replicas.store.delete_records(slot, start, None);
-            self.maintenance.remove_emptied(&mut self.replicas, slot);
-            self.wake_followers(partition, out);
-        }
+/// Takes what a copier has for a partition. Returns whether the log has begun anew, which moves its high watermark.
+pub(super) fn append(
+    tiering: &mut Tiering,
+    slot: LogSlot,
+    append: &Append,
+    cx: &mut TierContext<'_>,
+) -> Result<bool, ErrorCode> {
+    cx.replicas.admit_copier(slot, append)?;
+    let continues =
+        cx.replicas.held_log(slot).log_end == append.at || mutant!(CopierAppendsAnywhere);
+    // Deleting comes first: it may be what a full disk needs.
+    follow_log_start(tiering, slot, continues.then_some(append.start), cx);
+    Ok(continues && cx.replicas.append_source_batches(slot, append)?)
+}
+
+/// The answer to an [`append`]. With `None` it waits until the batches are below the high watermark.
+pub(super) fn answer_copier(
+    replicas: &mut Replicas,
+    asker: Asker,
+    slot: LogSlot,
+    append: &Append,
+) -> Result<Option<PartitionAnswer>, ErrorCode> {
+    let mut ends = replicas.ends(slot)?;
+    ends.progress = Bytes::new();
+    let until = ends.log_end;
+    if append.records.is_empty() || until <= ends.high_watermark || mutant!(CopyAnsweredEarly) {
+        return Ok(Some(PartitionAnswer::Ends(Box::new(ends))));
+    }
+    ends.high_watermark = until;
+    ends.last_stable = replicas.held_log(slot).last_stable_offset(until);
+    let parked = &mut replicas.led_mut(slot).parked;
+    parked.park(Parked::Answer(ParkedAnswer {
+        asker,
+        answer: PartitionAnswer::Ends(Box::new(ends)),
+        until,
+        deadline: None,
+    }));
+    Ok(None)
+}
+
+fn follow_log_start(
+    tiering: &mut Tiering,
+    slot: LogSlot,
+    told: Option<Offset>,
+    cx: &mut TierContext<'_>,
+) {
+    let led = cx.replicas.led_mut(slot);
+    let mirror = led.mirror.as_mut().expect("the copier was admitted");
+    mirror.start = mirror.start.max(told.unwrap_or_default());
+    let start = mirror.start.min(led.replica.high_watermark());
+    let partition = led.partition;
+    if tiering.has(partition) {
+        let beyond = told.filter(|it| *it > cx.replicas.held_log(slot).log_end);
+        tiering.follow_source_start(slot, beyond.unwrap_or(start), cx);
+    } else if start > cx.replicas.held_log(slot).log_start {
+        cx.replicas.store.delete_records(slot, start, None);
+        cx.maintenance.remove_emptied(cx.replicas, slot);
+        cx.wake_followers(partition);
     }
 }
 

@@ -16,7 +16,7 @@ use super::mirror::LedMirror;
 use super::partition::{ParkedDeletion, ParkedLookup, check_epoch};
 use super::replicas::Replicas;
 use super::shares::key_of;
-use super::tiering::Across;
+use super::tiering::{Across, OffsetQuery};
 use super::{Shard, ShardOutputs};
 
 /// ListOffsets' names for special places (KIP-734, KIP-405, KIP-1005).
@@ -77,7 +77,11 @@ impl Shard {
         out: &mut ShardOutputs,
     ) {
         let is_attached = self.replicas.is_attached(partition);
-        if is_attached && self.operate_attached(now.mono, (asker, partition), &op, out) {
+        if is_attached
+            && self.with_tiering(now, out, |it, cx| {
+                it.operate_attached(asker, partition, &op, cx)
+            })
+        {
             return;
         }
         if let PartitionOp::WriteMarker(sent) = &op {
@@ -106,8 +110,14 @@ impl Shard {
                 let current = replicas.led(slot).replica.leader_epoch();
                 check_epoch(current_leader_epoch, current)?;
                 if let Some(head) = replicas.head(partition) {
-                    let sought = (timestamp, is_committed, timeout_ms);
-                    return self.list_tiered_offset(now.mono, (asker, slot, &head), sought, out);
+                    let query = OffsetQuery {
+                        asker,
+                        timestamp,
+                        is_committed,
+                        timeout_ms,
+                    };
+                    return self
+                        .with_tiering(now, out, |it, cx| it.list_offset(slot, &head, query, cx));
                 }
                 let across = None;
                 let seeker = Seeker { asker, across };
@@ -177,7 +187,9 @@ impl Shard {
         }
         let partition = partition.partition;
         if self.tiering.has(partition) {
-            self.delete_tiered(now.mono, (asker, before), partition, out);
+            self.with_tiering(now, out, |it, cx| {
+                it.delete_records(asker, partition, before, cx)
+            });
             return Ok(None);
         }
         if mutant!(DeleteRecordsAnsweredEarly) {

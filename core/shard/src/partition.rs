@@ -291,7 +291,7 @@ impl Shard {
         }
         self.reads.wake_consumers(partition, is_stable_news, out);
         self.shares.note_news(partition);
-        self.hurry_schemas(partition, out);
+        self.tiering.hurry_schemas(replicas, partition, out);
     }
 
     /// The log of a replica, led or followed, and the end of what is known to be committed. `None` if it has failed.
@@ -317,7 +317,7 @@ impl Shard {
     /// The epoch in which this node leads the partition whose log is in `slot`, if it does.
     #[must_use]
     pub fn leader_epoch(&self, slot: LogSlot) -> Option<LeaderEpoch> {
-        Some(self.replicas.partition_of(slot)?.replica.leader_epoch())
+        self.replicas.leader_epoch(slot)
     }
 
     /// State of every replica, led or followed.

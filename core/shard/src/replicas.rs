@@ -224,6 +224,11 @@ impl Replicas {
             .and_then(Option::as_mut)
     }
 
+    /// The epoch in which this node leads the partition whose log is in `slot`, if it does.
+    pub(crate) fn leader_epoch(&self, slot: LogSlot) -> Option<LeaderEpoch> {
+        Some(self.partition_of(slot)?.replica.leader_epoch())
+    }
+
     /// A partition that its caller knows to be led.
     pub(crate) fn led(&self, slot: LogSlot) -> &Partition {
         self.partition_of(slot)

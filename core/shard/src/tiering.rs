@@ -27,22 +27,25 @@ use std::collections::BTreeMap;
 use chronik_controller::MetadataDelta;
 use chronik_messages::{Leadership, Message, TierInput, TierNews};
 use chronik_model::tier::{Head, Heads};
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::log::PartitionLog;
 use chronik_tier::Failure;
 use chronik_tier::replica::{Log, Space};
 
-use self::log_start::StartWish;
-pub(crate) use self::lookups::Across;
+use self::attached::follow_attached;
+use self::log_start::{StartWish, apply_log_start, give_up_bucket};
 use self::lookups::BucketLookups;
+pub(crate) use self::lookups::{Across, OffsetQuery};
 pub(crate) use self::preview::preview_retention;
 use self::returns::Returns;
 use self::rounds::Uploads;
 use self::schemas::SchemaWaits;
-use self::takeover::Taking;
+pub(crate) use self::takeover::Readiness;
+use self::takeover::{CaughtUp, Taking};
+use super::ShardOutputs;
+use super::features::TierContext;
 use super::replicas::Replicas;
-use super::{Shard, ShardOutputs};
 
 /// The operator hears of failed reads from the bucket at most so often.
 const WARNING_INTERVAL_MS: i64 = 10_000;
@@ -54,7 +57,7 @@ pub(super) struct Tiering {
     /// See [`TierInput::Admitted`].
     is_admitted: bool,
     /// The earliest deadline of all parts.
-    pub(super) due: Option<Mono>,
+    due: Option<Mono>,
     /// When all replicas are looked at for eviction.
     evict_at: Option<Mono>,
     /// See [`TierInput::Yield`].
@@ -78,24 +81,13 @@ struct Tiered {
     start: StartWish,
 }
 
-impl Tiering {
-    /// Whether the shard has a replica of this partition, and its topic is tiered.
-    #[inline]
-    pub(super) fn has(&self, partition: TopicPartition) -> bool {
-        !self.replicas.is_empty() && self.replicas.contains_key(&partition)
-    }
-
-    fn arm(&mut self, at: Mono) {
-        self.due = Some(self.due.map_or(at, |due| due.min(at)));
-    }
-
-    fn warn(&mut self, now: Mono, failure: &Failure, out: &mut ShardOutputs) {
-        if self.quiet_until <= now {
-            self.quiet_until = now.plus_ms(WARNING_INTERVAL_MS);
-            out.warnings
-                .push(format!("a read from the bucket has failed: {failure}"));
-        }
-    }
+/// What an input of the remote machine leaves for the shard to do.
+#[derive(Debug)]
+pub(super) enum TierAction {
+    /// Give a replica its role.
+    Lead(Box<CaughtUp>),
+    /// Answer a [`TierInput::Groups`] from the group coordinator.
+    SendGroups(Leadership, Option<String>),
 }
 
 impl Replicas {
@@ -142,40 +134,56 @@ impl Replicas {
     }
 }
 
-impl Shard {
+impl Tiering {
+    /// Whether the shard has a replica of this partition, and its topic is tiered.
+    #[inline]
+    pub(super) fn has(&self, partition: TopicPartition) -> bool {
+        !self.replicas.is_empty() && self.replicas.contains_key(&partition)
+    }
+
+    /// When a tick is wanted.
+    #[inline]
+    pub(super) const fn deadline(&self) -> Option<Mono> {
+        self.due
+    }
+
     /// Acts on what the view says of the tiering of a replica, before that gets its role.
-    pub(super) fn follow_tiering(
+    pub(super) fn see_replica(
         &mut self,
-        now: Now,
         partition: TopicPartition,
         slot: LogSlot,
-        out: &mut ShardOutputs,
+        cx: &mut TierContext<'_>,
     ) {
-        self.find_stale(partition, slot);
-        if self.replicas.is_tiered(partition) {
-            let tiered = self.tiering.replicas.entry(partition).or_default();
-            tiered.is_current |= self.replicas.view().is_current;
-            self.apply_log_start(slot, out);
-            self.schedule_eviction(now.mono);
-            self.pursue_return(now.mono, partition, out);
+        self.find_stale(cx.replicas, partition, slot);
+        if cx.replicas.is_tiered(partition) {
+            let tiered = self.replicas.entry(partition).or_default();
+            tiered.is_current |= cx.replicas.view().is_current;
+            apply_log_start(slot, cx);
+            self.schedule_eviction(cx);
+            self.pursue_return(partition, cx);
         } else {
-            self.end_tiering(partition, out);
-            self.give_up_bucket(slot, out);
+            self.drop_replica(cx.replicas, partition, cx.out);
+            give_up_bucket(slot, cx);
         }
     }
 
     /// A replica is deleted, or its topic is tiered no more.
-    pub(super) fn end_tiering(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
-        self.end_rounds(partition, ErrorCode::NotLeaderOrFollower, out);
-        self.end_return(partition, out);
-        self.tiering.replicas.remove(&partition);
+    pub(super) fn drop_replica(
+        &mut self,
+        replicas: &mut Replicas,
+        partition: TopicPartition,
+        out: &mut ShardOutputs,
+    ) {
+        self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
+        self.returns.end(replicas, partition, out);
+        self.replicas.remove(&partition);
     }
 
     /// Tells the remote machine that this node leads a partition, if it is tiered and the epoch is new.
-    pub(super) fn begin_rounds(&mut self, now: Now, slot: LogSlot, out: &mut ShardOutputs) {
-        let led = self.replicas.led(slot);
+    pub(super) fn lead(&mut self, slot: LogSlot, cx: &mut TierContext<'_>) {
+        let led = cx.replicas.led(slot);
         let (partition, epoch) = (led.partition, led.replica.leader_epoch());
-        let Some(tiered) = self.tiering.replicas.get_mut(&partition) else {
+        let Some(tiered) = self.replicas.get_mut(&partition) else {
             return;
         };
         let before = tiered.led_in.replace(epoch);
@@ -184,19 +192,19 @@ impl Shard {
             let news = ended
                 .into_iter()
                 .chain([TierNews::Leads(Leadership { partition, epoch })]);
-            out.messages.extend(news.map(Message::Tier));
+            cx.out.messages.extend(news.map(Message::Tier));
         }
-        self.pursue_log_start(now.mono, partition, out);
+        self.pursue_log_start(partition, cx);
     }
 
     /// This node leads a partition no more.
-    pub(super) fn end_rounds(
+    pub(super) fn resign(
         &mut self,
         partition: TopicPartition,
         error: ErrorCode,
         out: &mut ShardOutputs,
     ) {
-        if let Some(tiered) = self.tiering.replicas.get_mut(&partition)
+        if let Some(tiered) = self.replicas.get_mut(&partition)
             && let Some(epoch) = tiered.led_in.take()
         {
             std::mem::take(&mut tiered.start).refuse(error, out);
@@ -206,103 +214,124 @@ impl Shard {
     }
 
     /// Acts on the heads that a view has changed, once all replicas have their roles.
-    pub(super) fn follow_heads(&mut self, now: Now, delta: &MetadataDelta, out: &mut ShardOutputs) {
-        if self.tiering.replicas.is_empty() {
+    pub(super) fn see_view(&mut self, delta: &MetadataDelta, cx: &mut TierContext<'_>) {
+        self.follow_heads(delta, cx);
+        follow_attached(delta, cx);
+    }
+
+    fn follow_heads(&mut self, delta: &MetadataDelta, cx: &mut TierContext<'_>) {
+        if self.replicas.is_empty() {
             return;
         }
         let changed = delta.heads_changed.iter().copied();
         let changed = match delta.reset {
-            true => self.tiering.replicas.keys().copied().collect(),
-            false => Vec::from_iter(changed.filter(|it| self.tiering.has(*it))),
+            true => self.replicas.keys().copied().collect(),
+            false => Vec::from_iter(changed.filter(|it| self.has(*it))),
         };
         for partition in changed {
-            self.evict(now, partition, out);
-            self.pursue_return(now.mono, partition, out);
-            self.pursue_log_start(now.mono, partition, out);
-            self.hurry_schemas(partition, out);
+            self.evict(partition, cx);
+            self.pursue_return(partition, cx);
+            self.pursue_log_start(partition, cx);
+            self.hurry_schemas(cx.replicas, partition, cx.out);
         }
-        self.pursue_schemas(now.mono, out);
+        self.pursue_schemas(cx);
     }
 
     /// Whether this node may rely on its bucket. The remote machine may not know yet that a foreign catalog has stopped it.
-    fn is_admitted(&self) -> bool {
-        self.tiering.is_admitted && !self.replicas.view().image.catalogs().is_stopped
+    fn is_admitted(&self, replicas: &Replicas) -> bool {
+        self.is_admitted && !replicas.view().image.catalogs().is_stopped
     }
 
     /// Takes an input of the remote machine.
-    #[inline(never)]
-    pub(super) fn step_tiering(&mut self, now: Now, input: TierInput, out: &mut ShardOutputs) {
+    pub(super) fn step(
+        &mut self,
+        input: TierInput,
+        cx: &mut TierContext<'_>,
+    ) -> Option<TierAction> {
         match input {
             TierInput::Admitted(is_admitted) => {
-                self.tiering.is_admitted = is_admitted;
-                self.evict_all(now, out);
+                self.is_admitted = is_admitted;
+                self.evict_all(cx);
             }
             TierInput::Space(space) => {
-                (self.replicas.space, self.tiering.yield_ms) = (space, None);
-                self.evict_all(now, out);
+                (cx.replicas.space, self.yield_ms) = (space, None);
+                self.evict_all(cx);
             }
             TierInput::Yield(yield_ms) => {
-                self.tiering.yield_ms = Some(yield_ms);
-                self.evict_all(now, out);
+                self.yield_ms = Some(yield_ms);
+                self.evict_all(cx);
             }
-            TierInput::TakeStock => self.take_stock(now, out),
+            TierInput::TakeStock => self.take_stock(cx),
             TierInput::Survey(leadership) => {
-                let facts = self.facts(now, leadership, out).map(Box::new);
+                let facts = self.facts(leadership, cx).map(Box::new);
                 let news = TierNews::Facts(leadership, facts);
-                out.messages.push(Message::Tier(news));
+                cx.out.messages.push(Message::Tier(news));
             }
             TierInput::Ask(leadership, token, ask) => {
-                self.answer_round(now.mono, leadership, token, &ask, out);
+                self.answer_round(leadership, token, &ask, cx);
             }
-            TierInput::Base(leadership, base) => self.base_found(now, leadership, base, out),
+            TierInput::Base(leadership, base) => {
+                let caught_up = self.base_found(leadership, base, cx)?;
+                return Some(TierAction::Lead(Box::new(caught_up)));
+            }
             TierInput::Read(number, mut outcomes) if returns::is_download(number) => {
-                self.downloaded(now.mono, number, outcomes.pop().flatten(), out);
+                self.downloaded(number, outcomes.pop().flatten(), cx);
             }
             TierInput::Read(number, outcomes) if lookups::is_lookup(number) => {
-                self.bucket_looked(now.mono, number, outcomes, out);
+                self.bucket_looked(number, outcomes, cx);
             }
             TierInput::Read(number, outcomes) => {
-                let replicas = &self.replicas;
-                if let Some(failure) = self.reads.bucket_read(replicas, number, outcomes, out) {
-                    self.tiering.warn(now.mono, &failure, out);
+                if let Some(failure) = cx.reads.bucket_read(cx.replicas, number, outcomes, cx.out) {
+                    self.warn(cx.now.mono, &failure, cx.out);
                 }
             }
             TierInput::Groups(leadership, after) => {
-                let page = self.groups_page(leadership, after.as_deref());
-                let news = TierNews::Groups(leadership, page);
-                out.messages.push(Message::Tier(news));
+                return Some(TierAction::SendGroups(leadership, after));
             }
             TierInput::Woken(seats) => {
                 for seat in seats {
                     if returns::is_download(seat.client) {
-                        self.wake_download(now.mono, seat.client, out);
+                        self.wake_download(seat.client, cx);
                     } else if lookups::is_lookup(seat.client) {
-                        self.look_in_bucket(seat.client, out);
+                        self.look_in_bucket(seat.client, cx);
                     } else {
-                        self.reads.wake_reader(seat, out);
+                        cx.reads.wake_reader(seat, cx.out);
                     }
                 }
             }
         }
+        None
     }
 
     /// Does what is due. Each part arms the deadline anew.
-    pub(super) fn tick_tiering(&mut self, now: Now, out: &mut ShardOutputs) {
-        if self.tiering.due.take_if(|due| *due <= now.mono).is_none() {
+    pub(super) fn tick(&mut self, cx: &mut TierContext<'_>) {
+        if self.due.take_if(|due| *due <= cx.now.mono).is_none() {
             return;
         }
-        if self.tiering.evict_at.is_some_and(|at| at <= now.mono) {
-            self.evict_all(now, out);
+        if self.evict_at.is_some_and(|at| at <= cx.now.mono) {
+            self.evict_all(cx);
         }
-        self.schedule_eviction(now.mono);
-        self.expire_bucket_lookups(now.mono, out);
-        self.tick_returns(now.mono, out);
-        self.pursue_schemas(now.mono, out);
+        self.schedule_eviction(cx);
+        self.expire_bucket_lookups(cx);
+        self.tick_returns(cx);
+        self.pursue_schemas(cx);
         let waits = |it: &Tiered| it.taking.is_some() || it.start.is_open();
-        let waiting = self.tiering.replicas.iter().filter(|(_, it)| waits(it));
+        let waiting = self.replicas.iter().filter(|(_, it)| waits(it));
         for partition in Vec::from_iter(waiting.map(|(partition, _)| *partition)) {
-            self.ask_for_base(now.mono, partition, out);
-            self.pursue_log_start(now.mono, partition, out);
+            self.ask_for_base(partition, cx);
+            self.pursue_log_start(partition, cx);
+        }
+    }
+
+    fn arm(&mut self, at: Mono) {
+        self.due = Some(self.due.map_or(at, |due| due.min(at)));
+    }
+
+    fn warn(&mut self, now: Mono, failure: &Failure, out: &mut ShardOutputs) {
+        if self.quiet_until <= now {
+            self.quiet_until = now.plus_ms(WARNING_INTERVAL_MS);
+            out.warnings
+                .push(format!("a read from the bucket has failed: {failure}"));
         }
     }
 }

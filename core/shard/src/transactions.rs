@@ -167,7 +167,11 @@ impl Shard {
                 self.state_calls_landed(now, (api, tries), answer, out);
             }
             Flight::Ends(looks) => self.ends_answered(now, &looks, answer),
-            Flight::SchemasEnd(tokens) => self.schemas_end_answered(now.mono, &tokens, answer, out),
+            Flight::SchemasEnd(tokens) => {
+                self.with_tiering(now, out, |it, cx| {
+                    it.schemas_end_answered(&tokens, answer, cx)
+                });
+            }
             Flight::DeadLetters(posted) => self.letters_answered(now, &posted, answer, out),
             Flight::Questions(asked) => {
                 let results = questions::results(answer, asked.len());

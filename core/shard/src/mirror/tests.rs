@@ -10,6 +10,7 @@ use chronik_storage::checkpoint::LogCheckpoint;
 use chronik_test_cluster::Cluster;
 
 use super::*;
+use crate::Shard;
 use crate::testing::{
     committed, empty_shard, fetch, first_partition, part, produce, ticket, whole_view,
 };

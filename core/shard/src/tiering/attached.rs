@@ -5,11 +5,13 @@
 use chronik_controller::MetadataDelta;
 use chronik_messages::{Asker, FetchPart, FetchedPart, PartitionAnswer, PartitionOp};
 use chronik_model::tier::Head;
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, TopicPartition};
+use chronik_model::{ErrorCode, LeaderEpoch, TopicPartition};
 use chronik_protocol::own::registry::End;
 use chronik_storage::LogSlot;
 use chronik_tier::Failure;
 
+use super::{OffsetQuery, Tiering};
+use crate::features::TierContext;
 use crate::operations::{
     EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED, MAX_TIMESTAMP,
     NOTHING,
@@ -17,7 +19,6 @@ use crate::operations::{
 use crate::partition::check_epoch;
 use crate::reads::Round;
 use crate::replicas::Replicas;
-use crate::{Shard, ShardOutputs};
 
 /// A partition of an attached topic that this node leads.
 #[derive(Debug, Clone, Copy)]
@@ -60,16 +61,15 @@ impl Replicas {
     }
 }
 
-impl Shard {
+impl Tiering {
     /// Reads for a consumer. All transactions in a bucket are decided, so both isolation levels end where it does.
-    #[inline(never)]
     pub(crate) fn read_attached(
         &mut self,
         round: &mut Round<'_>,
         part: &FetchPart,
-        out: &mut ShardOutputs,
+        cx: &mut TierContext<'_>,
     ) {
-        let (replicas, partition) = (&mut self.replicas, part.partition);
+        let (replicas, partition) = (&mut *cx.replicas, part.partition);
         let mut fetched = FetchedPart::empty(part.part, ErrorCode::None);
         let served = replicas.served(partition, part.current_leader_epoch);
         let wanted = served.and_then(|Served { epoch, head, .. }| {
@@ -79,7 +79,7 @@ impl Shard {
                 return Err(ErrorCode::OffsetOutOfRange);
             }
             if let Err(failure) = replicas.check_bucket(partition) {
-                self.tiering.warn(round.now, &failure, out);
+                self.warn(round.now, &failure, cx.out);
                 return Err(ErrorCode::KafkaStorageError);
             }
             Ok((part.offset < head.end()).then_some((head, epoch)))
@@ -87,21 +87,20 @@ impl Shard {
         fetched.error = wanted.err().unwrap_or(ErrorCode::None);
         replicas.count_read(partition, &fetched);
         match wanted {
-            Ok(Some(found)) => round.read_bucket(self.config.id, found, part, fetched),
-            Ok(None) | Err(_) => (self.reads).read(replicas, round, part, fetched, part.offset),
+            Ok(Some(found)) => round.read_bucket(cx.config.id, found, part, fetched),
+            Ok(None) | Err(_) => cx.reads.read(replicas, round, part, fetched, part.offset),
         }
     }
 
     /// Takes what is asked of a partition of an attached topic. False for what is answered as for any other topic.
-    #[inline(never)]
     pub(crate) fn operate_attached(
         &mut self,
-        now: Mono,
-        (asker, partition): (Asker, TopicPartition),
+        asker: Asker,
+        partition: TopicPartition,
         op: &PartitionOp,
-        out: &mut ShardOutputs,
+        cx: &mut TierContext<'_>,
     ) -> bool {
-        let served = |stated| self.replicas.served(partition, stated);
+        let served = |stated| cx.replicas.served(partition, stated);
         let answer = match *op {
             PartitionOp::Size
             | PartitionOp::Producers
@@ -113,13 +112,15 @@ impl Shard {
                 is_committed,
                 current_leader_epoch,
                 timeout_ms,
-            } => served(current_leader_epoch).and_then(|it| {
-                if timestamp < 0 && timestamp != MAX_TIMESTAMP {
-                    return it.edge(timestamp).map(Some);
-                }
-                let sought = (timestamp, is_committed, timeout_ms);
-                self.list_tiered_offset(now, (asker, it.slot, &it.head), sought, out)
-            }),
+            } => {
+                let query = OffsetQuery {
+                    asker,
+                    timestamp,
+                    is_committed,
+                    timeout_ms,
+                };
+                self.list_attached_offset(partition, current_leader_epoch, query, cx)
+            }
             // An offset in a bucket keeps its record for ever, so no reader has gone another way.
             PartitionOp::EpochEnd {
                 epoch,
@@ -143,24 +144,39 @@ impl Shard {
             | PartitionOp::Registry(Some(_)) => Err(ErrorCode::PolicyViolation),
         };
         if let Some(answer) = answer.unwrap_or_else(|it| Some(PartitionAnswer::Failed(it))) {
-            out.answer(asker, answer);
+            cx.out.answer(asker, answer);
         }
         true
     }
 
-    /// Lets the consumers of attached partitions look again whose heads a view has changed.
-    pub(crate) fn follow_attached(&mut self, delta: &MetadataDelta, out: &mut ShardOutputs) {
-        if !self.replicas.view().image.has_attachments() {
-            return;
+    /// ListOffsets of a client that has stated this leader epoch. With `None` the answer comes later.
+    pub(crate) fn list_attached_offset(
+        &mut self,
+        partition: TopicPartition,
+        stated: LeaderEpoch,
+        query: OffsetQuery,
+        cx: &mut TierContext<'_>,
+    ) -> Result<Option<PartitionAnswer>, ErrorCode> {
+        let served = cx.replicas.served(partition, stated)?;
+        if query.timestamp < 0 && query.timestamp != MAX_TIMESTAMP {
+            return served.edge(query.timestamp).map(Some);
         }
-        let changed = match delta.reset {
-            true => Vec::from_iter(self.replicas.held().map(|(partition, _)| partition)),
-            false => Vec::from_iter(delta.heads_changed.iter().copied()),
-        };
-        for partition in changed {
-            if self.replicas.is_attached(partition) {
-                self.reads.wake_consumers(partition, true, out);
-            }
+        self.list_offset(served.slot, &served.head, query, cx)
+    }
+}
+
+/// Lets the consumers of attached partitions look again whose heads a view has changed.
+pub(super) fn follow_attached(delta: &MetadataDelta, cx: &mut TierContext<'_>) {
+    if !cx.replicas.view().image.has_attachments() {
+        return;
+    }
+    let changed = match delta.reset {
+        true => Vec::from_iter(cx.replicas.held().map(|(partition, _)| partition)),
+        false => Vec::from_iter(delta.heads_changed.iter().copied()),
+    };
+    for partition in changed {
+        if cx.replicas.is_attached(partition) {
+            cx.reads.wake_consumers(partition, true, cx.out);
         }
     }
 }

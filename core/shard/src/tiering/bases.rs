@@ -14,8 +14,9 @@ use chronik_storage::log::{self, BaseError, PartitionLog};
 use chronik_tier::format::{Many, Sealed};
 use chronik_tier::manifest::{Base, SentBase};
 
+use super::Tiering;
+use crate::ShardOutputs;
 use crate::replicas::Replicas;
-use crate::{Shard, ShardOutputs};
 
 /// The epochs and producers of a log below `end`; `None` if the log does not reach it.
 pub(super) fn base_below(log: &PartitionLog, end: Offset) -> Option<Base> {
@@ -24,10 +25,11 @@ pub(super) fn base_below(log: &PartitionLog, end: Offset) -> Option<Base> {
     Some(Base { epochs, producers })
 }
 
-impl Shard {
+impl Tiering {
     /// Turns the answer for a follower into a base, if the follower can not go on from its position, or need not.
     pub(super) fn offer_base(
         &self,
+        replicas: &Replicas,
         log: &PartitionLog,
         heads: &Heads,
         part: &FetchPart,
@@ -44,9 +46,9 @@ impl Shard {
         let published = newest.or(heads.published).map(|it| it.all.end);
         let end = published.map_or(log.log_start, |end| end.max(log.log_start));
         let is_empty = part.last_fetched_epoch == LeaderEpoch::NONE && part.offset < end;
-        let skips = self.replicas.view().broker.remote.followers_skip_tiered
-            && self.is_admitted()
-            && !self.replicas.is_leaving(log.partition);
+        let skips = replicas.view().broker.remote.followers_skip_tiered
+            && self.is_admitted(replicas)
+            && !replicas.is_leaving(log.partition);
         // Nobody can say how much of its log is right. The epochs of evicted records are lost with the checkpoints.
         let known_from = log.epochs.pairs().next().map_or(log.log_end, |it| it.1);
         let is_unknown = part.last_fetched_epoch.0 >= 0

@@ -3,136 +3,129 @@
 use chronik_messages::{Leadership, Message, TierNews};
 use chronik_model::config::TopicTiering;
 use chronik_model::tier::{Heads, Piece};
-use chronik_model::{Mono, Now, Offset, TopicPartition, mutant};
+use chronik_model::{Now, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::PartitionLog;
 use chronik_tier::replica::{Eviction, Space};
 use chronik_tier::round::Retention;
 
-use super::outline;
+use super::log_start::apply_log_start;
+use super::{Tiering, outline};
+use crate::features::TierContext;
 use crate::maintenance::check_interval_ms;
-use crate::{Shard, ShardOutputs};
+use crate::replicas::Replicas;
 
 /// The time between two looks while the disk is short.
 const SHORT_INTERVAL_MS: i64 = 1_000;
 /// A smaller segment is not closed for the sake of space.
 const MIN_ROLL_BYTES: u64 = 1 << 20;
 
-impl Shard {
+impl Tiering {
     /// Arms the next look at all tiered replicas, if there are any. A shorter interval does not wait for the longer one.
-    pub(super) fn schedule_eviction(&mut self, now: Mono) {
-        if self.tiering.replicas.is_empty() || self.maintenance.is_stopping() {
-            self.tiering.evict_at = None;
+    pub(super) fn schedule_eviction(&mut self, cx: &TierContext<'_>) {
+        if self.replicas.is_empty() || cx.maintenance.is_stopping() {
+            self.evict_at = None;
             return;
         }
-        let mut interval_ms = check_interval_ms(&self.replicas);
-        if self.replicas.space >= Space::Short {
+        let mut interval_ms = check_interval_ms(cx.replicas);
+        if cx.replicas.space >= Space::Short {
             interval_ms = interval_ms.min(SHORT_INTERVAL_MS);
         }
-        let next = now.plus_ms(interval_ms);
-        let at = self.tiering.evict_at.map_or(next, |at| at.min(next));
-        self.tiering.evict_at = Some(at);
-        self.tiering.arm(at);
+        let next = cx.now.mono.plus_ms(interval_ms);
+        let at = self.evict_at.map_or(next, |at| at.min(next));
+        self.evict_at = Some(at);
+        self.arm(at);
     }
 
-    pub(super) fn evict_all(&mut self, now: Now, out: &mut ShardOutputs) {
-        for partition in Vec::from_iter(self.tiering.replicas.keys().copied()) {
-            self.evict(now, partition, out);
+    pub(super) fn evict_all(&mut self, cx: &mut TierContext<'_>) {
+        for partition in Vec::from_iter(self.replicas.keys().copied()) {
+            self.evict(partition, cx);
         }
-        self.tiering.evict_at = None;
-        self.schedule_eviction(now.mono);
+        self.evict_at = None;
+        self.schedule_eviction(cx);
     }
 
     /// Drops of one replica what is deleted, and what is due and published. Closes the active segment if its turn has come.
-    pub(super) fn evict(&mut self, now: Now, partition: TopicPartition, out: &mut ShardOutputs) {
-        let slot = self.replicas.slot_of(partition);
+    pub(super) fn evict(&mut self, partition: TopicPartition, cx: &mut TierContext<'_>) {
+        let slot = cx.replicas.slot_of(partition);
         let slot = slot.expect("a tiered replica has a log");
         // The settings in a view from before the registration may be outdated. A stop needs the segments to stay as they are.
-        let may_act = self.replicas.view().is_current && !self.maintenance.is_stopping();
-        if !may_act || self.replicas.online(slot).is_err() {
+        let may_act = cx.replicas.view().is_current && !cx.maintenance.is_stopping();
+        if !may_act || cx.replicas.online(slot).is_err() {
             return;
         }
-        self.apply_log_start(slot, out);
-        let (eviction, _) = self.eviction(now, partition, out);
+        apply_log_start(slot, cx);
+        let (eviction, _) = self.eviction(partition, cx);
         let wall_ms = eviction.wall_ms;
-        let end = self.replicas.settled_end(slot);
+        let end = cx.replicas.settled_end(slot);
         // This only dates the segments without timestamps, and those with one in the future.
-        self.replicas
+        cx.replicas
             .store
-            .retain(slot, Now { wall_ms, ..now }, end);
-        let Some(heads) = self.replicas.heads(partition).copied() else {
+            .retain(slot, Now { wall_ms, ..cx.now }, end);
+        let Some(heads) = cx.replicas.heads(partition).copied() else {
             return;
         };
-        if self.replicas.is_leaving(partition) {
-            return self.maintenance.remove_emptied(&mut self.replicas, slot);
+        if cx.replicas.is_leaving(partition) {
+            return cx.maintenance.remove_emptied(cx.replicas, slot);
         }
-        self.evict_closed(slot, &heads, &eviction);
-        if closes_active(&eviction, self.replicas.held_log(slot)) {
-            self.replicas.store.roll(slot);
-            self.evict_closed(slot, &heads, &eviction);
+        evict_closed(cx.replicas, slot, &heads, &eviction);
+        if closes_active(&eviction, cx.replicas.held_log(slot)) {
+            cx.replicas.store.roll(slot);
+            evict_closed(cx.replicas, slot, &heads, &eviction);
         }
-        let led_in = self.tiering.replicas.get(&partition);
+        let led_in = self.replicas.get(&partition);
         if let Some(epoch) = led_in.and_then(|it| it.led_in)
             && eviction.space >= Space::Short
             && heads.is_published()
-            && is_urgent(
-                &eviction,
-                self.replicas.held_log(slot),
-                heads.committed.end(),
-            )
+            && is_urgent(&eviction, cx.replicas.held_log(slot), heads.committed.end())
         {
             let news = TierNews::Hurry(Leadership { partition, epoch });
-            out.messages.push(Message::Tier(news));
+            cx.out.messages.push(Message::Tier(news));
         }
-    }
-
-    fn evict_closed(&mut self, slot: LogSlot, heads: &Heads, eviction: &Eviction) {
-        let log = self.replicas.held_log(slot);
-        let end = self.replicas.settled_end(slot);
-        let eviction = Eviction {
-            local_bytes: log.local_bytes(),
-            ..*eviction
-        };
-        let closed = local_pieces(log, eviction.wall_ms);
-        let start = eviction.local_start(heads, &outline(log, end), closed);
-        let start = if mutant!(EvictsWithoutHead) {
-            end
-        } else {
-            start
-        };
-        self.replicas.store.evict(slot, start.min(end));
     }
 
     /// What says when a tiered replica evicts, and the settings of its topic.
     pub(super) fn eviction(
-        &mut self,
-        now: Now,
+        &self,
         partition: TopicPartition,
-        out: &mut ShardOutputs,
+        cx: &mut TierContext<'_>,
     ) -> (Eviction, TopicTiering) {
-        let (wall_ms, leapt) = self.maintenance.clock.read(now);
-        out.warnings.extend(leapt);
-        let tiering = self
-            .replicas
-            .view()
-            .topic_config(partition.topic_id)
-            .tiering;
+        let (wall_ms, leapt) = cx.maintenance.clock.read(cx.now);
+        cx.out.warnings.extend(leapt);
+        let tiering = cx.replicas.view().topic_config(partition.topic_id).tiering;
         let tiering = tiering.expect("the topic is tiered");
-        let slot = self.replicas.slot_of(partition);
-        let log = self.replicas.held_log(slot.expect("a replica has a log"));
+        let slot = cx.replicas.slot_of(partition);
+        let log = cx.replicas.held_log(slot.expect("a replica has a log"));
         let eviction = Eviction {
-            is_admitted: self.is_admitted(),
+            is_admitted: self.is_admitted(cx.replicas),
             retention: Retention {
                 ms: tiering.local_retention_ms,
                 bytes: tiering.local_retention_bytes,
             },
             local_bytes: log.local_bytes(),
-            space: self.replicas.space,
-            yield_ms: self.tiering.yield_ms,
+            space: cx.replicas.space,
+            yield_ms: self.yield_ms,
             wall_ms,
         };
         (eviction, tiering)
     }
+}
+
+fn evict_closed(replicas: &mut Replicas, slot: LogSlot, heads: &Heads, eviction: &Eviction) {
+    let log = replicas.held_log(slot);
+    let end = replicas.settled_end(slot);
+    let eviction = Eviction {
+        local_bytes: log.local_bytes(),
+        ..*eviction
+    };
+    let closed = local_pieces(log, eviction.wall_ms);
+    let start = eviction.local_start(heads, &outline(log, end), closed);
+    let start = if mutant!(EvictsWithoutHead) {
+        end
+    } else {
+        start
+    };
+    replicas.store.evict(slot, start.min(end));
 }
 
 /// The closed segments of a log, oldest first.

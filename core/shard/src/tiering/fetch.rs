@@ -4,27 +4,29 @@ use chronik_messages::{ConnectionId, FetchPart, FetchedPart, FrontendId, Message
 use chronik_model::{ErrorCode, Offset};
 use chronik_tier::replica::{Source, source};
 
+use super::Tiering;
+use crate::ShardOutputs;
+use crate::features::TierContext;
 use crate::reads::{Round, client_of};
-use crate::{Shard, ShardOutputs};
+use crate::replicas::Replicas;
 
-impl Shard {
+impl Tiering {
     /// Reads a partition of a tiered topic. `fetched` and `bound` are what the local log says.
-    #[inline(never)]
-    pub(crate) fn read_tiered(
+    pub(crate) fn read(
         &mut self,
         round: &mut Round<'_>,
         part: &FetchPart,
         mut fetched: FetchedPart,
         bound: Offset,
-        out: &mut ShardOutputs,
+        cx: &mut TierContext<'_>,
     ) {
-        let (replicas, fetch) = (&self.replicas, round.fetch);
+        let (replicas, fetch) = (&*cx.replicas, round.fetch);
         let found = replicas.readable(part.partition);
         if let Some(((slot, epoch), heads)) = found.zip(replicas.heads(part.partition)) {
             let (log, head) = (replicas.held_log(slot), heads.committed);
             let led = replicas.partition_of(slot).zip(fetch.replica);
             if led.is_some_and(|(led, (node_id, _))| led.replica.is_followed_by(node_id)) {
-                self.offer_base(log, heads, part, &mut fetched);
+                self.offer_base(replicas, log, heads, part, &mut fetched);
             } else if fetched.error.is_none() && fetched.diverging.is_none() {
                 // This log may not know yet what is committed, or lack a marker that an unclean election has lost.
                 let is_undecided = (bound..head.all.end).contains(&part.offset);
@@ -43,11 +45,11 @@ impl Shard {
                     }
                     Source::Bucket if !replicas.has_bucket() => {
                         fetched.error = ErrorCode::KafkaStorageError;
-                        self.tiering.warn(round.now, &super::no_bucket(), out);
+                        self.warn(round.now, &super::no_bucket(), cx.out);
                     }
                     Source::Local if !replicas.has_bucket() => {}
                     Source::Bucket | Source::Local => {
-                        return round.read_bucket(self.config.id, (head, epoch), part, fetched);
+                        return round.read_bucket(cx.config.id, (head, epoch), part, fetched);
                     }
                 }
             }
@@ -57,19 +59,19 @@ impl Shard {
                 fetched.error = ErrorCode::KafkaStorageError;
             }
         }
-        self.reads
-            .read(&mut self.replicas, round, part, fetched, bound);
+        cx.reads.read(cx.replicas, round, part, fetched, bound);
     }
 
     /// A connection is closed, for which the remote machine may keep blocks.
-    pub(crate) fn forget_reader(
+    pub(crate) fn end_session(
         &self,
+        replicas: &Replicas,
         frontend: FrontendId,
         connection: ConnectionId,
         out: &mut ShardOutputs,
     ) {
-        let view = self.replicas.try_view();
-        if !self.tiering.replicas.is_empty() || view.is_some_and(|it| it.image.has_attachments()) {
+        let view = replicas.try_view();
+        if !self.replicas.is_empty() || view.is_some_and(|it| it.image.has_attachments()) {
             let news = TierNews::Forget(client_of(frontend, connection));
             out.messages.push(Message::Tier(news));
         }

@@ -11,12 +11,14 @@ use chronik_storage::select::TimestampHit;
 use chronik_tier::reads::{Outcome, Seat, Wanted};
 use chronik_tier::replica::{Source, source};
 
+use super::Tiering;
+use crate::ShardOutputs;
+use crate::features::TierContext;
 use crate::operations::{
     EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST_TIERED, MAX_TIMESTAMP, NOTHING,
     Seeker, answer_of,
 };
 use crate::replicas::Replicas;
-use crate::{Shard, ShardOutputs};
 
 /// Set in the number of a lookup, which is also its client at the remote machine. No fetch has it.
 const LOOKUP_BIT: u64 = 1 << 63;
@@ -28,12 +30,21 @@ pub(super) struct BucketLookups {
     count: u32,
 }
 
+/// What a ListOffsets asks of one partition.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OffsetQuery {
+    pub(crate) asker: Asker,
+    /// In ms since the Unix epoch, or a special one such as [`EARLIEST`].
+    pub(crate) timestamp: i64,
+    pub(crate) is_committed: bool,
+    /// How long it waits for the bucket. Unless that is positive, the broker's setting holds.
+    pub(crate) timeout_ms: i32,
+}
+
 #[derive(Debug, Clone, Copy)]
 struct Lookup {
-    asker: Asker,
+    query: OffsetQuery,
     leadership: Leadership,
-    timestamp: i64,
-    is_committed: bool,
     /// The end of the head that it began with.
     bucket_end: Offset,
     /// See [`Across::searched_end`].
@@ -74,39 +85,36 @@ impl Across {
     }
 }
 
-impl Shard {
+impl Tiering {
     /// ListOffsets for a partition that this node leads, and that has `head`. With `None` the answer comes later.
-    #[inline(never)]
-    pub(crate) fn list_tiered_offset(
+    pub(crate) fn list_offset(
         &mut self,
-        now: Mono,
-        (asker, slot, head): (Asker, LogSlot, &Head),
-        (timestamp, is_committed, timeout_ms): (i64, bool, i32),
-        out: &mut ShardOutputs,
+        slot: LogSlot,
+        head: &Head,
+        query: OffsetQuery,
+        cx: &mut TierContext<'_>,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
-        let log = self.replicas.held_log(slot);
+        let (log, timestamp) = (cx.replicas.held_log(slot), query.timestamp);
         if log.failed.is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let replica = &self.replicas.led(slot).replica;
+        let replica = &cx.replicas.led(slot).replica;
         let (partition, epoch) = (log.partition, replica.leader_epoch());
         let visible_end = log.last_stable_offset(replica.high_watermark());
-        let readable_end = match is_committed {
+        let readable_end = match query.is_committed {
             true => visible_end,
             false => replica.high_watermark(),
         };
         if let Some(answer) = place(log, head, (epoch, readable_end), timestamp) {
             return Ok(Some(answer));
         }
-        let deadline = match timeout_ms {
-            1.. => now.plus_ms(timeout_ms.into()),
-            _ => now + self.replicas.view().broker.remote.list_offsets_timeout,
+        let deadline = match query.timeout_ms {
+            1.. => cx.now.mono.plus_ms(query.timeout_ms.into()),
+            _ => cx.now.mono + cx.replicas.view().broker.remote.list_offsets_timeout,
         };
         let lookup = Lookup {
-            asker,
+            query,
             leadership: Leadership { partition, epoch },
-            timestamp,
-            is_committed,
             bucket_end: head.end(),
             searched_end: match has_own_records(head, log) {
                 true => head.end(),
@@ -114,66 +122,66 @@ impl Shard {
             },
             deadline,
         };
-        if !self.replicas.is_attached(partition) && !needs_bucket(log, head, timestamp, visible_end)
-        {
-            return self.look_locally(&lookup, None);
+        if !cx.replicas.is_attached(partition) && !needs_bucket(log, head, timestamp, visible_end) {
+            return look_locally(&lookup, None, cx);
         }
-        if let Err(failure) = self.replicas.check_bucket(partition) {
-            self.tiering.warn(now, &failure, out);
+        if let Err(failure) = cx.replicas.check_bucket(partition) {
+            self.warn(cx.now.mono, &failure, cx.out);
             return Err(ErrorCode::KafkaStorageError);
         }
-        let lookups = &mut self.tiering.lookups;
+        let lookups = &mut self.lookups;
         lookups.count = lookups.count.wrapping_add(1);
-        let number = LOOKUP_BIT | u64::from(self.config.id.0) << 32 | u64::from(lookups.count);
+        let number = LOOKUP_BIT | u64::from(cx.config.id.0) << 32 | u64::from(lookups.count);
         lookups.waiting.insert(number, lookup);
-        self.tiering.arm(lookup.deadline);
-        self.look_in_bucket(number, out);
+        self.arm(lookup.deadline);
+        self.look_in_bucket(number, cx);
         Ok(None)
     }
 
     /// Asks the remote machine, for the first time or again.
-    pub(super) fn look_in_bucket(&mut self, number: u64, out: &mut ShardOutputs) {
-        let Some(lookup) = self.tiering.lookups.waiting.get(&number) else {
+    pub(super) fn look_in_bucket(&mut self, number: u64, cx: &mut TierContext<'_>) {
+        let Some(lookup) = self.lookups.waiting.get(&number) else {
             return;
         };
         let (client, partition) = (number, lookup.leadership.partition);
-        let slot = self.replicas.slot_in(lookup.leadership);
-        let attached = || self.replicas.view().image.attached_head(partition);
-        let Some(head) = slot.and_then(|_| self.replicas.head(partition).or_else(attached)) else {
-            return self.end_lookup(number, Err(ErrorCode::NotLeaderOrFollower), out);
+        let slot = cx.replicas.slot_in(lookup.leadership);
+        let attached = || cx.replicas.view().image.attached_head(partition);
+        let Some(head) = slot.and_then(|_| cx.replicas.head(partition).or_else(attached)) else {
+            return self.end_lookup(number, Err(ErrorCode::NotLeaderOrFollower), cx.out);
         };
-        let wanted = match lookup.timestamp {
+        let wanted = match lookup.query.timestamp {
             MAX_TIMESTAMP => Wanted::Newest,
             time => Wanted::Time(time),
         };
-        out.messages.push(Message::Tier(TierNews::Read(BucketReads {
-            shard: self.config.id,
-            number,
-            reads: vec![(Seat { client, partition }, head, wanted)],
-            max_bytes: usize::MAX,
-        })));
+        cx.out
+            .messages
+            .push(Message::Tier(TierNews::Read(BucketReads {
+                shard: cx.config.id,
+                number,
+                reads: vec![(Seat { client, partition }, head, wanted)],
+                max_bytes: usize::MAX,
+            })));
     }
 
     /// The remote machine answers a lookup, which may have timed out.
     pub(super) fn bucket_looked(
         &mut self,
-        now: Mono,
         number: u64,
         mut outcomes: Vec<Option<Outcome>>,
-        out: &mut ShardOutputs,
+        cx: &mut TierContext<'_>,
     ) {
-        let Some(lookup) = self.tiering.lookups.waiting.get(&number).copied() else {
+        let Some(lookup) = self.lookups.waiting.get(&number).copied() else {
             return;
         };
-        let Some(slot) = self.replicas.slot_in(lookup.leadership) else {
-            return self.end_lookup(number, Err(ErrorCode::NotLeaderOrFollower), out);
+        let Some(slot) = cx.replicas.slot_in(lookup.leadership) else {
+            return self.end_lookup(number, Err(ErrorCode::NotLeaderOrFollower), cx.out);
         };
         let result = match outcomes.pop().flatten() {
             Some(Outcome::Loading) => return,
             Some(Outcome::Record { offset, .. })
-                if offset < self.replicas.held_log(slot).log_start =>
+                if offset < cx.replicas.held_log(slot).log_start =>
             {
-                return self.look_in_bucket(number, out);
+                return self.look_in_bucket(number, cx);
             }
             Some(Outcome::Record {
                 offset,
@@ -185,29 +193,29 @@ impl Shard {
                     timestamp_ms,
                     leader_epoch,
                 });
-                match lookup.timestamp {
-                    MAX_TIMESTAMP => self.look_locally(&lookup, hit),
+                match lookup.query.timestamp {
+                    MAX_TIMESTAMP => look_locally(&lookup, hit, cx),
                     _ => Ok(Some(answer_of(hit))),
                 }
             }
-            Some(Outcome::Nothing) => self.look_locally(&lookup, None),
+            Some(Outcome::Nothing) => look_locally(&lookup, None, cx),
             Some(Outcome::Failed(failure)) => {
-                self.tiering.warn(now, &failure, out);
+                self.warn(cx.now.mono, &failure, cx.out);
                 Err(ErrorCode::KafkaStorageError)
             }
             Some(Outcome::Batches { .. }) | None => panic!("a lookup asks for one record"),
         };
-        self.end_lookup(number, result, out);
+        self.end_lookup(number, result, cx.out);
     }
 
-    pub(super) fn expire_bucket_lookups(&mut self, now: Mono, out: &mut ShardOutputs) {
-        let waiting = self.tiering.lookups.waiting.iter();
+    pub(super) fn expire_bucket_lookups(&mut self, cx: &mut TierContext<'_>) {
+        let waiting = self.lookups.waiting.iter();
         for (number, deadline) in Vec::from_iter(waiting.map(|(number, it)| (*number, it.deadline)))
         {
-            if deadline <= now {
-                self.end_lookup(number, Err(ErrorCode::RequestTimedOut), out);
+            if deadline <= cx.now.mono {
+                self.end_lookup(number, Err(ErrorCode::RequestTimedOut), cx.out);
             } else {
-                self.tiering.arm(deadline);
+                self.arm(deadline);
             }
         }
     }
@@ -219,34 +227,34 @@ impl Shard {
         result: Result<Option<PartitionAnswer>, ErrorCode>,
         out: &mut ShardOutputs,
     ) {
-        let lookup = self.tiering.lookups.waiting.remove(&number);
-        let asker = lookup.expect("a lookup ends once").asker;
+        let lookup = self.lookups.waiting.remove(&number);
+        let asker = lookup.expect("a lookup ends once").query.asker;
         out.messages.push(Message::Tier(TierNews::Forget(number)));
         if let Some(answer) = result.unwrap_or_else(|error| Some(PartitionAnswer::Failed(error))) {
             out.answer(asker, answer);
         }
     }
+}
 
-    fn look_locally(
-        &mut self,
-        lookup: &Lookup,
-        rival: Option<TimestampHit>,
-    ) -> Result<Option<PartitionAnswer>, ErrorCode> {
-        let slot = self.replicas.slot_in(lookup.leadership);
-        let slot = slot.expect("the caller has seen that this node leads");
-        let seeker = Seeker {
-            asker: lookup.asker,
-            across: Some(Across {
-                partition: lookup.leadership.partition,
-                bucket_end: lookup.bucket_end,
-                searched_end: lookup.searched_end,
-                rival,
-            }),
-        };
-        let (timestamp, is_committed) = (lookup.timestamp, lookup.is_committed);
-        self.lookups
-            .list_offset(&mut self.replicas, seeker, slot, timestamp, is_committed)
-    }
+fn look_locally(
+    lookup: &Lookup,
+    rival: Option<TimestampHit>,
+    cx: &mut TierContext<'_>,
+) -> Result<Option<PartitionAnswer>, ErrorCode> {
+    let slot = cx.replicas.slot_in(lookup.leadership);
+    let slot = slot.expect("the caller has seen that this node leads");
+    let seeker = Seeker {
+        asker: lookup.query.asker,
+        across: Some(Across {
+            partition: lookup.leadership.partition,
+            bucket_end: lookup.bucket_end,
+            searched_end: lookup.searched_end,
+            rival,
+        }),
+    };
+    let (timestamp, is_committed) = (lookup.query.timestamp, lookup.query.is_committed);
+    cx.lookups
+        .list_offset(cx.replicas, seeker, slot, timestamp, is_committed)
 }
 
 /// The answer for a special timestamp that names the edge of a tier. As in Kafka, no offset is pending unless the client

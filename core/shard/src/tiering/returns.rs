@@ -22,10 +22,11 @@ use chronik_storage::store::{Transfer, TransferError};
 use chronik_tier::reads::{Outcome, Seat, Wanted};
 use chronik_tier::replica::{Space, Takeover, takeover};
 
-use super::log_start::start_of;
-use super::outline;
+use super::log_start::{apply_log_start, start_of};
+use super::{Tiering, outline};
+use crate::ShardOutputs;
+use crate::features::TierContext;
 use crate::replicas::Replicas;
-use crate::{Shard, ShardOutputs};
 
 /// Set in the number of a download, which is also its client at the remote machine and its ticket at the store.
 const DOWNLOAD_BITS: u64 = 3 << 62;
@@ -83,28 +84,6 @@ pub(super) const fn is_download(number: u64) -> bool {
     number & DOWNLOAD_BITS == DOWNLOAD_BITS
 }
 
-impl Returns {
-    #[inline]
-    pub(super) fn has_downloads(&self) -> bool {
-        !self.downloads.is_empty()
-    }
-
-    fn download_of(&self, partition: TopicPartition) -> Option<(u64, Stage)> {
-        let found = self.downloads.iter().find(|(_, it)| it.0 == partition);
-        found.map(|(number, it)| (*number, it.1))
-    }
-
-    fn leaver(&mut self, partition: TopicPartition) -> &mut Leaver {
-        let leaver = self.replicas.get_mut(&partition);
-        leaver.expect("the replica is leaving")
-    }
-
-    fn end_download(&mut self, number: u64, out: &mut ShardOutputs) {
-        self.downloads.remove(&number);
-        out.messages.push(Message::Tier(TierNews::Forget(number)));
-    }
-}
-
 impl Replicas {
     /// Whether the topic of a partition leaves its bucket. Nothing is uploaded or evicted then.
     pub(super) fn is_leaving(&self, partition: TopicPartition) -> bool {
@@ -131,97 +110,71 @@ impl Replicas {
     }
 }
 
-impl Shard {
+impl Tiering {
     /// Takes the next step for a tiered replica, if its topic leaves the bucket.
-    pub(super) fn pursue_return(
-        &mut self,
-        now: Mono,
-        partition: TopicPartition,
-        out: &mut ShardOutputs,
-    ) {
-        let view = Arc::clone(self.replicas.view());
-        let may_act = view.is_current && !self.maintenance.is_stopping();
+    pub(super) fn pursue_return(&mut self, partition: TopicPartition, cx: &mut TierContext<'_>) {
+        let view = Arc::clone(cx.replicas.view());
+        let may_act = view.is_current && !cx.maintenance.is_stopping();
         let leaving = view.image.leaving(partition.topic_id).filter(|_| may_act);
-        let known = self.tiering.returns.replicas.get(&partition);
+        let known = self.returns.replicas.get(&partition);
         if known.map(|it| it.since) != leaving.map(|it| it.since) {
-            self.end_return(partition, out);
+            self.returns.end(cx.replicas, partition, cx.out);
         }
         let Some(leaving) = leaving else { return };
-        let returns = &mut self.tiering.returns;
+        let returns = &mut self.returns;
         returns.replicas.entry(partition).or_default().since = leaving.since;
-        let look_at = *returns.look_at.get_or_insert_with(|| now.plus_ms(LOOK_MS));
-        self.tiering.arm(look_at);
-        let Some((slot, heads)) = self.replicas.returnable(partition) else {
-            return self.drop_part(partition, out);
+        let look_at = *returns
+            .look_at
+            .get_or_insert_with(|| cx.now.mono.plus_ms(LOOK_MS));
+        self.arm(look_at);
+        let Some((slot, heads)) = cx.replicas.returnable(partition) else {
+            return self.returns.drop_part(cx.replicas, partition, cx.out);
         };
-        self.apply_log_start(slot, out);
+        apply_log_start(slot, cx);
         let is_decided = view
             .image
             .holdings(partition)
             .is_some_and(|it| it.is_decided);
-        if is_whole(self.replicas.held_log(slot), &heads.committed) {
-            self.drop_part(partition, out);
-            self.tiering.returns.leaver(partition).trouble = None;
+        if is_whole(cx.replicas.held_log(slot), &heads.committed) {
+            self.returns.drop_part(cx.replicas, partition, cx.out);
+            self.returns.leaver(partition).trouble = None;
         } else if leaving.keep == Keep::All || is_decided {
-            self.download(now, slot, &heads, out);
+            self.download(slot, &heads, cx);
         }
-        self.report_holding(now, slot, &heads.committed, out);
-    }
-
-    /// The replica is deleted, or its topic leaves no more.
-    pub(super) fn end_return(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
-        if self.tiering.returns.replicas.contains_key(&partition) {
-            self.drop_part(partition, out);
-            self.tiering.returns.replicas.remove(&partition);
-        }
+        self.returns.report_holding(slot, &heads.committed, cx);
     }
 
     /// Looks at all leaving replicas, if it is time.
-    pub(super) fn tick_returns(&mut self, now: Mono, out: &mut ShardOutputs) {
-        let returns = &mut self.tiering.returns;
-        if let Some(at) = returns.look_at.filter(|at| *at > now) {
-            return self.tiering.arm(at);
+    pub(super) fn tick_returns(&mut self, cx: &mut TierContext<'_>) {
+        let returns = &mut self.returns;
+        if let Some(at) = returns.look_at.filter(|at| *at > cx.now.mono) {
+            return self.arm(at);
         }
         returns.look_at = None;
         for partition in Vec::from_iter(returns.replicas.keys().copied()) {
-            self.pursue_return(now, partition, out);
+            self.pursue_return(partition, cx);
         }
     }
 
-    /// The leaving replicas that can not download, and the led partitions that wait for a follower, each with the reason.
-    pub(super) fn stuck_returns(&self) -> impl Iterator<Item = (TopicPartition, String)> {
-        let leavers = self.tiering.returns.replicas.iter();
-        leavers.filter_map(|(partition, leaver)| {
-            let absent = || {
-                self.replicas.led_slot(*partition)?;
-                let state = self.replicas.view().image.partition(*partition)?;
-                let node = state.replicas.iter().find(|it| !state.isr.contains(it))?;
-                Some(format!("the replica on node {} is not in sync", node.0))
-            };
-            Some((*partition, leaver.trouble.clone().or_else(absent)?))
-        })
-    }
-
     /// What a download has waited for is loaded.
-    pub(super) fn wake_download(&mut self, now: Mono, number: u64, out: &mut ShardOutputs) {
-        if let Some((partition, _)) = self.tiering.returns.downloads.get(&number) {
-            self.pursue_return(now, *partition, out);
+    pub(super) fn wake_download(&mut self, number: u64, cx: &mut TierContext<'_>) {
+        if let Some((partition, _)) = self.returns.downloads.get(&number) {
+            self.pursue_return(*partition, cx);
         }
     }
 
     /// The remote machine answers a download, which may have been given up.
     pub(super) fn downloaded(
         &mut self,
-        now: Mono,
         number: u64,
         outcome: Option<Outcome>,
-        out: &mut ShardOutputs,
+        cx: &mut TierContext<'_>,
     ) {
-        let returns = &mut self.tiering.returns;
+        let returns = &mut self.returns;
         let Some((partition, stage)) = returns.downloads.get_mut(&number) else {
             return;
         };
-        let (partition, slot) = (*partition, self.replicas.slot_of(*partition));
+        let (partition, slot) = (*partition, cx.replicas.slot_of(*partition));
         let part = returns
             .replicas
             .get_mut(&partition)
@@ -232,14 +185,14 @@ impl Shard {
                 pieces,
                 next_offset,
                 aborted,
-            }) if !self.maintenance.is_stopping() => {
+            }) if !cx.maintenance.is_stopping() => {
                 (*stage, *at) = (Stage::Writing, next_offset);
                 let aborted = Vec::from_iter(aborted.iter().map(|it| AbortedTransaction {
                     producer_id: it.producer_id,
                     first_offset: it.first_offset,
                     marker_offset: it.marker_offset,
                 }));
-                let (store, bytes) = (&mut self.replicas.store, Bytes::from(pieces.concat()));
+                let (store, bytes) = (&mut cx.replicas.store, Bytes::from(pieces.concat()));
                 return store.return_batches(slot, &bytes, &aborted, next_offset, number);
             }
             Some(Outcome::Loading | Outcome::Batches { .. }) => return *stage = Stage::Loading,
@@ -254,26 +207,25 @@ impl Shard {
                 format!("offset {at} is neither in the bucket nor on this disk")
             }
         };
-        self.stall(now, slot, line, out);
-        self.pass_turn(now, partition, out);
+        self.returns.stall(slot, line, cx);
+        self.pass_turn(partition, cx);
     }
 
     /// The store answers a download.
     pub(super) fn download_written(
         &mut self,
-        now: Mono,
         number: u64,
         result: Result<Transfer, TransferError>,
-        out: &mut ShardOutputs,
+        cx: &mut TierContext<'_>,
     ) {
-        let returns = &mut self.tiering.returns;
+        let returns = &mut self.returns;
         let download = returns.downloads.get_mut(&number);
         let (partition, stage) = download.expect("a download waits for its answer");
         let (partition, stage) = (*partition, std::mem::replace(stage, Stage::Loading));
         if stage == Stage::Ending || result != Ok(Transfer::Written) {
-            returns.end_download(number, out);
+            returns.end_download(number, cx.out);
         }
-        if let Some(slot) = self
+        if let Some(slot) = cx
             .replicas
             .slot_of(partition)
             .filter(|_| stage != Stage::Ending)
@@ -282,37 +234,37 @@ impl Shard {
             leaver.part.take_if(|_| result != Ok(Transfer::Written));
             match result {
                 Ok(_) => leaver.trouble = None,
-                Err(TransferError::Changed) => leaver.retry_at = now.plus_ms(LOOK_MS),
-                Err(error) => self.stall(now, slot, error.to_string(), out),
+                Err(TransferError::Changed) => leaver.retry_at = cx.now.mono.plus_ms(LOOK_MS),
+                Err(error) => self.returns.stall(slot, error.to_string(), cx),
             }
         }
-        self.pass_turn(now, partition, out);
+        self.pass_turn(partition, cx);
     }
 
     /// Goes on with a partition, and then with those that there is room for.
-    fn pass_turn(&mut self, now: Mono, partition: TopicPartition, out: &mut ShardOutputs) {
-        if self.tiering.returns.replicas.contains_key(&partition) {
-            self.pursue_return(now, partition, out);
+    fn pass_turn(&mut self, partition: TopicPartition, cx: &mut TierContext<'_>) {
+        if self.returns.replicas.contains_key(&partition) {
+            self.pursue_return(partition, cx);
         }
-        while self.tiering.returns.downloads.len() < MAX_DOWNLOADS
-            && let Some(next) = self.tiering.returns.waiting.pop_first()
+        while self.returns.downloads.len() < MAX_DOWNLOADS
+            && let Some(next) = self.returns.waiting.pop_first()
         {
-            self.pursue_return(now, next, out);
+            self.pursue_return(next, cx);
         }
     }
 
     /// Asks for the next batches of a log that lacks some, unless it waits for something.
-    fn download(&mut self, now: Mono, slot: LogSlot, heads: &Heads, out: &mut ShardOutputs) {
-        let (partition, head) = (self.replicas.held_log(slot).partition, heads.committed);
-        let leaver = self.tiering.returns.leaver(partition);
-        if now < leaver.retry_at {
+    fn download(&mut self, slot: LogSlot, heads: &Heads, cx: &mut TierContext<'_>) {
+        let (partition, head) = (cx.replicas.held_log(slot).partition, heads.committed);
+        let leaver = self.returns.leaver(partition);
+        if cx.now.mono < leaver.retry_at {
             return;
         }
         // Only a recovery gives another root.
         if leaver.part.is_some_and(|(root, _)| root != head.root) {
-            self.drop_part(partition, out);
+            self.returns.drop_part(cx.replicas, partition, cx.out);
         }
-        let returns = &mut self.tiering.returns;
+        let returns = &mut self.returns;
         let known = returns.download_of(partition);
         if known.is_some_and(|(_, stage)| stage != Stage::Loading) {
             return;
@@ -321,12 +273,12 @@ impl Shard {
             returns.waiting.insert(partition);
             return;
         }
-        let from = match self.next_offset(slot, heads) {
+        let from = match self.next_offset(cx.replicas, slot, heads) {
             Ok(Some(from)) => from,
             Ok(None) => return,
-            Err(line) => return self.stall(now, slot, line, out),
+            Err(line) => return self.returns.stall(slot, line, cx),
         };
-        let (returns, shard) = (&mut self.tiering.returns, self.config.id);
+        let (returns, shard) = (&mut self.returns, cx.config.id);
         returns.count = returns.count.wrapping_add(u32::from(known.is_none()));
         let new = DOWNLOAD_BITS | u64::from(shard.0) << 32 | u64::from(returns.count);
         let client = known.map_or(new, |(number, _)| number);
@@ -336,37 +288,44 @@ impl Shard {
             max_bytes: STEP_BYTES,
             is_read_committed: true,
         };
-        out.messages.push(Message::Tier(TierNews::Read(BucketReads {
-            shard,
-            number: client,
-            reads: vec![(Seat { client, partition }, head, wanted)],
-            max_bytes: STEP_BYTES,
-        })));
+        cx.out
+            .messages
+            .push(Message::Tier(TierNews::Read(BucketReads {
+                shard,
+                number: client,
+                reads: vec![(Seat { client, partition }, head, wanted)],
+                max_bytes: STEP_BYTES,
+            })));
     }
 
     /// Where a download goes on. It begins a part if it has none. With `None` the log is not ready for that yet.
     ///
     /// # Errors
     /// What the operator has to mend.
-    fn next_offset(&mut self, slot: LogSlot, heads: &Heads) -> Result<Option<Offset>, String> {
-        if !self.replicas.has_bucket() {
+    fn next_offset(
+        &mut self,
+        replicas: &mut Replicas,
+        slot: LogSlot,
+        heads: &Heads,
+    ) -> Result<Option<Offset>, String> {
+        if !replicas.has_bucket() {
             return Err(super::no_bucket().to_string());
         }
-        if self.replicas.space >= Space::Short {
+        if replicas.space >= Space::Short {
             return Err("less than 10 % of its disk are free".to_owned());
         }
-        let partition = self.replicas.held_log(slot).partition;
-        let leaver = self.tiering.returns.leaver(partition);
+        let partition = replicas.held_log(slot).partition;
+        let leaver = self.returns.leaver(partition);
         if let Some((_, at)) = leaver.part {
             return Ok(Some(at));
         }
-        if !leaver.is_cleared && !self.clear_compacted(slot, heads)? {
+        if !leaver.is_cleared && !self.clear_compacted(replicas, slot, heads)? {
             return Ok(None);
         }
-        let leaver = self.tiering.returns.leaver(partition);
+        let leaver = self.returns.leaver(partition);
         leaver.is_cleared = true;
-        let from = part_start(self.replicas.held_log(slot), &heads.committed);
-        match self.replicas.store.begin_return(slot, from) {
+        let from = part_start(replicas.held_log(slot), &heads.committed);
+        match replicas.store.begin_return(slot, from) {
             Ok(()) => leaver.part = Some((heads.committed.root, from)),
             Err(TransferError::Changed) => return Ok(None),
             Err(error) => return Err(error.to_string()),
@@ -376,69 +335,111 @@ impl Shard {
 
     /// Evicts what is read from the bucket only, and says whether it is gone. This replica's own compaction may have dropped
     /// a tombstone there whose value would come back.
-    fn clear_compacted(&mut self, slot: LogSlot, heads: &Heads) -> Result<bool, String> {
+    fn clear_compacted(
+        &self,
+        replicas: &mut Replicas,
+        slot: LogSlot,
+        heads: &Heads,
+    ) -> Result<bool, String> {
         let end = heads.committed.exclusive_end;
         let has_copy = |log: &PartitionLog| {
             let mut closed = log.closed_segments(0);
             closed.any(|it| log.local_start < it.end && it.end <= end)
         };
         // Followers get bases by the published head.
-        let is_ready = self.is_admitted() && heads.is_published();
+        let is_ready = self.is_admitted(replicas) && heads.is_published();
         if end > heads.committed.start && !is_ready {
             return Err("it has not read a catalog with the last upload yet".to_owned());
         }
-        if has_copy(self.replicas.held_log(slot)) {
-            let end = end.min(self.replicas.settled_end(slot));
-            self.replicas.store.evict(slot, end);
+        if has_copy(replicas.held_log(slot)) {
+            let end = end.min(replicas.settled_end(slot));
+            replicas.store.evict(slot, end);
         }
-        Ok(!has_copy(self.replicas.held_log(slot)))
+        Ok(!has_copy(replicas.held_log(slot)))
+    }
+}
+
+impl Returns {
+    /// The replica is deleted, or its topic leaves no more.
+    pub(super) fn end(
+        &mut self,
+        replicas: &mut Replicas,
+        partition: TopicPartition,
+        out: &mut ShardOutputs,
+    ) {
+        if self.replicas.contains_key(&partition) {
+            self.drop_part(replicas, partition, out);
+            self.replicas.remove(&partition);
+        }
+    }
+
+    /// The leaving replicas that can not download, and the led partitions that wait for a follower, each with the reason.
+    pub(super) fn stuck(
+        &self,
+        replicas: &Replicas,
+    ) -> impl Iterator<Item = (TopicPartition, String)> {
+        let leavers = self.replicas.iter();
+        leavers.filter_map(|(partition, leaver)| {
+            let absent = || {
+                replicas.led_slot(*partition)?;
+                let state = replicas.view().image.partition(*partition)?;
+                let node = state.replicas.iter().find(|it| !state.isr.contains(it))?;
+                Some(format!("the replica on node {} is not in sync", node.0))
+            };
+            Some((*partition, leaver.trouble.clone().or_else(absent)?))
+        })
     }
 
     /// A download gives up its turn, and is tried again later.
-    fn stall(&mut self, now: Mono, slot: LogSlot, line: String, out: &mut ShardOutputs) {
-        let (returns, log) = (&mut self.tiering.returns, self.replicas.held_log(slot));
-        if let Some((number, _)) = returns.download_of(log.partition) {
-            returns.end_download(number, out);
+    fn stall(&mut self, slot: LogSlot, line: String, cx: &mut TierContext<'_>) {
+        let log = cx.replicas.held_log(slot);
+        if let Some((number, _)) = self.download_of(log.partition) {
+            self.end_download(number, cx.out);
         }
-        let leaver = returns.leaver(log.partition);
-        leaver.retry_at = now.plus_ms(LOOK_MS);
+        let leaver = self.leaver(log.partition);
+        leaver.retry_at = cx.now.mono.plus_ms(LOOK_MS);
         if leaver.trouble.as_ref() != Some(&line) {
             let directory = &log.directory;
-            out.warnings
+            cx.out
+                .warnings
                 .push(format!("{directory} does not get its records back: {line}"));
             leaver.trouble = Some(line);
         }
     }
 
     /// Gives up the part that is under way, and its files.
-    fn drop_part(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
-        let returns = &mut self.tiering.returns;
-        let known = returns.download_of(partition);
-        returns.waiting.remove(&partition);
+    fn drop_part(
+        &mut self,
+        replicas: &mut Replicas,
+        partition: TopicPartition,
+        out: &mut ShardOutputs,
+    ) {
+        let known = self.download_of(partition);
+        self.waiting.remove(&partition);
         match known {
-            Some((number, Stage::Asked | Stage::Loading)) => returns.end_download(number, out),
+            Some((number, Stage::Asked | Stage::Loading)) => self.end_download(number, out),
             Some((number, Stage::Writing | Stage::Ending)) => {
-                returns.downloads.insert(number, (partition, Stage::Ending));
+                self.downloads.insert(number, (partition, Stage::Ending));
             }
             None => {}
         }
         // The deletion of a log ends its return.
         if let Some((_, slot)) =
-            (returns.leaver(partition).part.take()).zip(self.replicas.slot_of(partition))
+            (self.leaver(partition).part.take()).zip(replicas.slot_of(partition))
         {
-            self.replicas.store.cancel_return(slot);
+            replicas.store.cancel_return(slot);
         }
     }
 
     /// Tells the controller what this replica has, unless the view shows that.
-    fn report_holding(&mut self, now: Mono, slot: LogSlot, head: &Head, out: &mut ShardOutputs) {
-        let (view, log) = (self.replicas.view(), self.replicas.held_log(slot));
-        let (returns, partition) = (&mut self.tiering.returns, log.partition);
-        let stage = returns.download_of(partition).map(|(_, stage)| stage);
+    fn report_holding(&mut self, slot: LogSlot, head: &Head, cx: &mut TierContext<'_>) {
+        let (view, log) = (cx.replicas.view(), cx.replicas.held_log(slot));
+        let partition = log.partition;
+        let stage = self.download_of(partition).map(|(_, stage)| stage);
         if matches!(stage, Some(Stage::Writing | Stage::Ending)) || head.root.is_none() {
             return;
         }
-        let leaver = returns.leaver(partition);
+        let leaver = self.leaver(partition);
         let state = view.image.partition(partition);
         let holding = Holding {
             node: view.node_id,
@@ -451,19 +452,41 @@ impl Shard {
             .image
             .holdings(partition)
             .and_then(|it| it.of(view.node_id));
-        let is_told = (leaver.told.as_ref()).is_some_and(|it| it.0 == holding && now < it.1);
+        let is_told =
+            (leaver.told.as_ref()).is_some_and(|it| it.0 == holding && cx.now.mono < it.1);
         if shown == Some(&holding) || is_told {
             return;
         }
-        leaver.told = Some((holding.clone(), now.plus_ms(LOOK_MS)));
+        leaver.told = Some((holding.clone(), cx.now.mono.plus_ms(LOOK_MS)));
         let request = ControllerRequest::Tier(TierRequest::Holds {
             partition,
             since: leaver.since,
             holding,
         });
         let asker = Asker::Nobody;
-        out.messages
+        cx.out
+            .messages
             .push(Message::Quorum(QuorumInput::Request { asker, request }));
+    }
+
+    #[inline]
+    pub(super) fn has_downloads(&self) -> bool {
+        !self.downloads.is_empty()
+    }
+
+    fn download_of(&self, partition: TopicPartition) -> Option<(u64, Stage)> {
+        let found = self.downloads.iter().find(|(_, it)| it.0 == partition);
+        found.map(|(number, it)| (*number, it.1))
+    }
+
+    fn leaver(&mut self, partition: TopicPartition) -> &mut Leaver {
+        let leaver = self.replicas.get_mut(&partition);
+        leaver.expect("the replica is leaving")
+    }
+
+    fn end_download(&mut self, number: u64, out: &mut ShardOutputs) {
+        self.downloads.remove(&number);
+        out.messages.push(Message::Tier(TierNews::Forget(number)));
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_messages::{Leadership, Message, TierNews};
 use chronik_model::config::{TopicConfig, TopicTiering};
 use chronik_model::tier::Piece;
-use chronik_model::{Form, Mono, Now, Offset};
+use chronik_model::{Form, Offset};
 use chronik_storage::log::PartitionLog;
 use chronik_storage::store::{Transfer, TransferError};
 use chronik_tier::Token;
@@ -13,33 +13,30 @@ use chronik_tier::ask::{Ask, Reply};
 use chronik_tier::manifest::{Aborted, Base};
 use chronik_tier::round::{Compaction, Facts, Local, Retention, Settings};
 
+use super::Tiering;
 use super::bases::base_below;
 use super::eviction::{closed_pieces, is_urgent};
 use super::log_start::start_of;
 use super::returns::is_download;
+use super::schemas::{awaits_schemas, holds_schemas};
+use crate::features::TierContext;
 use crate::mirror::LedMirror;
-use crate::{Shard, ShardOutputs};
+use crate::replicas::Replicas;
 
 /// The reads of rounds that wait for the disk, by their tokens.
 pub(super) type Uploads = BTreeMap<u64, Leadership>;
 
 const NOT_LEADER: &str = "this node leads the partition no more";
 
-impl Shard {
+impl Tiering {
     /// What a round begins with; `None` if none may begin now.
-    pub(super) fn facts(
-        &mut self,
-        now: Now,
-        leadership: Leadership,
-        out: &mut ShardOutputs,
-    ) -> Option<Facts> {
+    pub(super) fn facts(&self, leadership: Leadership, cx: &mut TierContext<'_>) -> Option<Facts> {
         let partition = leadership.partition;
-        let slot = self.replicas.slot_in(leadership);
-        let slot =
-            slot.filter(|_| self.tiering.has(partition) && !self.maintenance.is_stopping())?;
-        let (eviction, tiering) = self.eviction(now, partition, out);
-        let (led, log) = (self.replicas.led(slot), self.replicas.online(slot).ok()?);
-        let heads = self.replicas.heads(partition).copied();
+        let slot = cx.replicas.slot_in(leadership);
+        let slot = slot.filter(|_| self.has(partition) && !cx.maintenance.is_stopping())?;
+        let (eviction, tiering) = self.eviction(partition, cx);
+        let (led, log) = (cx.replicas.led(slot), cx.replicas.online(slot).ok()?);
+        let heads = cx.replicas.heads(partition).copied();
         let head = heads.map(|it| it.committed);
         let awaits_start = head.is_some_and(|head| head.start < start_of(&head, log));
         if awaits_start || led.has_mirror(LedMirror::is_opening) {
@@ -51,16 +48,17 @@ impl Shard {
             stable_end: log.last_stable_offset(led.replica.high_watermark()),
             waiting_bytes: log.least_bytes_from(uploaded_end),
             waiting: waiting(log, uploaded_end, eviction.wall_ms),
-            is_urgent: is_urgent(&eviction, log, uploaded_end) || self.holds_schemas(partition),
+            is_urgent: is_urgent(&eviction, log, uploaded_end)
+                || holds_schemas(cx.replicas, partition),
             is_compacted: log.was_compacted(),
         };
-        let view = self.replicas.view();
+        let view = cx.replicas.view();
         let mut settings = settings(view.topic_config(partition.topic_id), &tiering);
         settings.compaction = settings
             .compaction
-            .filter(|_| view.broker.log_cleaner_enable && !self.replicas.is_leaving(partition));
-        settings.is_leaving = self.replicas.is_leaving(partition);
-        settings.awaits_schemas = self.awaits_schemas(partition);
+            .filter(|_| view.broker.log_cleaner_enable && !cx.replicas.is_leaving(partition));
+        settings.is_leaving = cx.replicas.is_leaving(partition);
+        settings.awaits_schemas = awaits_schemas(cx.replicas, partition);
         Some(Facts {
             heads,
             is_admitted: eviction.is_admitted,
@@ -73,59 +71,50 @@ impl Shard {
     /// Answers a question of a round, or asks the disk.
     pub(super) fn answer_round(
         &mut self,
-        now: Mono,
         leadership: Leadership,
         token: Token,
         ask: &Ask,
-        out: &mut ShardOutputs,
+        cx: &mut TierContext<'_>,
     ) {
-        let slot = self.replicas.slot_in(leadership);
-        let log = slot.and_then(|slot| Some((slot, self.replicas.online(slot).ok()?)));
+        let slot = cx.replicas.slot_in(leadership);
+        let log = slot.and_then(|slot| Some((slot, cx.replicas.online(slot).ok()?)));
         let reply = match (log, ask) {
             (None, _) => Reply::Failed(NOT_LEADER.to_owned()),
             (Some((slot, _)), Ask::Read { offsets, max_bytes }) => {
-                self.tiering.uploads.insert(token.0, leadership);
-                let store = &mut self.replicas.store;
+                self.uploads.insert(token.0, leadership);
+                let store = &mut cx.replicas.store;
                 store.read_upload(slot, offsets.clone(), *max_bytes, token.0);
                 return;
             }
-            (Some(_), Ask::Schemas) => return self.await_schemas(now, token, out),
-            (Some((_, log)), Ask::Base(end)) => self.base_of_root(log, *end).map_or_else(
+            (Some(_), Ask::Schemas) => return self.await_schemas(token, cx),
+            (Some((_, log)), Ask::Base(end)) => base_of_root(cx.replicas, log, *end).map_or_else(
                 || Reply::Failed(format!("the log ends before offset {end}")),
                 Reply::Base,
             ),
             (Some(_), _) => panic!("a shard is asked about its logs only"),
         };
         let news = TierNews::Reply(token, Box::new(reply));
-        out.messages.push(Message::Tier(news));
-    }
-
-    fn base_of_root(&self, log: &PartitionLog, end: Offset) -> Option<Base> {
-        let mut base = base_below(log, end)?;
-        if Form::Field("longest transaction").level() <= self.replicas.view().image.level() {
-            base.note_transaction(log.longest_transaction());
-        }
-        Some(base)
+        cx.out.messages.push(Message::Tier(news));
     }
 
     /// Whether reads of rounds or downloads are under way.
     #[inline]
     pub(crate) fn has_transfers(&self) -> bool {
-        !self.tiering.uploads.is_empty() || self.tiering.returns.has_downloads()
+        !self.uploads.is_empty() || self.returns.has_downloads()
     }
 
     /// Sends the remote machine the reads that have ended, and lets downloads go on. Damage counts as it does in a fetch.
     #[cold]
-    pub(crate) fn hand_over_transfers(&mut self, now: Mono, out: &mut ShardOutputs) {
-        for (ticket, result) in self.replicas.store.take_transfers() {
+    pub(crate) fn settle(&mut self, cx: &mut TierContext<'_>) {
+        for (ticket, result) in cx.replicas.store.take_transfers() {
             if is_download(ticket) {
-                self.download_written(now, ticket, result, out);
+                self.download_written(ticket, result, cx);
                 continue;
             }
-            let leadership = self.tiering.uploads.remove(&ticket);
+            let leadership = self.uploads.remove(&ticket);
             let (token, leadership) = (Token(ticket), leadership.expect("a read ends once"));
             let failed = |line: String| TierNews::Reply(token, Box::new(Reply::Failed(line)));
-            let news = match (self.replicas.slot_in(leadership), result) {
+            let news = match (cx.replicas.slot_in(leadership), result) {
                 (None, _) => failed(NOT_LEADER.to_owned()),
                 (Some(_), Ok(Transfer::Read { pieces, aborted })) => {
                     let aborted = aborted.iter().map(|it| Aborted {
@@ -141,17 +130,25 @@ impl Shard {
                 (Some(slot), Err(error)) => {
                     if let TransferError::Disk(error) = &error {
                         let partition = leadership.partition;
-                        let uploaded_end = self.replicas.head(partition).map(|it| it.end());
-                        let from = self.replicas.held_log(slot).local_start;
+                        let uploaded_end = cx.replicas.head(partition).map(|it| it.end());
+                        let from = cx.replicas.held_log(slot).local_start;
                         let from = uploaded_end.map_or(from, |end| end.max(from));
-                        self.replicas.read_failed(partition, from, error);
+                        cx.replicas.read_failed(partition, from, error);
                     }
                     failed(error.to_string())
                 }
             };
-            out.messages.push(Message::Tier(news));
+            cx.out.messages.push(Message::Tier(news));
         }
     }
+}
+
+fn base_of_root(replicas: &Replicas, log: &PartitionLog, end: Offset) -> Option<Base> {
+    let mut base = base_below(log, end)?;
+    if Form::Field("longest transaction").level() <= replicas.view().image.level() {
+        base.note_transaction(log.longest_transaction());
+    }
+    Some(base)
 }
 
 /// The closed segments that end behind `uploaded_end`. Retention must not count more bytes than there are.

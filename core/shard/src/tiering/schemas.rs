@@ -14,8 +14,11 @@ use chronik_protocol::calls::ends_frame;
 use chronik_tier::Token;
 use chronik_tier::ask::Reply;
 
+use super::Tiering;
+use crate::ShardOutputs;
 use crate::calls::{Call, CallAnswer, Flight, Leader};
-use crate::{Shard, ShardOutputs};
+use crate::features::TierContext;
+use crate::replicas::Replicas;
 
 /// A round that has waited so long fails, and the status says why.
 const PATIENCE_MS: i64 = 30_000;
@@ -61,97 +64,97 @@ impl Call for EndCall {
     }
 }
 
-impl Shard {
-    /// Whether a partition is the registry's, and is uploaded at once.
-    pub(super) fn holds_schemas(&self, partition: TopicPartition) -> bool {
-        uploaded_registry(self.replicas.view()).is_some_and(|it| it.id == partition.topic_id)
-    }
-
-    /// Whether the uploads of a partition wait for the registry's. Below level 2 its leader may be of a version that takes an hour.
-    pub(super) fn awaits_schemas(&self, partition: TopicPartition) -> bool {
-        let view = self.replicas.view();
-        uploaded_registry(view).is_some_and(|it| it.id != partition.topic_id)
-            && view.image.level() >= Level::TWO
-    }
-
+impl Tiering {
     /// Has the next round of a partition begin soon, if it has schemas that its head lacks.
     #[inline]
-    pub(crate) fn hurry_schemas(&self, partition: TopicPartition, out: &mut ShardOutputs) {
+    pub(crate) fn hurry_schemas(
+        &self,
+        replicas: &Replicas,
+        partition: TopicPartition,
+        out: &mut ShardOutputs,
+    ) {
         if partition.partition == PARTITION
-            && self.tiering.has(partition)
-            && self.holds_schemas(partition)
-            && let Some(slot) = self.replicas.led_slot(partition)
-            && self
-                .replicas
+            && self.has(partition)
+            && holds_schemas(replicas, partition)
+            && let Some(slot) = replicas.led_slot(partition)
+            && replicas
                 .head(partition)
-                .is_some_and(|it| it.end() < self.replicas.settled_end(slot))
+                .is_some_and(|it| it.end() < replicas.settled_end(slot))
         {
-            let epoch = self.replicas.led(slot).replica.leader_epoch();
+            let epoch = replicas.led(slot).replica.leader_epoch();
             let news = TierNews::Hurry(Leadership { partition, epoch });
             out.messages.push(Message::Tier(news));
         }
     }
 
     /// Takes an [`Ask::Schemas`](chronik_tier::ask::Ask::Schemas).
-    pub(super) fn await_schemas(&mut self, now: Mono, token: Token, out: &mut ShardOutputs) {
-        let (stage, until) = (Stage::AskAt(now), now.plus_ms(PATIENCE_MS));
-        self.tiering
-            .schema_waits
-            .insert(token, Wait { stage, until });
-        self.pursue_schemas(now, out);
+    pub(super) fn await_schemas(&mut self, token: Token, cx: &mut TierContext<'_>) {
+        let (stage, until) = (Stage::AskAt(cx.now.mono), cx.now.mono.plus_ms(PATIENCE_MS));
+        self.schema_waits.insert(token, Wait { stage, until });
+        self.pursue_schemas(cx);
     }
 
     /// The registry's leader has told its high watermark, or can not be reached.
     pub(crate) fn schemas_end_answered(
         &mut self,
-        now: Mono,
         tokens: &[Token],
         answer: CallAnswer<'_>,
-        out: &mut ShardOutputs,
+        cx: &mut TierContext<'_>,
     ) {
         let stage = match answer.ends(1).pop() {
             Some(Ok(end)) => Stage::Needs(end),
-            Some(Err(_)) | None => Stage::AskAt(now.plus_ms(RETRY_MS)),
+            Some(Err(_)) | None => Stage::AskAt(cx.now.mono.plus_ms(RETRY_MS)),
         };
         for token in tokens {
-            let wait = self.tiering.schema_waits.entry(*token);
+            let wait = self.schema_waits.entry(*token);
             wait.and_modify(|it| it.stage = stage);
         }
-        self.pursue_schemas(now, out);
+        self.pursue_schemas(cx);
     }
 
     /// Answers the rounds whose wait is over, and asks for the others. A new view may name a leader or a head.
-    pub(super) fn pursue_schemas(&mut self, now: Mono, out: &mut ShardOutputs) {
-        if self.tiering.schema_waits.is_empty() {
+    pub(super) fn pursue_schemas(&mut self, cx: &mut TierContext<'_>) {
+        if self.schema_waits.is_empty() {
             return;
         }
-        let view = Arc::clone(self.replicas.view());
+        let view = Arc::clone(cx.replicas.view());
         let leader = uploaded_registry(&view).and_then(|it| Leader::of(it, PARTITION).ok());
         let mut asking = Vec::new();
-        for (token, mut wait) in std::mem::take(&mut self.tiering.schema_waits) {
-            if let Some(reply) = wait.reply(now, &view) {
+        for (token, mut wait) in std::mem::take(&mut self.schema_waits) {
+            if let Some(reply) = wait.reply(cx.now.mono, &view) {
                 let news = TierNews::Reply(token, Box::new(reply));
-                out.messages.push(Message::Tier(news));
+                cx.out.messages.push(Message::Tier(news));
                 continue;
             }
             match wait.stage {
-                Stage::AskAt(at) if at > now => self.tiering.arm(at),
+                Stage::AskAt(at) if at > cx.now.mono => self.arm(at),
                 Stage::AskAt(_) if leader.is_some() => {
                     wait.stage = Stage::Asked;
                     asking.push(token);
                 }
                 Stage::AskAt(_) | Stage::Asked | Stage::Needs(_) => {}
             }
-            self.tiering.arm(wait.until);
-            self.tiering.schema_waits.insert(token, wait);
+            self.arm(wait.until);
+            self.schema_waits.insert(token, wait);
         }
-        if let Some(leader) =
-            leader.filter(|_| !asking.is_empty() && !self.maintenance.is_stopping())
+        if let Some(leader) = leader.filter(|_| !asking.is_empty() && !cx.maintenance.is_stopping())
         {
             let call = EndCall(asking, view.registry_topic().to_owned());
-            self.calls.send(view.node_id, vec![(leader, call)], out);
+            cx.calls.send(view.node_id, vec![(leader, call)], cx.out);
         }
     }
+}
+
+/// Whether a partition is the registry's, and is uploaded at once.
+pub(super) fn holds_schemas(replicas: &Replicas, partition: TopicPartition) -> bool {
+    uploaded_registry(replicas.view()).is_some_and(|it| it.id == partition.topic_id)
+}
+
+/// Whether the uploads of a partition wait for the registry's. Below level 2 its leader may be of a version that takes an hour.
+pub(super) fn awaits_schemas(replicas: &Replicas, partition: TopicPartition) -> bool {
+    let view = replicas.view();
+    uploaded_registry(view).is_some_and(|it| it.id != partition.topic_id)
+        && view.image.level() >= Level::TWO
 }
 
 impl Wait {

@@ -8,9 +8,7 @@ use std::sync::Arc;
 use chronik_messages::{Leadership, Message, TierNews};
 use chronik_model::batch::{ControlKind, Marker};
 use chronik_model::tier::Head;
-use chronik_model::{
-    ErrorCode, LeaderEpoch, Mono, Now, Offset, ProducerId, TopicPartition, mutant,
-};
+use chronik_model::{LeaderEpoch, Mono, Now, Offset, ProducerId, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::{self, PartitionLog};
 use chronik_tier::Failure;
@@ -19,9 +17,10 @@ use chronik_tier::outcomes::{Ending, Question};
 use chronik_tier::replica::{Takeover, takeover};
 
 use super::log_start::start_of;
-use super::outline;
+use super::{Tiering, outline};
+use crate::ShardOutputs;
+use crate::features::TierContext;
 use crate::replicas::Replicas;
-use crate::{Shard, ShardOutputs};
 
 /// The pause after the store has failed to give a base.
 const RETRY_MS: i64 = 1_000;
@@ -50,53 +49,65 @@ enum Stage {
     Done,
 }
 
-impl Shard {
-    /// Whether this node may lead a partition in `epoch` with the log in `slot`. If not, it gets its role again when it may.
-    pub(crate) fn takes_over(
+/// Whether an elected node may lead with the log that it has.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Readiness {
+    Ready,
+    /// The bucket is asked for what the log lacks. The replica gets its role with [`CaughtUp`].
+    Waiting,
+    /// The replica has to give up its present role, and then to [catch up](Tiering::catch_up).
+    Behind,
+}
+
+/// A replica that has waited for the bucket, and may lead now.
+#[derive(Debug)]
+pub(crate) struct CaughtUp {
+    leadership: Leadership,
+    slot: LogSlot,
+    head: Head,
+    ending: Ending,
+}
+
+impl Tiering {
+    /// This node is elected in `epoch` with the log in `slot`.
+    pub(crate) fn elected(
         &mut self,
-        now: Mono,
         slot: LogSlot,
         epoch: LeaderEpoch,
-        out: &mut ShardOutputs,
-    ) -> bool {
-        let partition = self.replicas.held_log(slot).partition;
-        let is_new = self.tiering.has(partition) && self.leader_epoch(slot) != Some(epoch);
-        let head = self.replicas.head(partition).filter(|_| is_new);
+        cx: &mut TierContext<'_>,
+    ) -> Readiness {
+        let partition = cx.replicas.held_log(slot).partition;
+        let is_new = self.has(partition) && cx.replicas.leader_epoch(slot) != Some(epoch);
+        let head = cx.replicas.head(partition).filter(|_| is_new);
         // A log that has failed serves nobody anyway.
-        let Some((head, log)) = head.zip(self.replicas.online(slot).ok()) else {
-            return true;
+        let Some((head, log)) = head.zip(cx.replicas.online(slot).ok()) else {
+            return Readiness::Ready;
         };
-        let tiered = self.tiering.replicas.get_mut(&partition);
+        let tiered = self.replicas.get_mut(&partition);
         let tiered = tiered.expect("the partition is tiered");
         let taking = tiered.taking.take().filter(|it| it.epoch == epoch);
         if taking.is_some_and(|it| it.stage != Stage::Done) {
             tiered.taking = taking;
-            return false;
+            return Readiness::Waiting;
         }
         let found = takeover(&head, &outline(log, log.log_end));
         let begins_anew = taking.is_none() && matches!(found, Takeover::BeginAnew(_));
         // The producers in a root are of no use if the log start has passed it.
         let asks = taking.is_none()
             && head.has_records()
-            && (begins_anew || !self.replicas.unmarked(slot, &head).is_empty());
+            && (begins_anew || !cx.replicas.unmarked(slot, &head).is_empty());
         match found {
             _ if asks || begins_anew => {
                 tiered.taking = asks.then_some(Taking {
                     epoch,
-                    stage: Stage::AskAt(now),
+                    stage: Stage::AskAt(cx.now.mono),
                     begins_anew,
                     has_warned: false,
                 });
-                self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
-                self.following.unfollow(partition);
-                if asks {
-                    self.ask_for_base(now, partition, out);
-                    return false;
-                }
-                self.begin_behind(slot, &head, &Base::default(), out);
+                return Readiness::Behind;
             }
             Takeover::Gap(from) if start_of(&head, log) < log.local_start => {
-                out.warnings.push(format!(
+                cx.out.warnings.push(format!(
                     "{}: the offsets from {from} to {to} are neither in the bucket nor on this disk, so reads of them and uploads fail. Move the leadership to a replica that has them, or delete the records before {to}",
                     log.directory,
                     to = log.local_start,
@@ -104,44 +115,48 @@ impl Shard {
             }
             Takeover::BeginAnew(_) | Takeover::Gap(_) | Takeover::Keep => {}
         }
-        // All that was uploaded had been committed.
-        let log = self.replicas.held_log(slot);
-        let committed = head.end().min(log.stable_end());
-        if self.leader_epoch(slot).is_none() && committed > log.high_watermark() {
-            self.replicas.store.set_high_watermark(slot, committed);
+        commit_uploaded(cx.replicas, slot, &head);
+        Readiness::Ready
+    }
+
+    /// Goes on after [`Readiness::Behind`]. Returns whether the replica may lead at once, as it needs nothing from the bucket.
+    pub(crate) fn catch_up(&mut self, slot: LogSlot, cx: &mut TierContext<'_>) -> bool {
+        let partition = cx.replicas.held_log(slot).partition;
+        let tiered = self.replicas.get(&partition);
+        if tiered.is_some_and(|it| it.taking.is_some()) {
+            self.ask_for_base(partition, cx);
+            return false;
         }
+        let head = cx.replicas.head(partition).expect("the log is behind it");
+        begin_behind(cx.replicas, slot, &head, &Base::default(), cx.out);
+        commit_uploaded(cx.replicas, slot, &head);
         true
     }
 
     /// Asks the remote machine for the base that a new leader waits for, if it is time.
-    pub(super) fn ask_for_base(
-        &mut self,
-        now: Mono,
-        partition: TopicPartition,
-        out: &mut ShardOutputs,
-    ) {
-        let has_bucket = self.replicas.has_bucket();
-        let Some((taking, head)) = self.taking(partition) else {
+    pub(super) fn ask_for_base(&mut self, partition: TopicPartition, cx: &mut TierContext<'_>) {
+        let has_bucket = cx.replicas.has_bucket();
+        let Some((taking, head)) = self.taking(cx.replicas, partition) else {
             return;
         };
         match taking.stage {
             Stage::AskAt(_) if !has_bucket => {
                 taking.stage = Stage::Asked;
-                self.tiering.warn(now, &super::no_bucket(), out);
+                self.warn(cx.now.mono, &super::no_bucket(), cx.out);
             }
-            Stage::AskAt(at) if at <= now => {
+            Stage::AskAt(at) if at <= cx.now.mono => {
                 taking.stage = Stage::Asked;
                 let (epoch, begins_anew) = (taking.epoch, taking.begins_anew);
-                let kept = self.replicas.slot_of(partition).filter(|_| !begins_anew);
+                let kept = cx.replicas.slot_of(partition).filter(|_| !begins_anew);
                 let question = Question {
                     head,
-                    unmarked: kept.map(|slot| self.replicas.unmarked(slot, &head)),
-                    max_timeout_ms: self.replicas.view().broker.transactions.max_timeout_ms,
+                    unmarked: kept.map(|slot| cx.replicas.unmarked(slot, &head)),
+                    max_timeout_ms: cx.replicas.view().broker.transactions.max_timeout_ms,
                 };
                 let news = TierNews::FindBase(Leadership { partition, epoch }, Box::new(question));
-                out.messages.push(Message::Tier(news));
+                cx.out.messages.push(Message::Tier(news));
             }
-            Stage::AskAt(at) => self.tiering.arm(at),
+            Stage::AskAt(at) => self.arm(at),
             Stage::Asked | Stage::Done => {}
         }
     }
@@ -149,67 +164,79 @@ impl Shard {
     /// The remote machine has read the root of the head. Nobody else commits in this epoch, so the head is still the same.
     pub(super) fn base_found(
         &mut self,
-        now: Now,
-        Leadership { partition, epoch }: Leadership,
+        leadership: Leadership,
         ending: Result<Ending, Failure>,
-        out: &mut ShardOutputs,
-    ) {
-        let is_stopping = self.maintenance.is_stopping();
-        let slot = self.replicas.slot_of(partition).filter(|_| !is_stopping);
-        let log = slot.and_then(|slot| Some((slot, self.replicas.online(slot).ok()?)));
+        cx: &mut TierContext<'_>,
+    ) -> Option<CaughtUp> {
+        let Leadership { partition, epoch } = leadership;
+        let is_stopping = cx.maintenance.is_stopping();
+        let slot = cx.replicas.slot_of(partition).filter(|_| !is_stopping);
+        let log = slot.and_then(|slot| Some((slot, cx.replicas.online(slot).ok()?)));
         let log = log.map(|(slot, log)| (slot, Arc::clone(&log.directory)));
-        let taking = self.taking(partition).filter(|(it, _)| it.epoch == epoch);
-        let Some(((taking, head), (slot, directory))) = taking.zip(log) else {
-            return;
-        };
+        let taking = self
+            .taking(cx.replicas, partition)
+            .filter(|(it, _)| it.epoch == epoch);
+        let ((taking, head), (slot, directory)) = taking.zip(log)?;
         match ending {
             Ok(ending) => {
                 taking.stage = Stage::Done;
                 if taking.begins_anew {
-                    self.begin_behind(slot, &head, &base_of(&ending), out);
+                    begin_behind(cx.replicas, slot, &head, &base_of(&ending), cx.out);
                 }
-                let view = Arc::clone(self.replicas.view());
-                self.take_role(now, &view, partition, out);
-                if self.leader_epoch(slot) == Some(epoch) {
-                    self.write_lost_markers(now, (slot, epoch), &head, &ending, out);
-                }
-                // The lease may be over.
-                self.review_lease(now, true, out);
+                Some(CaughtUp {
+                    leadership,
+                    slot,
+                    head,
+                    ending,
+                })
             }
             Err(failure) => {
-                let at = now.mono.plus_ms(RETRY_MS);
+                let at = cx.now.mono.plus_ms(RETRY_MS);
                 taking.stage = Stage::AskAt(at);
                 if !std::mem::replace(&mut taking.has_warned, true) {
-                    out.warnings.push(format!(
+                    cx.out.warnings.push(format!(
                         "{directory} lacks records that the bucket has, and is not served until the bucket answers: {failure}"
                     ));
                 }
-                self.tiering.arm(at);
+                self.arm(at);
+                None
             }
         }
     }
 
     /// The takeover that is under way, with its head. One whose epoch is over ends here.
-    fn taking(&mut self, partition: TopicPartition) -> Option<(&mut Taking, Head)> {
-        let taking = &mut self.tiering.replicas.get_mut(&partition)?.taking;
-        let view = self.replicas.view();
+    fn taking(
+        &mut self,
+        replicas: &Replicas,
+        partition: TopicPartition,
+    ) -> Option<(&mut Taking, Head)> {
+        let taking = &mut self.replicas.get_mut(&partition)?.taking;
+        let view = replicas.view();
         let state = view.image.partition(partition)?;
         taking.take_if(|it| (state.leader, state.leader_epoch) != (Some(view.node_id), it.epoch));
-        taking.as_mut().zip(self.replicas.head(partition))
+        taking.as_mut().zip(replicas.head(partition))
+    }
+}
+
+impl CaughtUp {
+    pub(crate) const fn partition(&self) -> TopicPartition {
+        self.leadership.partition
     }
 
     /// The markers are the first batches of the leader epoch. If this node dies before they are copied, the next leader lacks them too.
-    fn write_lost_markers(
-        &mut self,
+    pub(crate) fn write_lost_markers(
+        &self,
         now: Now,
-        (slot, epoch): (LogSlot, LeaderEpoch),
-        head: &Head,
-        ending: &Ending,
+        replicas: &mut Replicas,
         out: &mut ShardOutputs,
     ) {
-        let log = self.replicas.held_log(slot);
-        let lacking = self.replicas.unmarked(slot, head).into_iter();
-        let markers = Vec::from_iter(lacking.filter_map(|it| marker_of(log, it.0, ending)));
+        let (slot, epoch) = (self.slot, self.leadership.epoch);
+        if replicas.leader_epoch(slot) != Some(epoch) {
+            return;
+        }
+        let log = replicas.held_log(slot);
+        let lacking = replicas.unmarked(slot, &self.head).into_iter();
+        let markers = Vec::from_iter(lacking.filter_map(|it| marker_of(log, it.0, &self.ending)));
         if markers.is_empty() {
             return;
         }
@@ -218,7 +245,7 @@ impl Shard {
             log.directory,
             markers.len()
         ));
-        let store = &mut self.replicas.store;
+        let store = &mut replicas.store;
         store.end_run();
         for marker in markers {
             let appended = store.append_marker(slot, &marker, epoch, now.wall_ms);
@@ -227,31 +254,34 @@ impl Shard {
         store.end_run();
         store.end_turn();
     }
+}
 
-    fn begin_behind(&mut self, slot: LogSlot, head: &Head, base: &Base, out: &mut ShardOutputs) {
-        let log = self.replicas.held_log(slot);
-        out.warnings.push(format!(
-            "{}: its log ends at offset {} and does not continue the bucket, so it begins anew at {}",
-            log.directory,
-            log.log_end,
-            head.end()
-        ));
-        let in_bucket = head.start..head.end();
-        if let Err(error) = self
-            .replicas
-            .take_base(slot, in_bucket.clone(), base.clone())
-        {
-            let directory = &self.replicas.held_log(slot).directory;
-            out.warnings
-                .push(format!("{directory} forgets its producers: {error}"));
-            let epochs = base.epochs.clone();
-            let base = Base {
-                epochs,
-                ..Base::default()
-            };
-            let taken = self.replicas.take_base(slot, in_bucket, base);
-            taken.expect("the offsets of a head are those of a log");
-        }
+fn begin_behind(
+    replicas: &mut Replicas,
+    slot: LogSlot,
+    head: &Head,
+    base: &Base,
+    out: &mut ShardOutputs,
+) {
+    let log = replicas.held_log(slot);
+    out.warnings.push(format!(
+        "{}: its log ends at offset {} and does not continue the bucket, so it begins anew at {}",
+        log.directory,
+        log.log_end,
+        head.end()
+    ));
+    let in_bucket = head.start..head.end();
+    if let Err(error) = replicas.take_base(slot, in_bucket.clone(), base.clone()) {
+        let directory = &replicas.held_log(slot).directory;
+        out.warnings
+            .push(format!("{directory} forgets its producers: {error}"));
+        let epochs = base.epochs.clone();
+        let base = Base {
+            epochs,
+            ..Base::default()
+        };
+        let taken = replicas.take_base(slot, in_bucket, base);
+        taken.expect("the offsets of a head are those of a log");
     }
 }
 
@@ -264,6 +294,15 @@ impl Replicas {
         let mut found = log.unmarked(head.start..head.all.end);
         found.retain(|_| is_own && !mutant!(RecoveryWritesNoMarkers));
         found
+    }
+}
+
+/// All that was uploaded had been committed.
+fn commit_uploaded(replicas: &mut Replicas, slot: LogSlot, head: &Head) {
+    let log = replicas.held_log(slot);
+    let committed = head.end().min(log.stable_end());
+    if replicas.leader_epoch(slot).is_none() && committed > log.high_watermark() {
+        replicas.store.set_high_watermark(slot, committed);
     }
 }
 

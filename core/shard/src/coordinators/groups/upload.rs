@@ -6,21 +6,22 @@ use chronik_model::{LeaderEpoch, PartitionIndex};
 use chronik_tier::catalog::CommittedOffset;
 use chronik_tier::format::Many;
 
-use crate::Shard;
-use crate::coordinators::State;
+use crate::coordinators::{Coordinators, State};
+use crate::replicas::Replicas;
 
 /// A page ends with the group that brings it to so many groups and offsets.
 const PAGE_WEIGHT: usize = 1000;
 
-impl Shard {
+impl Coordinators {
     /// The next groups behind `after`; `None` unless the coordinator of this epoch answers.
     pub(crate) fn groups_page(
         &self,
+        replicas: &Replicas,
         leadership: Leadership,
         after: Option<&str>,
     ) -> Option<GroupsPage> {
-        let slot = self.replicas.slot_of(leadership.partition)?;
-        let hosted = self.coordinators.groups.hosted.get(&slot)?;
+        let slot = replicas.slot_of(leadership.partition)?;
+        let hosted = self.groups.hosted.get(&slot)?;
         if hosted.state != State::Ready || hosted.leader_epoch != leadership.epoch {
             return None;
         }
