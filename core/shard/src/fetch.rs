@@ -96,7 +96,24 @@ impl Shard {
 }
 
 impl Replicas {
+    /// [`Shard::prepare`] for a read of the shard itself, from a partition that it serves as the leader.
+    pub(super) fn prepare_own(
+        &self,
+        part: &FetchPart,
+        fetch: &FetchParts,
+        fetched: &mut FetchedPart,
+    ) -> Offset {
+        let slot = self
+            .led_slot(part.partition)
+            .ok_or(ErrorCode::NotLeaderOrFollower);
+        let bound = slot.and_then(|slot| self.bounds(slot, part, false, fetched));
+        fetched.error = bound.err().unwrap_or(ErrorCode::None);
+        isolated(fetch, fetched, bound)
+    }
+
     /// Where reading ends: consumers see what is committed, followers what the leader has begun to write.
+    /// Inlined in spite of its second caller, as every Fetch passes here.
+    #[inline(always)]
     fn bounds(
         &self,
         slot: LogSlot,

@@ -51,7 +51,7 @@ impl Shard {
                 *sum = sum.plus(traffic);
             }
         }
-        gauges.shares += self.share_counters();
+        gauges.shares += self.shares.counters();
         let lags = self.following.lags(&self.replicas);
         gauges.max_fetch_lag = lags.fold(gauges.max_fetch_lag, u64::max);
     }

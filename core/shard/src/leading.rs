@@ -150,7 +150,8 @@ impl Shard {
             led.refuse_waiting(error, out);
             self.refuse_waits(partition, error, out);
             self.tiering.resign(partition, error, out);
-            self.end_shares(partition, error, out);
+            self.shares
+                .resign(&mut self.state_calls, partition, error, out);
             self.wake_followers(partition, out);
             self.leading.restless.remove(&partition);
         }

@@ -287,7 +287,7 @@ impl Shard {
         }
         self.settle(now, out);
         while !is_within_turn && self.shares.has_unwritten() {
-            self.write_shares();
+            self.with_shares(now, out, Shares::end_turn);
             self.settle(now, out);
         }
         if !is_of_clients {
@@ -385,7 +385,9 @@ impl Shard {
                 self.tiering
                     .end_session(&self.replicas, frontend, connection, out);
             }
-            ShardRequest::Share(request) => self.share_request(now, *request, out),
+            ShardRequest::Share(request) => {
+                self.with_shares(now, out, move |it, cx| it.request(*request, cx));
+            }
             ShardRequest::ShareSession(request) => self.share_sessions.request(*request, out),
             ShardRequest::Count(noted) => self.replicas.count(&noted),
             ShardRequest::Setbacks(all) => {
@@ -431,7 +433,7 @@ impl Shard {
         loop {
             let advanced = self.replicas.store.take_advanced();
             if advanced.is_empty()
-                && !(self.shares.has_work() && self.settle_shares(now, out))
+                && !(self.shares.has_work() && self.with_shares(now, out, Shares::settle))
                 && !(self.has_calls() && self.run_own_errands(now, out))
             {
                 break;

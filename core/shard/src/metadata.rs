@@ -60,7 +60,7 @@ impl Shard {
             }
         }
         self.with_tiering(now, out, |it, cx| it.see_view(delta, cx));
-        self.follow_shares(delta);
+        self.shares.see_view(&self.replicas, delta);
         if all_configs {
             self.maintenance
                 .follow_settings(now.mono, &self.config, &mut self.replicas);

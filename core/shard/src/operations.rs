@@ -134,7 +134,10 @@ impl Shard {
             PartitionOp::Size => self.replicas.size(slot),
             PartitionOp::DescribeShare(group, stored_start) => {
                 let key = key_of(&group, partition);
-                self.describe_share(now.mono, &key, stored_start).map(Some)
+                let described = self
+                    .shares
+                    .describe(now.mono, &self.replicas, &key, stored_start);
+                described.map(Some)
             }
             PartitionOp::Producers => self.replicas.producers(slot),
             PartitionOp::WriteMarker(_) => panic!("a marker finds its partition by itself"),

@@ -92,6 +92,21 @@ impl Reads {
     pub(crate) fn begin<'a>(&mut self, now: Mono, fetch: &'a mut FetchParts) -> Round<'a> {
         let is_muted = fetch.session.as_ref().is_some_and(|it| it.is_muted);
         let fed = self.feeds.begin_round(fetch);
+        let mut round = self.begin_without_session(now, fetch);
+        round.found.fed = fed;
+        if is_muted {
+            (round.budget, round.found_any) = (0, true);
+        }
+        round
+    }
+
+    /// Begins a round over the parts that a fetch names.
+    #[inline]
+    pub(crate) fn begin_without_session<'a>(
+        &mut self,
+        now: Mono,
+        fetch: &'a FetchParts,
+    ) -> Round<'a> {
         self.rounds += 1;
         Round {
             fetch,
@@ -100,10 +115,10 @@ impl Reads {
                 ticket: fetch.ticket,
                 parts: Vec::with_capacity(fetch.parts.len()),
                 reads_left: 0,
-                fed,
+                fed: None,
             },
-            budget: if is_muted { 0 } else { fetch.max_bytes },
-            found_any: is_muted,
+            budget: fetch.max_bytes,
+            found_any: false,
             watched: Vec::new(),
             wishes: None,
         }
@@ -207,6 +222,14 @@ impl Reads {
             watches.watch(fetch.ticket, round.watched);
         }
         self.answer_or_wait(self.rounds, found, out);
+    }
+
+    /// Ends a round of a fetch that has no session, and watches nothing.
+    pub(crate) fn end_without_watch(&mut self, mut round: Round<'_>, out: &mut ShardOutputs) {
+        if round.wishes.is_some() {
+            self.ask_bucket(&mut round, out);
+        }
+        self.answer_or_wait(self.rounds, round.found, out);
     }
 
     /// A fetch waits no more.

@@ -20,7 +20,7 @@ use chronik_controller::MetadataDelta;
 use chronik_messages::{
     DescribedShare, PartitionAnswer, ShardReply, ShareMember, ShareReply, ShareRequest, Ticket,
 };
-use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition, mutant};
+use chronik_model::{ErrorCode, Mono, Offset, TopicPartition, mutant};
 use chronik_share::partition::{Counters, SharePartition};
 use chronik_share::state::{ShareKey, StateEpoch};
 use chronik_share::window::Windows;
@@ -29,13 +29,15 @@ use rustc_hash::FxHashMap;
 use self::acquire::Asking;
 use self::bounds::Bounds;
 use self::dead_letters::Mail;
-pub(crate) use self::dead_letters::Posted;
+pub(crate) use self::dead_letters::{Posted, append_letters};
 use self::line::{Line, Waiter};
 pub(crate) use self::questions::OWN_FRONTEND;
 use self::questions::Question;
 use self::writes::{Answers, ParkedAck};
-use crate::state_calls::StateCaller;
-use crate::{Shard, ShardOutputs};
+use crate::ShardOutputs;
+use crate::features::ShareContext;
+use crate::replicas::Replicas;
+use crate::state_calls::{StateCaller, StateCalls};
 
 /// A share-partition that nobody asks for is dropped after this time, even if a session is open. It is far shorter than the
 /// time after which a silent member leaves its group, so a reset of offsets finds no old state in memory.
@@ -130,13 +132,13 @@ struct Rest {
 }
 
 impl Shares {
-    /// Whether [`Shard::settle_shares`] has anything to look at.
+    /// Whether [`Self::settle`] has anything to look at.
     #[inline]
     pub(crate) fn has_work(&self) -> bool {
         !(self.touched.is_empty() && self.questions.is_empty() && self.resumed.is_empty())
     }
 
-    /// Whether [`Shard::write_shares`] is wanted at the end of the turn.
+    /// Whether [`Self::end_turn`] is wanted at the end of the turn.
     #[inline]
     pub(crate) const fn has_unwritten(&self) -> bool {
         !self.unwritten.is_empty()
@@ -170,6 +172,101 @@ impl Shares {
         if self.sweep_at.take_if(|at| *at <= now).is_some() {
             let next = [self.windows.expire(now), self.answers.expire(now, out)];
             self.sweep_at = next.into_iter().flatten().min();
+        }
+    }
+
+    /// What has happened to the records of all share groups at this shard since its start.
+    pub(crate) fn counters(&self) -> Counters {
+        let mut sum = self.counted;
+        for loaded in self.hosted.values().filter_map(Hosted::loaded) {
+            sum += loaded.machine.counters();
+        }
+        sum
+    }
+
+    pub(crate) fn request(&mut self, request: ShareRequest, cx: &mut ShareContext<'_>) {
+        match request {
+            ShareRequest::Acquire(request) => {
+                let asking = self.begin_asking(request);
+                self.acquire(asking, cx);
+            }
+            ShareRequest::Cancel(ticket) => self.cancel(ticket, cx.out),
+            ShareRequest::Acknowledge { ticket, who, parts } => {
+                self.acknowledge(ticket, &who, &parts, cx);
+            }
+            ShareRequest::Release(who) => self.release(cx.now.mono, &who, cx.out),
+        }
+    }
+
+    /// What this node has in memory of a share group at a partition.
+    pub(crate) fn describe(
+        &self,
+        now: Mono,
+        replicas: &Replicas,
+        key: &ShareKey,
+        stored_start: Offset,
+    ) -> Result<PartitionAnswer, ErrorCode> {
+        let bounds = replicas.share_bounds(key.partition)?;
+        let loaded = self.hosted.get(key).and_then(Hosted::loaded);
+        let view = loaded.map(|it| it.machine.view(now));
+        let start = view.as_ref().map_or(stored_start, |it| it.start);
+        let ahead = replicas
+            .ahead_of(key.partition, start)
+            .filter(|_| start.0 >= 0);
+        Ok(PartitionAnswer::DescribedShare(Box::new(DescribedShare {
+            log_start: bounds.log_start,
+            high_watermark: bounds.high_watermark,
+            start_timestamp_ms: ahead.and_then(|it| it.since_ms),
+            view,
+        })))
+    }
+
+    /// Acts on the settings of groups that a view has changed, and on the heads of buckets.
+    pub(crate) fn see_view(&mut self, replicas: &Replicas, delta: &MetadataDelta) {
+        let view = replicas.view();
+        let is_for_all = delta.reset || !delta.broker_configs_changed.is_empty();
+        if is_for_all || !delta.group_configs_changed.is_empty() {
+            let changed =
+                |it: &ShareKey| is_for_all || delta.group_configs_changed.contains(&*it.group);
+            for (key, hosted) in self.hosted.iter_mut().filter(|(key, _)| changed(key)) {
+                if let Some(machine) = hosted.machine_mut() {
+                    machine.configure(view.share_config(&key.group).into_owned());
+                }
+                hosted.touch(key, &mut self.touched);
+            }
+        }
+        for partition in &delta.heads_changed {
+            self.note_news(*partition);
+        }
+    }
+
+    /// This node leads a partition no more. Its locks end with that.
+    pub(crate) fn resign(
+        &mut self,
+        state_calls: &mut StateCalls,
+        partition: TopicPartition,
+        error: ErrorCode,
+        out: &mut ShardOutputs,
+    ) {
+        for key in Vec::from_iter(keys_of(&self.groups, partition)) {
+            self.unload(state_calls, &key, error, out);
+        }
+    }
+
+    /// Takes the answers to its own questions, and reviews what is touched. Returns whether there was anything to do.
+    pub(crate) fn settle(&mut self, cx: &mut ShareContext<'_>) -> bool {
+        self.take_own_answers(0, cx);
+        let has_work = !(self.touched.is_empty() && self.resumed.is_empty());
+        loop {
+            if let Some(ticket) = self.resumed.pop_front() {
+                if let Some(asking) = self.parked.remove(&ticket) {
+                    self.acquire(asking, cx);
+                }
+            } else if let Some(key) = self.touched.pop() {
+                self.review(key, cx);
+            } else {
+                return has_work;
+            }
         }
     }
 
@@ -226,6 +323,71 @@ impl Shares {
         self.leave_lines(ticket);
         if self.parked.remove(&ticket).is_some() {
             out.tell_member(ticket, ShareReply::Acquired(Vec::new()));
+        }
+    }
+
+    fn review(&mut self, key: ShareKey, cx: &mut ShareContext<'_>) {
+        self.review_letters(&key, cx);
+        let Some(hosted) = self.hosted.get_mut(&key) else {
+            return;
+        };
+        hosted.is_touched = false;
+        let has_rested = hosted.rest.take_if(|it| it.until <= cx.now.mono).is_some();
+        if has_rested && matches!(hosted.phase, Phase::Seeking { .. }) {
+            return self.seek_start(&key, cx);
+        }
+        if !hosted.parked.is_empty() && !hosted.is_worth_waiting(cx.now.mono) {
+            self.resumed.extend(hosted.parked.drain(..));
+            return hosted.touch(&key, &mut self.touched);
+        }
+        if hosted.is_unused(cx.now.mono) {
+            return self.unload(cx.state_calls, &key, ErrorCode::NotLeaderOrFollower, cx.out);
+        }
+        let has_released = |it: &SharePartition| it.counters().released > 0;
+        if hosted.line.wants_news()
+            && hosted.has_news(cx.replicas.share_bounds(key.partition))
+            && !(mutant!(NoWakeAfterRelease) && hosted.open().is_some_and(has_released))
+        {
+            hosted.line.wake_one(&mut self.waiters, cx.out);
+        }
+        let at = hosted.deadline(cx.now.mono);
+        if hosted.armed.is_none_or(|armed| at < armed) {
+            if let Some(armed) = hosted.armed.replace(at) {
+                self.timers.remove(&(armed, key.clone()));
+            }
+            self.timers.insert((at, key.clone()));
+        }
+        if (hosted.loaded()).is_some_and(|it| it.sent < it.machine.last_change()) {
+            self.unwritten.push(key);
+        }
+    }
+
+    /// Forgets a share-partition. Acknowledgements that wait get `error`, and fetches ask anew.
+    fn unload(
+        &mut self,
+        state_calls: &mut StateCalls,
+        key: &ShareKey,
+        error: ErrorCode,
+        out: &mut ShardOutputs,
+    ) {
+        let hosted = self.hosted.remove(key).expect("it is dropped once");
+        state_calls.cancel(StateCaller::Leader, key);
+        let groups = self.groups.entry(key.partition).or_default();
+        groups.retain(|it| *it != key.group);
+        if groups.is_empty() {
+            self.groups.remove(&key.partition);
+        }
+        if let Some(armed) = hosted.armed {
+            self.timers.remove(&(armed, key.clone()));
+        }
+        self.windows.remove(hosted.number);
+        self.resumed.extend(hosted.parked);
+        hosted.line.wake_all(&mut self.waiters, out);
+        if let Phase::Loaded(loaded) = hosted.phase {
+            self.counted += loaded.machine.counters();
+            for ack in loaded.acks {
+                self.answers.settle(ack, error, out);
+            }
         }
     }
 }
@@ -313,167 +475,6 @@ impl Hosted {
         ];
         let idle_at = idle_at.unwrap_or_else(|| now.plus_ms(IDLE_MS));
         times.into_iter().flatten().fold(idle_at, Mono::min)
-    }
-}
-
-impl Shard {
-    /// What has happened to the records of all share groups at this shard since its start.
-    #[must_use]
-    pub fn share_counters(&self) -> Counters {
-        let mut sum = self.shares.counted;
-        for loaded in self.shares.hosted.values().filter_map(Hosted::loaded) {
-            sum += loaded.machine.counters();
-        }
-        sum
-    }
-
-    #[inline(never)]
-    pub(crate) fn share_request(
-        &mut self,
-        now: Now,
-        request: ShareRequest,
-        out: &mut ShardOutputs,
-    ) {
-        match request {
-            ShareRequest::Acquire(request) => {
-                let asking = self.shares.begin_asking(request);
-                self.acquire(now, asking, out);
-            }
-            ShareRequest::Cancel(ticket) => self.shares.cancel(ticket, out),
-            ShareRequest::Acknowledge { ticket, who, parts } => {
-                self.acknowledge(now.mono, ticket, &who, &parts, out);
-            }
-            ShareRequest::Release(who) => self.shares.release(now.mono, &who, out),
-        }
-    }
-
-    /// What this node has in memory of a share group at a partition.
-    pub(crate) fn describe_share(
-        &self,
-        now: Mono,
-        key: &ShareKey,
-        stored_start: Offset,
-    ) -> Result<PartitionAnswer, ErrorCode> {
-        let bounds = self.replicas.share_bounds(key.partition)?;
-        let loaded = self.shares.hosted.get(key).and_then(Hosted::loaded);
-        let view = loaded.map(|it| it.machine.view(now));
-        let start = view.as_ref().map_or(stored_start, |it| it.start);
-        let ahead = self.ahead_of(key.partition, start).filter(|_| start.0 >= 0);
-        Ok(PartitionAnswer::DescribedShare(Box::new(DescribedShare {
-            log_start: bounds.log_start,
-            high_watermark: bounds.high_watermark,
-            start_timestamp_ms: ahead.and_then(|it| it.since_ms),
-            view,
-        })))
-    }
-
-    /// Acts on the settings of groups that a view has changed, and on the heads of buckets.
-    pub(crate) fn follow_shares(&mut self, delta: &MetadataDelta) {
-        let (view, shares) = (self.replicas.view(), &mut self.shares);
-        let is_for_all = delta.reset || !delta.broker_configs_changed.is_empty();
-        if is_for_all || !delta.group_configs_changed.is_empty() {
-            let changed =
-                |it: &ShareKey| is_for_all || delta.group_configs_changed.contains(&*it.group);
-            for (key, hosted) in shares.hosted.iter_mut().filter(|(key, _)| changed(key)) {
-                if let Some(machine) = hosted.machine_mut() {
-                    machine.configure(view.share_config(&key.group).into_owned());
-                }
-                hosted.touch(key, &mut shares.touched);
-            }
-        }
-        for partition in &delta.heads_changed {
-            shares.note_news(*partition);
-        }
-    }
-
-    /// This node leads a partition no more. Its locks end with that.
-    pub(crate) fn end_shares(
-        &mut self,
-        partition: TopicPartition,
-        error: ErrorCode,
-        out: &mut ShardOutputs,
-    ) {
-        for key in Vec::from_iter(keys_of(&self.shares.groups, partition)) {
-            self.drop_share(&key, error, out);
-        }
-    }
-
-    /// Takes the answers to its own questions, and reviews what is touched. Returns whether there was anything to do.
-    #[inline(never)]
-    pub(crate) fn settle_shares(&mut self, now: Now, out: &mut ShardOutputs) -> bool {
-        self.take_own_answers(now, 0, out);
-        let has_work = !(self.shares.touched.is_empty() && self.shares.resumed.is_empty());
-        loop {
-            if let Some(ticket) = self.shares.resumed.pop_front() {
-                if let Some(asking) = self.shares.parked.remove(&ticket) {
-                    self.acquire(now, asking, out);
-                }
-            } else if let Some(key) = self.shares.touched.pop() {
-                self.review_share(now, key, out);
-            } else {
-                return has_work;
-            }
-        }
-    }
-
-    fn review_share(&mut self, now: Now, key: ShareKey, out: &mut ShardOutputs) {
-        self.review_letters(now, &key, out);
-        let Some(hosted) = self.shares.hosted.get_mut(&key) else {
-            return;
-        };
-        hosted.is_touched = false;
-        let has_rested = hosted.rest.take_if(|it| it.until <= now.mono).is_some();
-        if has_rested && matches!(hosted.phase, Phase::Seeking { .. }) {
-            return self.seek_start(now, &key, out);
-        }
-        if !hosted.parked.is_empty() && !hosted.is_worth_waiting(now.mono) {
-            self.shares.resumed.extend(hosted.parked.drain(..));
-            return hosted.touch(&key, &mut self.shares.touched);
-        }
-        if hosted.is_unused(now.mono) {
-            return self.drop_share(&key, ErrorCode::NotLeaderOrFollower, out);
-        }
-        let has_released = |it: &SharePartition| it.counters().released > 0;
-        if hosted.line.wants_news()
-            && hosted.has_news(self.replicas.share_bounds(key.partition))
-            && !(mutant!(NoWakeAfterRelease) && hosted.open().is_some_and(has_released))
-        {
-            hosted.line.wake_one(&mut self.shares.waiters, out);
-        }
-        let at = hosted.deadline(now.mono);
-        if hosted.armed.is_none_or(|armed| at < armed) {
-            if let Some(armed) = hosted.armed.replace(at) {
-                self.shares.timers.remove(&(armed, key.clone()));
-            }
-            self.shares.timers.insert((at, key.clone()));
-        }
-        if (hosted.loaded()).is_some_and(|it| it.sent < it.machine.last_change()) {
-            self.shares.unwritten.push(key);
-        }
-    }
-
-    /// Forgets a share-partition. Acknowledgements that wait get `error`, and fetches ask anew.
-    fn drop_share(&mut self, key: &ShareKey, error: ErrorCode, out: &mut ShardOutputs) {
-        let shares = &mut self.shares;
-        let hosted = shares.hosted.remove(key).expect("it is dropped once");
-        self.state_calls.cancel(StateCaller::Leader, key);
-        let groups = shares.groups.entry(key.partition).or_default();
-        groups.retain(|it| *it != key.group);
-        if groups.is_empty() {
-            shares.groups.remove(&key.partition);
-        }
-        if let Some(armed) = hosted.armed {
-            shares.timers.remove(&(armed, key.clone()));
-        }
-        shares.windows.remove(hosted.number);
-        shares.resumed.extend(hosted.parked);
-        hosted.line.wake_all(&mut shares.waiters, out);
-        if let Phase::Loaded(loaded) = hosted.phase {
-            shares.counted += loaded.machine.counters();
-            for ack in loaded.acks {
-                shares.answers.settle(ack, error, out);
-            }
-        }
     }
 }
 

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use chronik_messages::{
     Asker, CallKind, ClusterView, Errand, SHARE_STATE_TOPIC, share_state_topic,
 };
-use chronik_model::{ErrorCode, Mono, Now};
+use chronik_model::{ErrorCode, Mono};
 use chronik_protocol::calls::SHARE_CLIENT_ID;
 use chronik_protocol::frame::{seal_frame, start_frame};
 use chronik_protocol::{Reader, RequestHeader, WireError};
@@ -22,8 +22,8 @@ use chronik_share::state::{
     ShareKey, StateApi, StateOp, StateRequest, StateResult, encode_request,
 };
 
-use crate::calls::{Call, CallAnswer, Flight, Leader, Tries, Try, want_topic};
-use crate::{Shard, ShardOutputs};
+use crate::ShardOutputs;
+use crate::calls::{Call, CallAnswer, Calls, Flight, Leader, Tries, Try, want_topic};
 
 /// The operator hears of a call that has failed so often: about 15 s of trying.
 const FAILURES_TO_TELL: u32 = 20;
@@ -56,13 +56,13 @@ pub(crate) struct StateAnswer {
 }
 
 /// A caller has one open call for each share-partition.
-type Place = (StateCaller, ShareKey);
+type CallKey = (StateCaller, ShareKey);
 
 /// The calls of one shard that have not ended.
 #[derive(Debug, Default)]
 pub(crate) struct StateCalls {
-    open: BTreeMap<Place, Open>,
-    pub(crate) tries: Tries<Place>,
+    open: BTreeMap<CallKey, Open>,
+    pub(crate) tries: Tries<CallKey>,
     /// Of the newest call.
     sequence: i64,
     /// The topic of the coordinators is not asked for again before this.
@@ -81,7 +81,7 @@ struct Open {
 /// One try of a call on its way.
 #[derive(Debug)]
 pub(crate) struct StateTry {
-    tried: Try<Place>,
+    tried: Try<CallKey>,
     sequence: i64,
     token: u64,
 }
@@ -142,17 +142,93 @@ impl StateCalls {
 
     /// Leaders may have changed: nothing waits for a former one.
     pub(crate) fn redirect(&mut self, view: &ClusterView) {
-        let node_of = |(_, key): &Place| Some(coordinator(view, key).ok()?.node_id);
+        let node_of = |(_, key): &CallKey| Some(coordinator(view, key).ok()?.node_id);
         self.tries.redirect(node_of);
     }
 
-    fn end(&mut self, place: &Place) {
+    /// Sends the calls that are due. Returns the tries that have failed, as their coordinator is not known.
+    pub(crate) fn send(
+        &mut self,
+        now: Mono,
+        view: &ClusterView,
+        calls: &mut Calls,
+        out: &mut ShardOutputs,
+    ) -> Vec<(StateTry, StateResult)> {
+        if view.has_share_groups() {
+            let again_at = &mut self.want_topic_at;
+            want_topic(
+                now,
+                again_at,
+                view,
+                (SHARE_STATE_TOPIC, share_state_topic),
+                out,
+            );
+        }
+        // One request of Kafka's protocol is about one group.
+        let mut by_request: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut unsent = Vec::new();
+        for tried in self.tries.take_due() {
+            let open = self.open.get(&tried.key).expect("its try counts");
+            let (request, token) = (&open.request, open.token);
+            let sent = StateTry {
+                tried,
+                sequence: request.sequence,
+                token,
+            };
+            match coordinator(view, &request.key) {
+                Ok(leader) => {
+                    self.tries.note_sent(&sent.tried, leader.node_id);
+                    let shared = (Arc::clone(&request.key.group), StateApi::of(&request.op));
+                    let call = StateCall(sent, request.clone());
+                    by_request.entry(shared).or_default().push((leader, call));
+                }
+                Err(error) => unsent.push((sent, Err(error))),
+            }
+        }
+        for request in by_request.into_values() {
+            calls.send(view.node_id, request, out);
+        }
+        unsent
+    }
+
+    /// Takes the result of a try. Returns the answer for its caller, unless the call is repeated or was replaced.
+    pub(crate) fn end_try(
+        &mut self,
+        now: Mono,
+        view: &ClusterView,
+        sent: StateTry,
+        result: StateResult,
+        out: &mut ShardOutputs,
+    ) -> Option<StateAnswer> {
+        let place = &sent.tried.key;
+        let open = self.open.get(place);
+        let open = open.filter(|open| open.counts_from <= sent.sequence)?;
+        match result {
+            Ok(_) if sent.sequence < open.request.sequence => {}
+            Err(error) if !is_final(view, &place.1, error) => {
+                if self.tries.counts(&sent.tried) {
+                    out.warnings.extend(self.pause(now, &sent.tried, error));
+                }
+                return None;
+            }
+            Ok(_) | Err(_) => self.end(place),
+        }
+        let ((caller, key), token) = (sent.tried.key, sent.token);
+        Some(StateAnswer {
+            caller,
+            key,
+            token,
+            result,
+        })
+    }
+
+    fn end(&mut self, place: &CallKey) {
         self.open.remove(place);
         self.tries.end(place);
     }
 
     /// Lets a call rest. Returns a line for the operator if it has failed for long.
-    fn pause(&mut self, now: Mono, tried: &Try<Place>, error: ErrorCode) -> Option<String> {
+    fn pause(&mut self, now: Mono, tried: &Try<CallKey>, error: ErrorCode) -> Option<String> {
         if self.tries.pause(now, tried) < FAILURES_TO_TELL || now < self.tell_at {
             return None;
         }
@@ -165,116 +241,22 @@ impl StateCalls {
     }
 }
 
-impl Shard {
-    /// Hands an answer to its caller.
-    fn state_answered(&mut self, now: Now, answer: StateAnswer, out: &mut ShardOutputs) {
-        match answer.caller {
-            StateCaller::Leader => self.share_state_answered(now, answer, out),
-            StateCaller::Group => self.share_state_changed(now, &answer),
-            StateCaller::Summary(_) => self.share_state_summarized(now, answer),
-        }
-    }
-
-    /// Sends the calls that are due. Returns whether there were any.
-    pub(crate) fn send_state_calls(&mut self, now: Now, out: &mut ShardOutputs) -> bool {
-        let calls = &mut self.state_calls;
-        if !calls.tries.are_due() {
-            return false;
-        }
-        let view = Arc::clone(self.replicas.view());
-        if view.has_share_groups() {
-            let again_at = &mut calls.want_topic_at;
-            want_topic(
-                now.mono,
-                again_at,
-                &view,
-                (SHARE_STATE_TOPIC, share_state_topic),
-                out,
-            );
-        }
-        // One request of Kafka's protocol is about one group.
-        let mut by_request: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        let mut unsent = Vec::new();
-        for tried in calls.tries.take_due() {
-            let open = calls.open.get(&tried.key).expect("its try counts");
-            let (request, token) = (&open.request, open.token);
-            let sent = StateTry {
-                tried,
-                sequence: request.sequence,
-                token,
-            };
-            match coordinator(&view, &request.key) {
-                Ok(leader) => {
-                    calls.tries.note_sent(&sent.tried, leader.node_id);
-                    let shared = (Arc::clone(&request.key.group), StateApi::of(&request.op));
-                    let call = StateCall(sent, request.clone());
-                    by_request.entry(shared).or_default().push((leader, call));
-                }
-                Err(error) => unsent.push((sent, error)),
-            }
-        }
-        for calls in by_request.into_values() {
-            self.calls.send(view.node_id, calls, out);
-        }
-        for (sent, error) in unsent {
-            self.end_state_try(now, sent, Err(error), out);
-        }
-        true
-    }
-
-    /// A flight of these tries has come back.
-    pub(crate) fn state_calls_landed(
-        &mut self,
-        now: Now,
-        (api, tries): (StateApi, Vec<StateTry>),
-        answer: CallAnswer<'_>,
-        out: &mut ShardOutputs,
-    ) {
-        let results = match answer {
-            CallAnswer::Errand(answer) => Some(vec![answer.into_share_state()]),
-            CallAnswer::Frame(frame) => frame.and_then(|frame| read_results(api, frame).ok()),
-        };
-        // An answer with another number of entries counts as none.
-        let results = results.filter(|results| results.len() == tries.len());
-        let mut results = results.into_iter().flatten();
-        for sent in tries {
-            let result = results.next().unwrap_or(Err(ErrorCode::NetworkException));
-            self.end_state_try(now, sent, result, out);
-        }
-    }
-
-    fn end_state_try(
-        &mut self,
-        now: Now,
-        sent: StateTry,
-        result: StateResult,
-        out: &mut ShardOutputs,
-    ) {
-        let (calls, place) = (&mut self.state_calls, &sent.tried.key);
-        let open = calls.open.get(place);
-        let Some(open) = open.filter(|open| open.counts_from <= sent.sequence) else {
-            return;
-        };
-        match result {
-            Ok(_) if sent.sequence < open.request.sequence => {}
-            Err(error) if !is_final(self.replicas.view(), &place.1, error) => {
-                if calls.tries.counts(&sent.tried) {
-                    out.warnings
-                        .extend(calls.pause(now.mono, &sent.tried, error));
-                }
-                return;
-            }
-            Ok(_) | Err(_) => calls.end(place),
-        }
-        let ((caller, key), token) = (sent.tried.key, sent.token);
-        let answer = StateAnswer {
-            caller,
-            key,
-            token,
-            result,
-        };
-        self.state_answered(now, answer, out);
-    }
+/// The tries of a flight that has come back, each with its result.
+pub(crate) fn results(
+    api: StateApi,
+    tries: Vec<StateTry>,
+    answer: CallAnswer<'_>,
+) -> impl Iterator<Item = (StateTry, StateResult)> {
+    let results = match answer {
+        CallAnswer::Errand(answer) => Some(vec![answer.into_share_state()]),
+        CallAnswer::Frame(frame) => frame.and_then(|frame| read_results(api, frame).ok()),
+    };
+    // An answer with another number of entries counts as none.
+    let results = results.filter(|results| results.len() == tries.len());
+    let lost = std::iter::repeat_with(|| Err(ErrorCode::NetworkException));
+    tries
+        .into_iter()
+        .zip(results.into_iter().flatten().chain(lost))
 }
 
 /// A coordinator that does not know the topic may lack the newest metadata. This node's own says what is deleted.
@@ -286,7 +268,7 @@ fn is_final(view: &ClusterView, key: &ShareKey, error: ErrorCode) -> bool {
 }
 
 fn is_deleted(view: &ClusterView, key: &ShareKey) -> bool {
-    view.is_current && view.image.topic(key.partition.topic_id).is_none()
+    view.is_current & view.image.topic(key.partition.topic_id).is_none()
 }
 
 /// Where the state of a share-partition is kept.

@@ -15,7 +15,8 @@ use chronik_messages::{ClusterView, Errand, Message, PartitionAnswer, ShardInput
 use chronik_model::{ErrorCode, Mono, Now};
 
 use super::calls::{CallAnswer, Flight};
-use super::{Shard, ShardOutputs};
+use super::shares::append_letters;
+use super::{Shard, ShardOutputs, state_calls};
 pub(crate) use delivery::{Deliveries, Parcel};
 pub(super) use marker::Dispatches;
 use marker::Replicating;
@@ -66,8 +67,15 @@ impl Shard {
     pub(super) fn run_own_errands(&mut self, now: Now, out: &mut ShardOutputs) -> bool {
         let mut has_acted = self.send_questions(now, out);
         has_acted |= self.send_due_markers(now, out);
-        has_acted |= self.send_state_calls(now, out);
-        has_acted |= self.ask_for_ends(now, out);
+        if self.state_calls.tries.are_due() {
+            let view = self.replicas.view();
+            let unsent = self.state_calls.send(now.mono, view, &mut self.calls, out);
+            self.end_state_tries(now, unsent, out);
+            has_acted = true;
+        }
+        has_acted |= self
+            .coordinators
+            .ask_for_ends(now, &self.replicas, &mut self.calls, out);
         let id = self.config.id;
         let is_own =
             |it: &Message| matches!(it, Message::Shard(to, ShardInput::Errands(_)) if *to == id);
@@ -120,7 +128,7 @@ impl Shard {
                     self.operate(now, asker, partition, latest, out);
                 }
                 Errand::DeadLetters(asker, partition, batch) => {
-                    self.append_letters(now, asker, (partition, batch), out);
+                    append_letters(now, &mut self.replicas, asker, partition, batch, out);
                 }
                 Errand::Answer(number, answer) => {
                     self.answered(now, number, CallAnswer::Errand(answer), out);
@@ -164,15 +172,20 @@ impl Shard {
                 self.markers_answered(now, parcels.into_iter().zip(results), out);
             }
             Flight::ShareState(api, tries) => {
-                self.state_calls_landed(now, (api, tries), answer, out);
+                self.end_state_tries(now, state_calls::results(api, tries, answer), out);
             }
-            Flight::Ends(looks) => self.ends_answered(now, &looks, answer),
+            Flight::Ends(looks) => {
+                self.coordinators
+                    .ends_answered(now, &self.replicas, &looks, answer);
+            }
             Flight::SchemasEnd(tokens) => {
                 self.with_tiering(now, out, |it, cx| {
                     it.schemas_end_answered(&tokens, answer, cx)
                 });
             }
-            Flight::DeadLetters(posted) => self.letters_answered(now, &posted, answer, out),
+            Flight::DeadLetters(posted) => {
+                self.with_shares(now, out, |it, cx| it.letters_answered(&posted, answer, cx));
+            }
             Flight::Questions(asked) => {
                 let results = questions::results(answer, asked.len());
                 self.questions_answered(now, asked.into_iter().zip(results), out);

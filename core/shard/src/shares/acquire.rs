@@ -10,7 +10,7 @@ use chronik_share::state::ShareKey;
 use chronik_share::window::Parcel;
 
 use super::{Bounds, Shares, key_of};
-use crate::{Shard, ShardOutputs};
+use crate::features::ShareContext;
 
 /// Most reads of the log for one request. A long run of aborted batches takes several requests.
 const MAX_READS: u32 = 16;
@@ -46,6 +46,126 @@ impl Shares {
         }
     }
 
+    /// Answers a request, or parks it.
+    pub(super) fn acquire(&mut self, mut asking: Asking, cx: &mut ShareContext<'_>) {
+        let partitions = std::mem::take(&mut asking.request.partitions);
+        let mut round = Round {
+            records: asking.request.max_records,
+            bytes: asking.request.max_bytes,
+            at_least_one: asking.request.at_least_one,
+            asking,
+            parts: Vec::new(),
+            awaited: None,
+        };
+        // All are loaded, also those that the request has no room for: `latest` means the time of the first fetch.
+        for partition in &partitions {
+            let key = key_of(&round.asking.request.who.group, *partition);
+            if let Err(error) = self.acquire_from(key, &mut round, cx) {
+                round.parts.push(failed(*partition, error));
+            }
+        }
+        let Round {
+            mut asking, parts, ..
+        } = round;
+        asking.request.partitions = partitions;
+        let awaited = round.awaited.filter(|_| parts.is_empty());
+        if let Some(hosted) = awaited.and_then(|key| self.touch(&key)) {
+            hosted.parked.push(asking.request.ticket);
+            self.parked.insert(asking.request.ticket, asking);
+            return;
+        }
+        let Asking { request, place, .. } = asking;
+        // A request that could take nothing would be woken again and again.
+        let waits = request.watch && request.at_least_one && request.max_records > 0;
+        let waits = waits && parts.is_empty();
+        cx.out
+            .tell_member(request.ticket, ShareReply::Acquired(parts));
+        if waits {
+            self.join_lines(request, place);
+        }
+    }
+
+    fn acquire_from(
+        &mut self,
+        key: ShareKey,
+        round: &mut Round,
+        cx: &mut ShareContext<'_>,
+    ) -> Result<(), ErrorCode> {
+        let bounds = cx.replicas.share_bounds(key.partition)?;
+        let hosted = self.visit(
+            cx.now.mono,
+            cx.state_calls,
+            &key,
+            &round.asking.request.who.member,
+            &bounds,
+        );
+        hosted.error().map_or(Ok(()), Err)?;
+        if hosted.open().is_none() {
+            if hosted.is_worth_waiting(cx.now.mono) {
+                round.awaited.get_or_insert(key);
+            }
+            return Ok(());
+        }
+        let machine = hosted.machine_mut().expect("it is open");
+        let has_expired = machine.start() < bounds.log_start;
+        machine.follow_log_start(bounds.log_start);
+        let loan = machine.begin_loan(round.records, round.asking.request.is_record_limit);
+        let end = bounds.end_for(machine);
+        let has_records = machine.next_wanted(&loan).is_some_and(|it| it < end);
+        if has_expired || has_records {
+            self.touch(&key);
+        }
+        if has_records {
+            self.lend(key, &bounds, loan, round, cx)?;
+        }
+        Ok(())
+    }
+
+    /// Fills a loan from the log, and locks its records.
+    fn lend(
+        &mut self,
+        key: ShareKey,
+        bounds: &Bounds,
+        mut loan: Loan,
+        round: &mut Round,
+        cx: &mut ShareContext<'_>,
+    ) -> Result<(), ErrorCode> {
+        let mut parcel = Parcel::new(round.bytes, round.at_least_one);
+        while let Some(from) = self.pack(cx.now, &key, bounds, (&mut loan, &mut parcel)) {
+            let hosted = self.hosted.get(&key).expect("it is open");
+            if hosted.question.is_some() {
+                // The request goes no further, or each of its partitions would begin a read.
+                (round.awaited, round.records) = (Some(key.clone()), 0);
+            }
+            if hosted.question.is_some() || hosted.rest.is_some() || round.asking.reads >= MAX_READS
+            {
+                break;
+            }
+            round.asking.reads += 1;
+            self.read_window(&key, from, round.records, cx);
+        }
+        let hosted = self.hosted.get_mut(&key).expect("it is open");
+        let tail_bytes = cx.config.limits.tail_bytes;
+        self.windows.shrink(hosted.number, tail_bytes);
+        if loan.taken().is_empty() {
+            return hosted.error().map_or(Ok(()), Err);
+        }
+        let (machine, count) = (hosted.machine_mut().expect("it is open"), loan.count());
+        let acquired = machine.lend(cx.now.mono, &round.asking.request.who.member, loan);
+        round.records = round.records.saturating_sub(count);
+        round.bytes = round.bytes.saturating_sub(parcel.bytes);
+        round.at_least_one = false;
+        round.parts.push(AcquiredPart {
+            partition: key.partition,
+            error: ErrorCode::None,
+            records: parcel.pieces.into_iter().map(Piece::Memory).collect(),
+            bytes: parcel.bytes,
+            acquired,
+            count,
+        });
+        Ok(())
+    }
+
     /// Adds to a loan what its share-partition has in its window. Returns the offset that has to be read next, if one has.
     fn pack(
         &mut self,
@@ -65,125 +185,6 @@ impl Shares {
         }
         let next = machine.next_wanted(loan);
         next.filter(|it| *it < end && !parcel.is_full)
-    }
-}
-
-impl Shard {
-    /// Answers a request, or parks it.
-    pub(super) fn acquire(&mut self, now: Now, mut asking: Asking, out: &mut ShardOutputs) {
-        let partitions = std::mem::take(&mut asking.request.partitions);
-        let mut round = Round {
-            records: asking.request.max_records,
-            bytes: asking.request.max_bytes,
-            at_least_one: asking.request.at_least_one,
-            asking,
-            parts: Vec::new(),
-            awaited: None,
-        };
-        // All are loaded, also those that the request has no room for: `latest` means the time of the first fetch.
-        for partition in &partitions {
-            let key = key_of(&round.asking.request.who.group, *partition);
-            if let Err(error) = self.acquire_from(now, key, &mut round, out) {
-                round.parts.push(failed(*partition, error));
-            }
-        }
-        let Round {
-            mut asking, parts, ..
-        } = round;
-        asking.request.partitions = partitions;
-        let awaited = round.awaited.filter(|_| parts.is_empty());
-        if let Some(hosted) = awaited.and_then(|key| self.shares.touch(&key)) {
-            hosted.parked.push(asking.request.ticket);
-            self.shares.parked.insert(asking.request.ticket, asking);
-            return;
-        }
-        let Asking { request, place, .. } = asking;
-        // A request that could take nothing would be woken again and again.
-        let waits = request.watch && request.at_least_one && request.max_records > 0;
-        let waits = waits && parts.is_empty();
-        out.tell_member(request.ticket, ShareReply::Acquired(parts));
-        if waits {
-            self.shares.join_lines(request, place);
-        }
-    }
-
-    fn acquire_from(
-        &mut self,
-        now: Now,
-        key: ShareKey,
-        round: &mut Round,
-        out: &mut ShardOutputs,
-    ) -> Result<(), ErrorCode> {
-        let bounds = self.replicas.share_bounds(key.partition)?;
-        let hosted = self.visit_share(now.mono, &key, &round.asking.request.who.member, &bounds);
-        hosted.error().map_or(Ok(()), Err)?;
-        if hosted.open().is_none() {
-            if hosted.is_worth_waiting(now.mono) {
-                round.awaited.get_or_insert(key);
-            }
-            return Ok(());
-        }
-        let machine = hosted.machine_mut().expect("it is open");
-        let has_expired = machine.start() < bounds.log_start;
-        machine.follow_log_start(bounds.log_start);
-        let loan = machine.begin_loan(round.records, round.asking.request.is_record_limit);
-        let end = bounds.end_for(machine);
-        let has_records = machine.next_wanted(&loan).is_some_and(|it| it < end);
-        if has_expired || has_records {
-            self.shares.touch(&key);
-        }
-        if has_records {
-            self.lend(now, (key, &bounds), loan, round, out)?;
-        }
-        Ok(())
-    }
-
-    /// Fills a loan from the log, and locks its records.
-    fn lend(
-        &mut self,
-        now: Now,
-        (key, bounds): (ShareKey, &Bounds),
-        mut loan: Loan,
-        round: &mut Round,
-        out: &mut ShardOutputs,
-    ) -> Result<(), ErrorCode> {
-        let mut parcel = Parcel::new(round.bytes, round.at_least_one);
-        while let Some(from) = self
-            .shares
-            .pack(now, &key, bounds, (&mut loan, &mut parcel))
-        {
-            let hosted = self.shares.hosted.get(&key).expect("it is open");
-            if hosted.question.is_some() {
-                // The request goes no further, or each of its partitions would begin a read.
-                (round.awaited, round.records) = (Some(key.clone()), 0);
-            }
-            if hosted.question.is_some() || hosted.rest.is_some() || round.asking.reads >= MAX_READS
-            {
-                break;
-            }
-            round.asking.reads += 1;
-            self.read_window(now, &key, from, round.records, out);
-        }
-        let hosted = self.shares.hosted.get_mut(&key).expect("it is open");
-        let tail_bytes = self.config.limits.tail_bytes;
-        self.shares.windows.shrink(hosted.number, tail_bytes);
-        if loan.taken().is_empty() {
-            return hosted.error().map_or(Ok(()), Err);
-        }
-        let (machine, count) = (hosted.machine_mut().expect("it is open"), loan.count());
-        let acquired = machine.lend(now.mono, &round.asking.request.who.member, loan);
-        round.records = round.records.saturating_sub(count);
-        round.bytes = round.bytes.saturating_sub(parcel.bytes);
-        round.at_least_one = false;
-        round.parts.push(AcquiredPart {
-            partition: key.partition,
-            error: ErrorCode::None,
-            records: parcel.pieces.into_iter().map(Piece::Memory).collect(),
-            bytes: parcel.bytes,
-            acquired,
-            count,
-        });
-        Ok(())
     }
 }
 

@@ -27,9 +27,11 @@ use chronik_share::partition::Span;
 use chronik_share::state::ShareKey;
 use chronik_share::window::batches_of;
 
-use super::{Hosted, Loaded, OWN_FRONTEND};
+use super::{Hosted, Loaded, OWN_FRONTEND, Shares};
+use crate::ShardOutputs;
 use crate::calls::{Call, CallAnswer, Flight, Leader};
-use crate::{Shard, ShardOutputs};
+use crate::features::ShareContext;
+use crate::replicas::Replicas;
 
 /// Bytes that one read asks for.
 const READ_BYTES: usize = 256 << 10;
@@ -137,11 +139,11 @@ impl Loaded {
     }
 }
 
-impl Shard {
+impl Shares {
     /// Reads the records of the next letters, if any are due and none are under way.
-    pub(super) fn review_letters(&mut self, now: Now, key: &ShareKey, out: &mut ShardOutputs) {
-        while let Some(loaded) = self.shares.hosted.get_mut(key).and_then(Hosted::loaded_mut) {
-            if loaded.mail.deadline().is_some_and(|at| at <= now.mono) {
+    pub(super) fn review_letters(&mut self, key: &ShareKey, cx: &mut ShareContext<'_>) {
+        while let Some(loaded) = self.hosted.get_mut(key).and_then(Hosted::loaded_mut) {
+            if loaded.mail.deadline().is_some_and(|at| at <= cx.now.mono) {
                 loaded.mail.stage = Stage::Idle;
             }
             let machine = &mut loaded.machine;
@@ -152,19 +154,19 @@ impl Shard {
             let Some(first) = machine.dead_letters().next() else {
                 return;
             };
-            let bounds = target(self.replicas.view(), key, config).and_then(|_| {
-                let bounds = self.replicas.share_bounds(key.partition);
+            let bounds = target(cx.replicas.view(), key, config).and_then(|_| {
+                let bounds = cx.replicas.share_bounds(key.partition);
                 bounds.map_err(Failure::Passing)
             });
             match bounds {
-                Err(failure) => loaded.fail_letters(now.mono, key, failure, out),
+                Err(failure) => loaded.fail_letters(cx.now.mono, key, failure, cx.out),
                 Ok(it) if first.span.start < it.log_start => machine.follow_log_start(it.log_start),
                 Ok(_) => {
                     let read = (first.span.start, false);
-                    let ticket = self.shares.ask_for_letters(key, read);
+                    let ticket = self.ask_for_letters(key, read);
                     let loaded = self.mailing(key).expect("it has asked");
                     loaded.mail.stage = Stage::Reading(ticket.request);
-                    self.read_own(now, (ticket, key.partition), read, READ_BYTES, out);
+                    self.read_own(ticket, key.partition, read, READ_BYTES, cx);
                 }
             }
         }
@@ -173,19 +175,20 @@ impl Shard {
     /// The question with this number has read the log from an offset.
     pub(super) fn letters_read(
         &mut self,
-        now: Now,
-        (key, number): (&ShareKey, u64),
-        (from, found): (Offset, FetchedPart),
-        out: &mut ShardOutputs,
+        key: &ShareKey,
+        number: u64,
+        from: Offset,
+        found: FetchedPart,
+        cx: &mut ShareContext<'_>,
     ) {
-        let view = Arc::clone(self.replicas.view());
+        let view = Arc::clone(cx.replicas.view());
         let is_awaited =
             |it: &&mut Loaded| matches!(it.mail.stage, Stage::Reading(n) if n == number);
         let Some(loaded) = self.mailing(key).filter(is_awaited) else {
             return;
         };
-        match compose(now, &view, (key, loaded), from, found) {
-            Err(failure) => loaded.fail_letters(now.mono, key, failure, out),
+        match compose(cx.now, &view, (key, loaded), from, found) {
+            Err(failure) => loaded.fail_letters(cx.now.mono, key, failure, cx.out),
             Ok((_, Letters { batch: None, spans })) => loaded.finish_letters(spans),
             Ok((
                 leader,
@@ -200,7 +203,7 @@ impl Shard {
                     loaded.mail.stage = Stage::Sent(number, spans);
                 }
                 let call = LettersCall(Posted(key.clone(), number), batch.into());
-                self.calls.send(view.node_id, vec![(leader, call)], out);
+                cx.calls.send(view.node_id, vec![(leader, call)], cx.out);
             }
         }
     }
@@ -208,10 +211,9 @@ impl Shard {
     /// The leader of the letters' partition has answered, or can not be reached.
     pub(crate) fn letters_answered(
         &mut self,
-        now: Now,
         Posted(key, number): &Posted,
         answer: CallAnswer<'_>,
-        out: &mut ShardOutputs,
+        cx: &mut ShareContext<'_>,
     ) {
         let error = match answer {
             CallAnswer::Errand(PartitionAnswer::Failed(error)) => error,
@@ -229,51 +231,52 @@ impl Shard {
             loaded.finish_letters(spans);
         } else if error == ErrorCode::TopicAuthorizationFailed {
             let failure = Failure::Lasting("nodes need permission to write to it".to_owned());
-            loaded.fail_letters(now.mono, key, failure, out);
+            loaded.fail_letters(cx.now.mono, key, failure, cx.out);
         } else {
-            loaded.fail_letters(now.mono, key, Failure::Passing(error), out);
+            loaded.fail_letters(cx.now.mono, key, Failure::Passing(error), cx.out);
         }
-    }
-
-    /// Appends a batch that a shard of this node has made, as a Produce with `acks=all` would.
-    pub(crate) fn append_letters(
-        &mut self,
-        now: Now,
-        asker: Asker,
-        (partition, batch): (TopicPartition, Bytes),
-        out: &mut ShardOutputs,
-    ) {
-        if self.replicas.led_slot(partition).is_none() {
-            return out.answer(
-                asker,
-                PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower),
-            );
-        }
-        let config = self.replicas.view().topic_config(partition.topic_id);
-        let part = ProducePart {
-            ticket: Ticket {
-                frontend: OWN_FRONTEND,
-                connection: ConnectionId {
-                    index: 0,
-                    generation: 0,
-                },
-                request: 0,
-                part: 0,
-            },
-            acks: Acks::All,
-            partition,
-            header: BatchHeader::parse(&batch).expect("a shard has made it"),
-            batch,
-            append_time: config.message_timestamp_type == TimestampType::LogAppendTime,
-            claim: None,
-        };
-        self.replicas.produce_for(now, asker, &part, out);
     }
 
     /// A share-partition whose letters have news, unless it was dropped since.
     fn mailing(&mut self, key: &ShareKey) -> Option<&mut Loaded> {
-        self.shares.touch(key).and_then(Hosted::loaded_mut)
+        self.touch(key).and_then(Hosted::loaded_mut)
     }
+}
+
+/// Appends a batch that a shard of this node has made, as a Produce with `acks=all` would.
+pub(crate) fn append_letters(
+    now: Now,
+    replicas: &mut Replicas,
+    asker: Asker,
+    partition: TopicPartition,
+    batch: Bytes,
+    out: &mut ShardOutputs,
+) {
+    if replicas.led_slot(partition).is_none() {
+        return out.answer(
+            asker,
+            PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower),
+        );
+    }
+    let config = replicas.view().topic_config(partition.topic_id);
+    let part = ProducePart {
+        ticket: Ticket {
+            frontend: OWN_FRONTEND,
+            connection: ConnectionId {
+                index: 0,
+                generation: 0,
+            },
+            request: 0,
+            part: 0,
+        },
+        acks: Acks::All,
+        partition,
+        header: BatchHeader::parse(&batch).expect("a shard has made it"),
+        batch,
+        append_time: config.message_timestamp_type == TimestampType::LogAppendTime,
+        claim: None,
+    };
+    replicas.produce_for(now, asker, &part, out);
 }
 
 /// Where the letters of a share-partition go.

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use chronik_controller::Cause;
-use chronik_messages::{Asker, PartitionAnswer, PartitionOp};
+use chronik_messages::{Asker, PartitionAnswer};
 use chronik_model::config::ShareOffsetReset;
 use chronik_model::{
-    ErrorCode, LeaderEpoch, Mono, Now, Offset, PartitionIndex, TopicId, TopicPartition, mutant,
+    ErrorCode, LeaderEpoch, Mono, Offset, PartitionIndex, TopicId, TopicPartition, mutant,
 };
 use chronik_share::partition::SharePartition;
 use chronik_share::state::{ShareKey, StateEpoch, StateOp, StateResponse, StoredState};
@@ -21,11 +21,11 @@ use chronik_storage::LogSlot;
 
 use super::line::Line;
 use super::questions::REST_MS;
-use super::{Bounds, Hosted, Loaded, Mail, Phase, Rest};
+use super::{Bounds, Hosted, Loaded, Mail, Phase, Rest, Shares};
+use crate::features::ShareContext;
 use crate::following::epoch_end;
 use crate::operations::{EARLIEST, LATEST};
-use crate::state_calls::{StateAnswer, StateCaller};
-use crate::{Shard, ShardOutputs};
+use crate::state_calls::{StateAnswer, StateCaller, StateCalls};
 
 /// No partition comes before it.
 pub(super) const FIRST_PARTITION: TopicPartition = TopicPartition {
@@ -39,29 +39,29 @@ const PATIENCE_MS: i64 = 500;
 /// offsets may be reset under a share-partition in memory. One that has nothing to write would never be fenced.
 const CHECK_MS: i64 = 5_000;
 
-impl Shard {
+impl Shares {
     /// A member asks for a share-partition. If that is not in memory, its load begins.
-    pub(super) fn visit_share(
+    pub(super) fn visit(
         &mut self,
         now: Mono,
+        state_calls: &mut StateCalls,
         key: &ShareKey,
         member: &Arc<str>,
         bounds: &Bounds,
     ) -> &mut Hosted {
-        let shares = &mut self.shares;
-        let hosted = shares.hosted.entry(key.clone()).or_insert_with(|| {
+        let hosted = self.hosted.entry(key.clone()).or_insert_with(|| {
             let leader_epoch = match mutant!(ReadWithoutFence) {
                 true => LeaderEpoch::NONE,
                 false => bounds.epoch,
             };
             let read = StateOp::Read { leader_epoch };
-            (self.state_calls).call(StateCaller::Leader, key.clone(), read, 0);
-            let groups = shares.groups.entry(key.partition).or_default();
+            state_calls.call(StateCaller::Leader, key.clone(), read, 0);
+            let groups = self.groups.entry(key.partition).or_default();
             groups.push(Arc::clone(&key.group));
-            shares.touched.push(key.clone());
-            shares.number += 1;
+            self.touched.push(key.clone());
+            self.number += 1;
             Hosted {
-                number: shares.number,
+                number: self.number,
                 phase: Phase::Reading,
                 members: BTreeMap::new(),
                 used_at: now,
@@ -79,28 +79,23 @@ impl Shard {
         if let Some(loaded) = hosted.loaded_mut().filter(|it| it.check_at <= now) {
             loaded.check_at = now.plus_ms(CHECK_MS);
             if loaded.machine.confirmed() == loaded.machine.last_change() {
-                (self.state_calls).call(StateCaller::Leader, key.clone(), StateOp::Summary, 0);
+                state_calls.call(StateCaller::Leader, key.clone(), StateOp::Summary, 0);
             }
         }
         hosted
     }
 
     /// The state coordinator has answered a read, a write or a summary.
-    pub(crate) fn share_state_answered(
-        &mut self,
-        now: Now,
-        answer: StateAnswer,
-        out: &mut ShardOutputs,
-    ) {
+    pub(crate) fn state_answered(&mut self, answer: StateAnswer, cx: &mut ShareContext<'_>) {
         let key = &answer.key;
-        let hosted = self.shares.touch(key);
+        let hosted = self.touch(key);
         let hosted = hosted.expect("the calls of a dropped share-partition are cancelled");
         let error = match (answer.result, hosted.loaded().map(|it| it.state_epoch)) {
             (Ok(StateResponse::Done), Some(_)) => {
-                return self.shares.confirm(key, answer.token, out);
+                return self.confirm(key, answer.token, cx.out);
             }
             (Ok(StateResponse::State(stored)), None) => {
-                return self.state_read(now, key, &stored, out);
+                return self.state_read(key, &stored, cx);
             }
             (Ok(StateResponse::State(stored)), Some(own)) if stored.state_epoch == own => return,
             (Ok(StateResponse::State(_)), Some(_))
@@ -112,19 +107,13 @@ impl Shard {
             (Ok(StateResponse::Done) | Err(_), _) => ErrorCode::UnknownServerError,
         };
         if hosted.loaded().is_some() {
-            return self.drop_share(key, error, out);
+            return self.unload(cx.state_calls, key, error, cx.out);
         }
-        let until = now.mono.plus_ms(REST_MS);
+        let until = cx.now.mono.plus_ms(REST_MS);
         (hosted.phase, hosted.rest) = (Phase::Refused, Some(Rest { until, error }));
     }
 
-    fn state_read(
-        &mut self,
-        now: Now,
-        key: &ShareKey,
-        stored: &StoredState,
-        out: &mut ShardOutputs,
-    ) {
+    fn state_read(&mut self, key: &ShareKey, stored: &StoredState, cx: &mut ShareContext<'_>) {
         let state_epoch = stored.state_epoch;
         let Some(start) = stored.start_offset else {
             let latest = None;
@@ -135,68 +124,36 @@ impl Shard {
                     latest,
                 },
             );
-            return self.seek_start(now, key, out);
+            return self.seek_start(key, cx);
         };
-        let config = self.replicas.view().share_config(&key.group).into_owned();
+        let config = cx.replicas.view().share_config(&key.group).into_owned();
         let mut machine = SharePartition::load(config, start, &stored.ranges);
-        let slot = self.replicas.led_slot(key.partition);
+        let slot = cx.replicas.led_slot(key.partition);
         let slot = slot.expect("a share-partition goes with its leader");
-        let replica = &self.replicas.led(slot).replica;
+        let replica = &cx.replicas.led(slot).replica;
+        let leader_epoch = replica.leader_epoch();
         // The state is about the log as it was in the epoch of the last write. The high watermark may be stale.
-        if stored.written_epoch.0 >= 0 && !self.replicas.is_attached(key.partition) {
+        if stored.written_epoch.0 >= 0 && !cx.replicas.is_attached(key.partition) {
             if mutant!(ShareCutAtHighWatermark) {
                 machine.cut(replica.high_watermark());
             } else if !mutant!(ShareStateNotCut) {
-                self.cut_share(
-                    now.mono,
-                    key,
-                    (slot, stored.written_epoch),
-                    &mut machine,
-                    out,
-                );
+                cut(key, slot, stored.written_epoch, &mut machine, cx);
             }
         }
         // A reset or a restore names no epoch, and the first acknowledgement may be far off.
         if stored.written_epoch == LeaderEpoch::NONE && !mutant!(ResetStaysWithoutEpoch) {
-            machine.store_epoch(self.replicas.held_log(slot).log_end);
+            machine.store_epoch(cx.replicas.held_log(slot).log_end);
         }
         // A back-off that began at this leader ends when the state is dropped. Else members that stay briefly got nothing.
-        if (LeaderEpoch(0)..replica.leader_epoch()).contains(&stored.written_epoch) {
-            machine.back_off(now.mono);
+        if (LeaderEpoch(0)..leader_epoch).contains(&stored.written_epoch) {
+            machine.back_off(cx.now.mono);
         }
-        self.enter(key, loaded(now.mono, machine, state_epoch, 0));
-    }
-
-    /// Forgets the offsets whose records the log has given up since leader epoch `written`.
-    fn cut_share(
-        &self,
-        now: Mono,
-        key: &ShareKey,
-        (slot, written): (LogSlot, LeaderEpoch),
-        machine: &mut SharePartition,
-        out: &mut ShardOutputs,
-    ) {
-        let (image, log) = (&self.replicas.view().image, self.replicas.held_log(slot));
-        let (found, end) = epoch_end(log, written);
-        // Batches from a mirror's source or a bucket bring their own epochs. Only the controller's order shows such a cut.
-        let topic = image.topic(key.partition.topic_id);
-        let ordered = topic.and_then(|it| it.cut_after(key.partition.partition, written));
-        machine.cut(ordered.map_or(end, |it| it.end.min(end)));
-        // A batch of that epoch proves that the writer had this log. Without one, the logs may part earlier than `end`.
-        let cause = image.partition(key.partition).map(|it| it.cause);
-        let has_followers = self.replicas.led(slot).replica.has_followers();
-        if found < written && cause == Some(Cause::Unclean) && has_followers {
-            let (group, name, end) = (&key.group, &log.directory, machine.view(now).end.0);
-            out.warnings.push(format!(
-                "{name}: share group {group:?} may skip records below offset {end}, if the unclean election has brought back \
-                 records that were lost before. To deliver them, reset the group's offsets"
-            ));
-        }
+        self.enter(key, loaded(cx.now.mono, machine, state_epoch, 0));
     }
 
     /// Looks for the first start offset. A search by time needs the end of the log from before it, in case it finds nothing.
-    pub(super) fn seek_start(&mut self, now: Now, key: &ShareKey, out: &mut ShardOutputs) {
-        let phase = self.shares.hosted.get(key).map(|it| &it.phase);
+    pub(super) fn seek_start(&mut self, key: &ShareKey, cx: &mut ShareContext<'_>) {
+        let phase = self.hosted.get(key).map(|it| &it.phase);
         let has_latest = matches!(
             phase,
             Some(Phase::Seeking {
@@ -204,30 +161,25 @@ impl Shard {
                 ..
             })
         );
-        let timestamp = match self.replicas.view().share_config(&key.group).offset_reset {
+        let timestamp = match cx.replicas.view().share_config(&key.group).offset_reset {
             ShareOffsetReset::Earliest => EARLIEST,
-            ShareOffsetReset::ByDuration(ms) if has_latest => now.wall_ms.saturating_sub(ms).max(0),
+            ShareOffsetReset::ByDuration(ms) if has_latest => {
+                cx.now.wall_ms.saturating_sub(ms).max(0)
+            }
             ShareOffsetReset::ByDuration(_) | ShareOffsetReset::Latest => LATEST,
         };
-        let op = PartitionOp::ListOffset {
-            timestamp,
-            is_committed: false,
-            current_leader_epoch: LeaderEpoch::NONE,
-            timeout_ms: 0,
-        };
-        let asker = Asker::Request(self.shares.ask(key, (Offset::ZERO, false)));
-        self.operate(now, asker, key.partition, op, out);
+        let asker = Asker::Request(self.ask(key, (Offset::ZERO, false)));
+        cx.list_offset(asker, key.partition, timestamp);
     }
 
     /// The log has answered [`Self::seek_start`].
     pub(super) fn start_found(
         &mut self,
-        now: Now,
         key: &ShareKey,
         answer: &PartitionAnswer,
-        out: &mut ShardOutputs,
+        cx: &mut ShareContext<'_>,
     ) {
-        let hosted = self.shares.hosted.get_mut(key).expect("it has asked");
+        let hosted = self.hosted.get_mut(key).expect("it has asked");
         let Phase::Seeking {
             state_epoch,
             latest,
@@ -237,23 +189,49 @@ impl Shard {
         };
         let PartitionAnswer::Offset { offset, .. } = *answer else {
             // A new leader does not know its end before its followers have fetched.
-            let (until, error) = (now.mono.plus_ms(REST_MS), ErrorCode::None);
+            let (until, error) = (cx.now.mono.plus_ms(REST_MS), ErrorCode::None);
             hosted.rest = Some(Rest { until, error });
             return;
         };
-        let config = self.replicas.view().share_config(&key.group).into_owned();
+        let config = cx.replicas.view().share_config(&key.group).into_owned();
         if latest.is_none() && matches!(config.offset_reset, ShareOffsetReset::ByDuration(_)) {
             *latest = Some(offset);
-            return self.seek_start(now, key, out);
+            return self.seek_start(key, cx);
         }
         let start = latest.filter(|_| offset.0 < 0).unwrap_or(offset);
         let machine = SharePartition::new(config, start);
         let opens_with = machine.last_change();
-        hosted.phase = loaded(now.mono, machine, *state_epoch, opens_with);
+        hosted.phase = loaded(cx.now.mono, machine, *state_epoch, opens_with);
     }
 
     fn enter(&mut self, key: &ShareKey, phase: Phase) {
-        self.shares.touch(key).expect("it has asked").phase = phase;
+        self.touch(key).expect("it has asked").phase = phase;
+    }
+}
+
+/// Forgets the offsets whose records the log has given up since leader epoch `written`.
+fn cut(
+    key: &ShareKey,
+    slot: LogSlot,
+    written: LeaderEpoch,
+    machine: &mut SharePartition,
+    cx: &mut ShareContext<'_>,
+) {
+    let (image, log) = (&cx.replicas.view().image, cx.replicas.held_log(slot));
+    let (found, end) = epoch_end(log, written);
+    // Batches from a mirror's source or a bucket bring their own epochs. Only the controller's order shows such a cut.
+    let topic = image.topic(key.partition.topic_id);
+    let ordered = topic.and_then(|it| it.cut_after(key.partition.partition, written));
+    machine.cut(ordered.map_or(end, |it| it.end.min(end)));
+    // A batch of that epoch proves that the writer had this log. Without one, the logs may part earlier than `end`.
+    let cause = image.partition(key.partition).map(|it| it.cause);
+    let has_followers = cx.replicas.led(slot).replica.has_followers();
+    if found < written && cause == Some(Cause::Unclean) && has_followers {
+        let (group, name, end) = (&key.group, &log.directory, machine.view(cx.now.mono).end.0);
+        cx.out.warnings.push(format!(
+            "{name}: share group {group:?} may skip records below offset {end}, if the unclean election has brought back \
+             records that were lost before. To deliver them, reset the group's offsets"
+        ));
     }
 }
 

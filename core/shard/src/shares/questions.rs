@@ -5,12 +5,12 @@ use chronik_messages::{
     ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, InBucket, Piece, ShardReply,
     Ticket,
 };
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicPartition};
+use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
 use chronik_share::state::ShareKey;
 use chronik_share::window::{KEEP_MS, Window};
 
 use super::{Rest, Shares};
-use crate::{Shard, ShardOutputs};
+use crate::features::ShareContext;
 
 /// Stands for the shard itself in a ticket. No event loop has this number.
 pub(crate) const OWN_FRONTEND: FrontendId = FrontendId(0x3fff);
@@ -42,6 +42,89 @@ impl Shares {
 
     pub(super) fn ask_for_letters(&mut self, key: &ShareKey, read: (Offset, bool)) -> Ticket {
         self.ticket_for(key, read, true)
+    }
+
+    /// Reads for about so many records. Afterwards the share-partition has a window with `from`, a question, or a rest.
+    pub(super) fn read_window(
+        &mut self,
+        key: &ShareKey,
+        from: Offset,
+        records: u32,
+        cx: &mut ShareContext<'_>,
+    ) {
+        let machine = self.hosted.get(key).and_then(|it| it.open());
+        let is_committed = machine.expect("it is open").config().read_committed;
+        let max_bytes = (records as usize).saturating_mul(READ_BYTES_PER_RECORD);
+        let max_bytes = max_bytes.clamp(LEAST_READ_BYTES, MOST_READ_BYTES);
+        let read = (from, is_committed);
+        let ticket = self.ask(key, read);
+        self.read_own(ticket, key.partition, read, max_bytes, cx);
+    }
+
+    /// Reads for a question, and takes the answer if it comes at once.
+    pub(super) fn read_own(
+        &mut self,
+        ticket: Ticket,
+        partition: TopicPartition,
+        (from, is_committed): (Offset, bool),
+        max_bytes: usize,
+        cx: &mut ShareContext<'_>,
+    ) {
+        let part = FetchPart {
+            part: 0,
+            partition,
+            offset: from,
+            current_leader_epoch: LeaderEpoch::NONE,
+            last_fetched_epoch: LeaderEpoch::NONE,
+            log_start: Offset::ZERO,
+            durable_end: None,
+            max_bytes,
+        };
+        let fetch = FetchParts {
+            ticket,
+            parts: vec![part],
+            rack: None,
+            is_committed,
+            max_bytes,
+            watch: false,
+            replica: None,
+            session: None,
+        };
+        let first = cx.out.replies.len();
+        cx.fetch(&fetch);
+        self.take_own_answers(first, cx);
+    }
+
+    /// Takes the answers for the shard itself out of the replies from the place `first` on.
+    pub(super) fn take_own_answers(&mut self, first: usize, cx: &mut ShareContext<'_>) {
+        if self.questions.is_empty() {
+            return;
+        }
+        let is_own = |it: &mut ShardReply| it.ticket().frontend == OWN_FRONTEND;
+        for reply in Vec::from_iter(cx.out.replies.extract_if(first.., is_own)) {
+            let number = reply.ticket().request;
+            let question = self.questions.remove(&number);
+            let question = question.expect("a question is answered once");
+            if question.is_for_letters {
+                let ShardReply::Fetched { mut parts, .. } = reply else {
+                    panic!("dead letters only read");
+                };
+                let found = parts.pop().expect("it asked for one partition");
+                self.letters_read(&question.key, number, question.read.0, found, cx);
+                continue;
+            }
+            let hosted = self.touch(&question.key);
+            // The share-partition may have been dropped since, and loaded anew.
+            if (hosted.and_then(|it| it.question.take_if(|it| *it == number))).is_none() {
+                continue;
+            }
+            if let ShardReply::Partition { answer, .. } = reply {
+                self.start_found(&question.key, &answer, cx);
+            } else if let ShardReply::Fetched { mut parts, .. } = reply {
+                let found = parts.pop().expect("it asked for one partition");
+                self.take_read(cx.now.mono, &question, found);
+            }
+        }
     }
 
     fn ticket_for(&mut self, key: &ShareKey, read: (Offset, bool), is_for_letters: bool) -> Ticket {
@@ -97,94 +180,5 @@ impl Shares {
             until: now.plus_ms(if is_loading { LOADING_REST_MS } else { REST_MS }),
             error: if is_told { error } else { ErrorCode::None },
         });
-    }
-}
-
-impl Shard {
-    /// Reads for about so many records. Afterwards the share-partition has a window with `from`, a question, or a rest.
-    pub(super) fn read_window(
-        &mut self,
-        now: Now,
-        key: &ShareKey,
-        from: Offset,
-        records: u32,
-        out: &mut ShardOutputs,
-    ) {
-        let machine = self.shares.hosted.get(key).and_then(|it| it.open());
-        let is_committed = machine.expect("it is open").config().read_committed;
-        let max_bytes = (records as usize).saturating_mul(READ_BYTES_PER_RECORD);
-        let max_bytes = max_bytes.clamp(LEAST_READ_BYTES, MOST_READ_BYTES);
-        let read = (from, is_committed);
-        let ticket = self.shares.ask(key, read);
-        self.read_own(now, (ticket, key.partition), read, max_bytes, out);
-    }
-
-    /// Reads for a question, and takes the answer if it comes at once.
-    pub(super) fn read_own(
-        &mut self,
-        now: Now,
-        (ticket, partition): (Ticket, TopicPartition),
-        (from, is_committed): (Offset, bool),
-        max_bytes: usize,
-        out: &mut ShardOutputs,
-    ) {
-        let part = FetchPart {
-            part: 0,
-            partition,
-            offset: from,
-            current_leader_epoch: LeaderEpoch::NONE,
-            last_fetched_epoch: LeaderEpoch::NONE,
-            log_start: Offset::ZERO,
-            durable_end: None,
-            max_bytes,
-        };
-        let fetch = FetchParts {
-            ticket,
-            parts: vec![part],
-            rack: None,
-            is_committed,
-            max_bytes,
-            watch: false,
-            replica: None,
-            session: None,
-        };
-        let first = out.replies.len();
-        self.fetch(now, fetch, out);
-        self.take_own_answers(now, first, out);
-    }
-
-    /// Takes the answers for the shard itself out of the replies from the place `first` on.
-    pub(super) fn take_own_answers(&mut self, now: Now, first: usize, out: &mut ShardOutputs) {
-        if self.shares.questions.is_empty() {
-            return;
-        }
-        let is_own = |it: &mut ShardReply| it.ticket().frontend == OWN_FRONTEND;
-        for reply in Vec::from_iter(out.replies.extract_if(first.., is_own)) {
-            let number = reply.ticket().request;
-            let question = self.shares.questions.remove(&number);
-            let question = question.expect("a question is answered once");
-            if question.is_for_letters {
-                let ShardReply::Fetched { mut parts, .. } = reply else {
-                    panic!("dead letters only read");
-                };
-                let found = (
-                    question.read.0,
-                    parts.pop().expect("it asked for one partition"),
-                );
-                self.letters_read(now, (&question.key, number), found, out);
-                continue;
-            }
-            let hosted = self.shares.touch(&question.key);
-            // The share-partition may have been dropped since, and loaded anew.
-            if (hosted.and_then(|it| it.question.take_if(|it| *it == number))).is_none() {
-                continue;
-            }
-            if let ShardReply::Partition { answer, .. } = reply {
-                self.start_found(now, &question.key, &answer, out);
-            } else if let ShardReply::Fetched { mut parts, .. } = reply {
-                let found = parts.pop().expect("it asked for one partition");
-                self.shares.take_read(now.mono, &question, found);
-            }
-        }
     }
 }

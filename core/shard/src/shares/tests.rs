@@ -351,6 +351,6 @@ fn nothing_is_left_of_a_deleted_topic_but_its_counters() {
     let shares = &bench.shard.shares;
     assert!(shares.hosted.is_empty() && shares.groups.is_empty() && shares.waiters.is_empty());
     assert_eq!(shares.deadline(), None);
-    let counters = bench.shard.share_counters();
+    let counters = shares.counters();
     assert_eq!((counters.acquired, counters.accepted), (2, 1));
 }

@@ -12,8 +12,10 @@ use chronik_share::partition::Acks;
 use chronik_share::state::{ShareKey, StateOp};
 
 use super::{Hosted, Shares, key_of};
+use crate::ShardOutputs;
+use crate::features::ShareContext;
+use crate::replicas::Replicas;
 use crate::state_calls::StateCaller;
-use crate::{Shard, ShardOutputs};
 
 /// The answers that wait for writes, by their numbers. A later one has a later deadline.
 #[derive(Debug, Default)]
@@ -79,27 +81,30 @@ impl Shares {
             self.answers.settle(ack, ErrorCode::None, out);
         }
     }
-}
 
-impl Shard {
     pub(super) fn acknowledge(
         &mut self,
-        now: Mono,
         ticket: Ticket,
         who: &ShareMember,
         parts: &[(TopicPartition, Acks)],
-        out: &mut ShardOutputs,
+        cx: &mut ShareContext<'_>,
     ) {
-        let number = self.shares.next_number();
+        let number = self.next_number();
         let mut answer = Answer {
             ticket,
             codes: Vec::with_capacity(parts.len()),
             open: 0,
-            deadline: now,
+            deadline: cx.now.mono,
         };
         for (place, (partition, acks)) in parts.iter().enumerate() {
             let key = key_of(&who.group, *partition);
-            let applied = self.apply_acks(now, &key, (&who.member, acks), (number, place));
+            let applied = self.apply_acks(
+                cx.now.mono,
+                cx.replicas,
+                &key,
+                (&who.member, acks),
+                (number, place),
+            );
             answer.open += usize::from(applied == Ok(true));
             let code = match applied {
                 Ok(true) => ErrorCode::RequestTimedOut,
@@ -109,32 +114,31 @@ impl Shard {
             answer.codes.push((*partition, code));
         }
         if answer.open == 0 {
-            return answer.send(out);
+            return answer.send(cx.out);
         }
-        answer.deadline = now.plus_ms(self.replicas.view().broker.shares.write_timeout_ms);
-        self.shares.sweep_by(answer.deadline);
-        self.shares.answers.0.insert(number, answer);
+        answer.deadline = cx
+            .now
+            .mono
+            .plus_ms(cx.replicas.view().broker.shares.write_timeout_ms);
+        self.sweep_by(answer.deadline);
+        self.answers.0.insert(number, answer);
     }
 
     /// Sends the changes of this turn to the state coordinators.
-    #[inline(never)]
-    pub(crate) fn write_shares(&mut self) {
-        for key in self.shares.unwritten.drain(..) {
-            let loaded = self
-                .shares
-                .hosted
-                .get_mut(&key)
-                .and_then(Hosted::loaded_mut);
+    pub(crate) fn end_turn(&mut self, cx: &mut ShareContext<'_>) {
+        for key in self.unwritten.drain(..) {
+            let loaded = self.hosted.get_mut(&key).and_then(Hosted::loaded_mut);
             let Some(loaded) = loaded.filter(|it| it.sent < it.machine.last_change()) else {
                 continue;
             };
-            let slot = self.replicas.led_slot(key.partition);
-            let led = self
+            let slot = cx.replicas.led_slot(key.partition);
+            let led = cx
                 .replicas
                 .led(slot.expect("a share-partition goes with its leader"));
             let write = (loaded.machine).write(loaded.state_epoch, led.replica.leader_epoch());
             loaded.sent = loaded.machine.last_change();
-            (self.state_calls).call(StateCaller::Leader, key, StateOp::Write(write), loaded.sent);
+            cx.state_calls
+                .call(StateCaller::Leader, key, StateOp::Write(write), loaded.sent);
         }
     }
 
@@ -142,13 +146,13 @@ impl Shard {
     fn apply_acks(
         &mut self,
         now: Mono,
+        replicas: &Replicas,
         key: &ShareKey,
         (member, acks): (&str, &Acks),
         (answer, place): (u64, usize),
     ) -> Result<bool, ErrorCode> {
-        let log_start = self.replicas.share_bounds(key.partition)?.log_start;
-        let shares = &mut self.shares;
-        let hosted = shares.hosted.get_mut(key);
+        let log_start = replicas.share_bounds(key.partition)?.log_start;
+        let hosted = self.hosted.get_mut(key);
         let Some(hosted) = hosted.filter(|it| it.loaded().is_some()) else {
             // Nobody holds a record of a share-partition that is not in memory.
             let are_gone = acks.as_slice().iter().all(|it| it.last < log_start);
@@ -157,14 +161,14 @@ impl Shard {
                 .ok_or(ErrorCode::InvalidRecordState);
         };
         hosted.used_at = now;
-        hosted.touch(key, &mut shares.touched);
+        hosted.touch(key, &mut self.touched);
         let loaded = hosted.loaded_mut().expect("it is loaded");
         let change = loaded.machine.acknowledge(now, member, acks, log_start)?;
         if change == 0 || mutant!(AcknowledgedBeforeCommit) {
             return Ok(false);
         }
         let has_expired =
-            |it: &mut ParkedAck| it.answer != answer && !shares.answers.0.contains_key(&it.answer);
+            |it: &mut ParkedAck| it.answer != answer && !self.answers.0.contains_key(&it.answer);
         while loaded.acks.pop_front_if(has_expired).is_some() {}
         loaded.acks.push_back(ParkedAck {
             change,

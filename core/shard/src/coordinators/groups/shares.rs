@@ -15,10 +15,11 @@ use chronik_protocol::calls;
 use chronik_share::state::{ShareKey, StateEpoch, StateOp, StateResponse, decode_ranges};
 use chronik_storage::LogSlot;
 
-use crate::calls::{Call, CallAnswer, Flight, Leader};
+use crate::ShardOutputs;
+use crate::calls::{Call, CallAnswer, Calls, Flight, Leader};
 use crate::coordinators::{Context, Coordinators, Host, State};
+use crate::replicas::Replicas;
 use crate::state_calls::{StateAnswer, StateCaller, StateCalls};
-use crate::{Shard, ShardOutputs};
 
 /// All looks at one share-partition share a call, so there are no more calls than share-partitions.
 const LOOKER: StateCaller = StateCaller::Summary(0);
@@ -124,33 +125,41 @@ impl Coordinators {
         }
     }
 
-    /// Whether [`Shard::ask_for_ends`] has anything to send.
+    /// Whether [`Self::ask_for_ends`] has anything to send.
     #[inline]
     pub(crate) const fn wants_ends(&self) -> bool {
         !self.groups.shared.due.is_empty()
     }
-}
 
-impl Shard {
     /// A change of state has ended.
-    pub(crate) fn share_state_changed(&mut self, now: Now, answer: &StateAnswer) {
+    pub(crate) fn share_state_changed(
+        &mut self,
+        now: Now,
+        replicas: &Replicas,
+        answer: &StateAnswer,
+    ) {
         let StateAnswer { key, result, .. } = answer;
-        self.coordinators.groups.shared.changing.remove(key);
+        self.groups.shared.changing.remove(key);
         let state_epoch = u32::try_from(answer.token).map(u32::cast_signed);
         let state_epoch = state_epoch.expect("the token is a state epoch");
         let is_fenced = *result == Err(ErrorCode::FencedStateEpoch);
-        if let Some(machine) = self.coordinator_of(&key.group) {
+        if let Some(machine) = self.coordinator_of(replicas, &key.group) {
             let subject = (&key.group, key.partition);
             machine.state_changed(now.mono, subject, state_epoch, is_fenced);
         }
     }
 
     /// The summary of a look is there.
-    pub(crate) fn share_state_summarized(&mut self, now: Now, answer: StateAnswer) {
+    pub(crate) fn share_state_summarized(
+        &mut self,
+        now: Now,
+        replicas: &Replicas,
+        answer: StateAnswer,
+    ) {
         if let Ok(StateResponse::State(state)) = answer.result
             && let Some(start_offset) = state.start_offset
         {
-            return self.coordinators.groups.shared.due.push(Look {
+            return self.groups.shared.due.push(Look {
                 key: answer.key,
                 number: answer.token,
                 start_offset,
@@ -163,67 +172,95 @@ impl Shard {
             leader_epoch: LeaderEpoch::NONE,
             lag: None,
         };
-        self.tell_position(now, &answer.key, answer.token, position);
+        self.tell_position(now, replicas, &answer.key, answer.token, position);
     }
 
     /// Asks leaders for the high watermarks that looks need. Returns whether there were any.
-    pub(crate) fn ask_for_ends(&mut self, now: Now, out: &mut ShardOutputs) -> bool {
-        if !self.coordinators.wants_ends() {
+    pub(crate) fn ask_for_ends(
+        &mut self,
+        now: Now,
+        replicas: &Replicas,
+        calls: &mut Calls,
+        out: &mut ShardOutputs,
+    ) -> bool {
+        if !self.wants_ends() {
             return false;
         }
-        let view = Arc::clone(self.replicas.view());
+        let view = replicas.view();
         // ListOffsets refuses a partition that is named twice, so each group has its own requests.
         let mut by_group: BTreeMap<Arc<str>, BTreeMap<TopicPartition, _>> = BTreeMap::new();
-        for look in std::mem::take(&mut self.coordinators.groups.shared.due) {
+        for look in std::mem::take(&mut self.groups.shared.due) {
             let partition = look.key.partition;
             let topic = view.image.topic(partition.topic_id);
             let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition);
             match topic.and_then(|it| Ok((Leader::of(it, partition.partition)?, &it.name))) {
                 Ok((leader, name)) => {
-                    let calls = by_group.entry(Arc::clone(&look.key.group)).or_default();
-                    calls.insert(partition, (leader, EndCall(look, name.to_string())));
+                    let of_group = by_group.entry(Arc::clone(&look.key.group)).or_default();
+                    of_group.insert(partition, (leader, EndCall(look, name.to_string())));
                 }
-                Err(error) => self.end_look(now, &look, Err(error)),
+                Err(error) => self.end_look(now, replicas, &look, Err(error)),
             }
         }
-        for calls in by_group.into_values() {
-            let calls = calls.into_values().collect();
-            self.calls.send(view.node_id, calls, out);
+        for of_group in by_group.into_values() {
+            calls.send(view.node_id, of_group.into_values().collect(), out);
         }
         true
     }
 
     /// A leader has named its high watermarks, or can not be reached.
-    pub(crate) fn ends_answered(&mut self, now: Now, looks: &[Look], answer: CallAnswer<'_>) {
+    pub(crate) fn ends_answered(
+        &mut self,
+        now: Now,
+        replicas: &Replicas,
+        looks: &[Look],
+        answer: CallAnswer<'_>,
+    ) {
         for (look, end) in looks.iter().zip(answer.ends(looks.len())) {
-            self.end_look(now, look, end);
+            self.end_look(now, replicas, look, end);
         }
     }
 
-    fn end_look(&mut self, now: Now, look: &Look, end: Result<Offset, ErrorCode>) {
+    fn end_look(
+        &mut self,
+        now: Now,
+        replicas: &Replicas,
+        look: &Look,
+        end: Result<Offset, ErrorCode>,
+    ) {
         let ahead = end.map(|end| end.0.saturating_sub(look.start_offset.0));
         let position = SharePosition {
             start_offset: Some(look.start_offset),
             leader_epoch: look.leader_epoch,
             lag: Some(ahead.map(|it| it.saturating_sub(look.finished.into()).max(0))),
         };
-        self.tell_position(now, &look.key, look.number, position);
+        self.tell_position(now, replicas, &look.key, look.number, position);
     }
 
-    fn tell_position(&mut self, now: Now, key: &ShareKey, number: u64, position: SharePosition) {
-        if let Some(machine) = self.coordinator_of(&key.group) {
+    fn tell_position(
+        &mut self,
+        now: Now,
+        replicas: &Replicas,
+        key: &ShareKey,
+        number: u64,
+        position: SharePosition,
+    ) {
+        if let Some(machine) = self.coordinator_of(replicas, &key.group) {
             machine.state_seen(now.mono, (&key.group, key.partition), number, position);
         }
     }
 
     /// The coordinator of a group, if it answers on this shard.
-    fn coordinator_of(&mut self, group_id: &str) -> Option<&mut GroupCoordinator> {
-        let topic = self.replicas.view().image.topic_by_name(OFFSETS_TOPIC)?;
-        let slot = self.replicas.led_slot(TopicPartition {
+    fn coordinator_of(
+        &mut self,
+        replicas: &Replicas,
+        group_id: &str,
+    ) -> Option<&mut GroupCoordinator> {
+        let topic = replicas.view().image.topic_by_name(OFFSETS_TOPIC)?;
+        let slot = replicas.led_slot(TopicPartition {
             topic_id: topic.id,
             partition: partition_for_group(group_id, topic.partitions.len()),
         })?;
-        let hosted = self.coordinators.groups.hosted.get_mut(&slot)?;
+        let hosted = self.groups.hosted.get_mut(&slot)?;
         (hosted.state == State::Ready).then_some(&mut hosted.machine)
     }
 }

@@ -10,6 +10,7 @@ use chronik_storage::LogSlot;
 
 use crate::Shard;
 use crate::coordinators::State;
+use crate::replicas::Replicas;
 
 /// How far somebody got through the groups of a shard; see [`Shard::group_status`].
 #[derive(Debug, Default)]
@@ -87,9 +88,16 @@ impl Shard {
     /// Records before the start of the log are gone, so that nobody is behind for their sake.
     #[must_use]
     pub fn ahead_of(&self, partition: TopicPartition, offset: Offset) -> Option<Ahead> {
-        let slot = self.replicas.slot_of(partition)?;
-        let log = self.replicas.held_log(slot);
-        let high_watermark = self.replicas.committed_end(slot);
+        self.replicas.ahead_of(partition, offset)
+    }
+}
+
+impl Replicas {
+    /// See [`Shard::ahead_of`].
+    pub(crate) fn ahead_of(&self, partition: TopicPartition, offset: Offset) -> Option<Ahead> {
+        let slot = self.slot_of(partition)?;
+        let log = self.held_log(slot);
+        let high_watermark = self.committed_end(slot);
         let next = offset.max(log.log_start);
         let records = u64::try_from(high_watermark.since(next)).unwrap_or(0);
         let since_ms = (records > 0).then(|| log.time_bound(next)).flatten();
