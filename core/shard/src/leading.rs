@@ -14,6 +14,7 @@ use chronik_replication::{Member, Membership, Position, Replica};
 use chronik_storage::LogSlot;
 
 use super::partition::Partition;
+use super::replicas::Replicas;
 use super::{Shard, ShardOutputs};
 
 /// How often a leader looks for followers that lag.
@@ -36,6 +37,19 @@ impl Leading {
     pub(super) fn note_news(&mut self, partition: TopicPartition) {
         if self.replicated > 0 {
             self.restless.insert(partition);
+        }
+    }
+
+    fn begin_epoch(&mut self, now: Now, replicas: &mut Replicas, slot: LogSlot, replica: &Replica) {
+        if replica.has_followers() {
+            self.replicated += 1;
+            let partition = replicas.held_log(slot).partition;
+            self.restless.insert(partition);
+            self.check_at.get_or_insert(now.mono + LAG_CHECK);
+            let committed = replica.high_watermark();
+            replicas.store.set_high_watermark(slot, committed);
+        } else {
+            replicas.store.clear_high_watermark(slot);
         }
     }
 }
@@ -91,7 +105,8 @@ impl Shard {
             log.log_end,
         );
         replica.advance(log.stable_end());
-        self.begin_epoch(now, slot, &replica);
+        self.leading
+            .begin_epoch(now, &mut self.replicas, slot, &replica);
         let had_other_replicas = replica.has_followers() || state.cause == Cause::Moved;
         let mut led = Partition::new(partition, replica);
         if had_other_replicas && state.cause != Cause::Created {
@@ -115,26 +130,14 @@ impl Shard {
         let committed = self.replicas.led(slot).replica.high_watermark();
         let mut replica = Replica::leading(now.mono, epoch, membership, committed, log.log_end);
         let moved = replica.advance(log.stable_end());
-        self.begin_epoch(now, slot, &replica);
+        self.leading
+            .begin_epoch(now, &mut self.replicas, slot, &replica);
         let former = std::mem::replace(&mut self.replicas.led_mut(slot).replica, replica);
         self.leading.replicated -= usize::from(former.has_followers());
         if moved {
             self.show(slot, out);
         }
         self.update_isr(now, slot, membership, out);
-    }
-
-    fn begin_epoch(&mut self, now: Now, slot: LogSlot, replica: &Replica) {
-        if replica.has_followers() {
-            self.leading.replicated += 1;
-            let partition = self.replicas.held_log(slot).partition;
-            self.leading.restless.insert(partition);
-            self.leading.check_at.get_or_insert(now.mono + LAG_CHECK);
-            let committed = replica.high_watermark();
-            self.replicas.store.set_high_watermark(slot, committed);
-        } else {
-            self.replicas.store.clear_high_watermark(slot);
-        }
     }
 
     /// Ends this node's leadership of a partition, if it has it. Every request that waits gets `error`.
@@ -148,7 +151,9 @@ impl Shard {
             self.coordinate(out).resign(slot);
             self.leading.replicated -= usize::from(led.replica.has_followers());
             led.refuse_waiting(error, out);
-            self.refuse_waits(partition, error, out);
+            self.txn
+                .waits
+                .resign(&mut self.replicas, partition, error, out);
             self.tiering.resign(partition, error, out);
             self.shares
                 .resign(&mut self.state_calls, partition, error, out);

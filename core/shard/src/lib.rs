@@ -452,7 +452,8 @@ impl Shard {
         }
         self.maintenance.compact(now, &mut self.replicas, out);
         self.answer_trim(out);
-        self.watch_disk(now.mono, out);
+        self.stopwatch
+            .watch_disk(now.mono, &self.replicas, self.config.id, out);
         let requests = self.replicas.store.take_requests();
         if !requests.is_empty() {
             out.disk.extend(requests);

@@ -9,6 +9,7 @@ use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
 use chronik_storage::LogSlot;
 
 use super::following::log_end;
+use super::replicas::Replicas;
 use super::{Shard, ShardOutputs};
 
 impl Shard {
@@ -65,7 +66,8 @@ impl Shard {
             self.maintenance
                 .follow_settings(now.mono, &self.config, &mut self.replicas);
         }
-        self.set_stopwatch(view.sets_nodes_aside());
+        let is_timed = view.sets_nodes_aside() && self.pulse.due.is_some();
+        self.stopwatch.switch(is_timed);
         self.reads.throttles.review(now.mono, &self.replicas);
         self.review_lease(now, true, out);
         self.txn.redirect(&view);
@@ -186,8 +188,8 @@ impl Shard {
         let news = if is_damaged {
             (state.replicas.len() > 1).then_some(PartitionNews::Damaged)
         } else {
-            let end = || PartitionNews::Log(self.log_for_election(log.slot, log.was_journaled));
-            state.leader.is_none().then(end)
+            let end = || self.replicas.log_for_election(log.slot, log.was_journaled);
+            state.leader.is_none().then(end).map(PartitionNews::Log)
         };
         let partition_epoch = state.partition_epoch;
         let report = news.map(|news| PartitionReport {
@@ -196,17 +198,6 @@ impl Shard {
             news,
         });
         self.reports.extend(report.filter(|_| view.is_current));
-    }
-
-    /// What the controller compares. A stale log counts as empty, so it is elected last.
-    pub(crate) fn log_for_election(&self, slot: LogSlot, was_journaled: bool) -> LogEnd {
-        let log = self.replicas.held_log(slot);
-        let mut found = log_end(log, was_journaled);
-        if self.replicas.is_stale(log.partition) {
-            (found.start, found.end) = (Offset::ZERO, Offset::ZERO);
-            found.last_epoch = LeaderEpoch::NONE;
-        }
-        found
     }
 
     /// Deletes the log of a partition that is gone or lives on other nodes now, also if that happened while this one was down.
@@ -226,6 +217,19 @@ impl Shard {
             self.maintenance.flushed(slot);
             self.replicas.store.delete(slot);
         }
+    }
+}
+
+impl Replicas {
+    /// What the controller compares. A stale log counts as empty, so it is elected last.
+    pub(crate) fn log_for_election(&self, slot: LogSlot, was_journaled: bool) -> LogEnd {
+        let log = self.held_log(slot);
+        let mut found = log_end(log, was_journaled);
+        if self.is_stale(log.partition) {
+            (found.start, found.end) = (Offset::ZERO, Offset::ZERO);
+            found.last_epoch = LeaderEpoch::NONE;
+        }
+        found
     }
 }
 

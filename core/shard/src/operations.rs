@@ -11,12 +11,13 @@ use chronik_storage::{LogSlot, LogStore};
 use rustc_hash::FxHashMap;
 
 use super::disk::Control;
+use super::features::TierContext;
 use super::following::epoch_end;
 use super::mirror::LedMirror;
 use super::partition::{ParkedDeletion, ParkedLookup, check_epoch};
 use super::replicas::Replicas;
 use super::shares::key_of;
-use super::tiering::{Across, OffsetQuery};
+use super::tiering::{Across, OffsetQuery, Tiering};
 use super::{Shard, ShardOutputs};
 
 /// ListOffsets' names for special places (KIP-734, KIP-405, KIP-1005).
@@ -76,29 +77,16 @@ impl Shard {
         op: PartitionOp,
         out: &mut ShardOutputs,
     ) {
-        let is_attached = self.replicas.is_attached(partition);
-        if is_attached
-            && self.with_tiering(now, out, |it, cx| {
-                it.operate_attached(asker, partition, &op, cx)
-            })
-        {
+        let attached = |it: &mut Tiering, cx: &mut TierContext<'_>| {
+            it.operate_attached(asker, partition, &op, cx)
+        };
+        if self.replicas.is_attached(partition) && self.with_tiering(now, out, attached) {
             return;
         }
         if let PartitionOp::WriteMarker(sent) = &op {
             return self.write_marker(now, asker, partition, sent, out);
         }
-        // Followers tell their size, too.
-        let slot = if op == PartitionOp::Size {
-            self.replicas.slot_of(partition)
-        } else {
-            self.replicas.led_slot(partition)
-        };
-        let is_of_consumer = matches!(
-            op,
-            PartitionOp::ListOffset { .. } | PartitionOp::EpochEnd { .. }
-        );
-        let slot = slot.filter(|slot| !(is_of_consumer && self.replicas.led(*slot).is_restoring));
-        let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower);
+        let slot = self.replicas.slot_for(partition, &op);
         let answer = slot.and_then(|slot| match op {
             PartitionOp::ListOffset {
                 timestamp,
@@ -106,23 +94,15 @@ impl Shard {
                 current_leader_epoch,
                 timeout_ms,
             } => {
-                let replicas = &mut self.replicas;
-                let current = replicas.led(slot).replica.leader_epoch();
+                let current = self.replicas.led(slot).replica.leader_epoch();
                 check_epoch(current_leader_epoch, current)?;
-                if let Some(head) = replicas.head(partition) {
-                    let query = OffsetQuery {
-                        asker,
-                        timestamp,
-                        is_committed,
-                        timeout_ms,
-                    };
-                    return self
-                        .with_tiering(now, out, |it, cx| it.list_offset(slot, &head, query, cx));
-                }
-                let across = None;
-                let seeker = Seeker { asker, across };
-                self.lookups
-                    .list_offset(replicas, seeker, slot, timestamp, is_committed)
+                let query = OffsetQuery {
+                    asker,
+                    timestamp,
+                    is_committed,
+                    timeout_ms,
+                };
+                self.list_offset(now, slot, query, out)
             }
             PartitionOp::DeleteRecords { before } => {
                 self.delete_records(now, asker, slot, before, out)
@@ -133,10 +113,8 @@ impl Shard {
             } => self.replicas.epoch_end(slot, epoch, current_leader_epoch),
             PartitionOp::Size => self.replicas.size(slot),
             PartitionOp::DescribeShare(group, stored_start) => {
-                let key = key_of(&group, partition);
-                let described = self
-                    .shares
-                    .describe(now.mono, &self.replicas, &key, stored_start);
+                let (key, shares) = (key_of(&group, partition), &self.shares);
+                let described = shares.describe(now.mono, &self.replicas, &key, stored_start);
                 described.map(Some)
             }
             PartitionOp::Producers => self.replicas.producers(slot),
@@ -159,6 +137,23 @@ impl Shard {
         if let Some(answer) = answer.transpose() {
             out.answer(asker, answer.unwrap_or_else(PartitionAnswer::Failed));
         }
+    }
+
+    fn list_offset(
+        &mut self,
+        now: Now,
+        slot: LogSlot,
+        query: OffsetQuery,
+        out: &mut ShardOutputs,
+    ) -> Result<Option<PartitionAnswer>, ErrorCode> {
+        let replicas = &mut self.replicas;
+        if let Some(head) = replicas.head(replicas.led(slot).partition) {
+            return self.with_tiering(now, out, |it, cx| it.list_offset(slot, &head, query, cx));
+        }
+        let (asker, across) = (query.asker, None);
+        let seeker = Seeker { asker, across };
+        self.lookups
+            .list_offset(replicas, seeker, slot, query.timestamp, query.is_committed)
     }
 
     fn delete_records(
@@ -396,6 +391,22 @@ impl Lookups {
 }
 
 impl Replicas {
+    /// The log of a partition, if this node answers `op` for it.
+    fn slot_for(&self, partition: TopicPartition, op: &PartitionOp) -> Result<LogSlot, ErrorCode> {
+        // Followers tell their size, too.
+        let slot = if *op == PartitionOp::Size {
+            self.slot_of(partition)
+        } else {
+            self.led_slot(partition)
+        };
+        let is_of_consumer = matches!(
+            op,
+            PartitionOp::ListOffset { .. } | PartitionOp::EpochEnd { .. }
+        );
+        let slot = slot.filter(|slot| !(is_of_consumer && self.led(*slot).is_restoring));
+        slot.ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
     /// Kafka's leader knows its own epoch from the moment it leads: it starts at the end of what was
     /// there before. Here an epoch is in the log from its first record on.
     fn epoch_end(

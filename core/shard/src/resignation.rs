@@ -172,7 +172,9 @@ impl Shard {
         let error = ErrorCode::NotLeaderOrFollower;
         self.coordinate(out).resign(slot);
         self.replicas.led_mut(slot).refuse_waiting(error, out);
-        self.refuse_waits(partition, error, out);
+        self.txn
+            .waits
+            .resign(&mut self.replicas, partition, error, out);
         self.reads.wake_consumers(partition, true, out);
         self.shares.note_news(partition);
     }

@@ -184,6 +184,7 @@ impl Shares {
         sum
     }
 
+    /// Takes what a member wants of the share-partitions of this shard.
     pub(crate) fn request(&mut self, request: ShareRequest, cx: &mut ShareContext<'_>) {
         match request {
             ShareRequest::Acquire(request) => {

@@ -4,10 +4,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronik_messages::{Message, QuorumInput, Sign, micros};
+use chronik_messages::{Message, QuorumInput, ShardId, Sign, micros};
 use chronik_model::{Mono, NodeId};
 use chronik_storage::journal::SealedFrame;
 
+use super::replicas::Replicas;
 use super::{Shard, ShardOutputs};
 
 const LAP: Duration = Duration::from_millis(100);
@@ -75,41 +76,47 @@ impl Stopwatch {
         self.due = Some(now + LAP);
         Some(Sign::Disk(wait, lap.bytes))
     }
-}
 
-impl Shard {
-    /// A view has come.
-    pub(super) fn set_stopwatch(&mut self, sets_nodes_aside: bool) {
-        if sets_nodes_aside && self.pulse.due.is_some() {
-            self.stopwatch.is_on = true;
+    /// Switches the watch on or off, as a view says.
+    pub(super) fn switch(&mut self, is_on: bool) {
+        if is_on {
+            self.is_on = true;
         } else {
-            let is_full = self.stopwatch.is_full;
-            self.stopwatch = Stopwatch {
+            let is_full = self.is_full;
+            *self = Self {
                 is_full,
-                ..Stopwatch::default()
+                ..Self::default()
             };
         }
     }
 
     /// What follows from any input.
     #[inline]
-    pub(super) fn watch_disk(&mut self, now: Mono, out: &mut ShardOutputs) {
-        if !self.stopwatch.is_on || self.replicas.store.offline().is_some() {
-            self.stopwatch.due = None;
+    pub(super) fn watch_disk(
+        &mut self,
+        now: Mono,
+        replicas: &Replicas,
+        shard: ShardId,
+        out: &mut ShardOutputs,
+    ) {
+        if !self.is_on || replicas.store.offline().is_some() {
+            self.due = None;
             return;
         }
-        if self.replicas.store.wants_commit() {
-            self.stopwatch.frame_is_open(now);
+        if replicas.store.wants_commit() {
+            self.frame_is_open(now);
         }
-        let is_full = self.replicas.store.is_short_of_space();
-        if std::mem::replace(&mut self.stopwatch.is_full, is_full) != is_full {
-            tell(Sign::Full(self.config.id, is_full), out);
+        let is_full = replicas.store.is_short_of_space();
+        if std::mem::replace(&mut self.is_full, is_full) != is_full {
+            tell(Sign::Full(shard, is_full), out);
         }
-        if let Some(sign) = self.stopwatch.end_lap(now) {
+        if let Some(sign) = self.end_lap(now) {
             tell(sign, out);
         }
     }
+}
 
+impl Shard {
     /// Tells the quorum if a high watermark waits for the node.
     pub(super) fn look_for_waits(&self, now: Mono, node_id: NodeId, out: &mut ShardOutputs) {
         let restless = self.leading.restless.iter();

@@ -53,7 +53,7 @@ const WARNING_INTERVAL_MS: i64 = 10_000;
 /// What a shard keeps for tiered storage. Without tiered replicas it is empty, and has no deadline.
 #[derive(Debug, Default)]
 pub(super) struct Tiering {
-    replicas: BTreeMap<TopicPartition, Tiered>,
+    partitions: BTreeMap<TopicPartition, Tiered>,
     /// See [`TierInput::Admitted`].
     is_admitted: bool,
     /// The earliest deadline of all parts.
@@ -138,7 +138,7 @@ impl Tiering {
     /// Whether the shard has a replica of this partition, and its topic is tiered.
     #[inline]
     pub(super) fn has(&self, partition: TopicPartition) -> bool {
-        !self.replicas.is_empty() && self.replicas.contains_key(&partition)
+        !self.partitions.is_empty() && self.partitions.contains_key(&partition)
     }
 
     /// When a tick is wanted.
@@ -156,7 +156,7 @@ impl Tiering {
     ) {
         self.find_stale(cx.replicas, partition, slot);
         if cx.replicas.is_tiered(partition) {
-            let tiered = self.replicas.entry(partition).or_default();
+            let tiered = self.partitions.entry(partition).or_default();
             tiered.is_current |= cx.replicas.view().is_current;
             apply_log_start(slot, cx);
             self.schedule_eviction(cx);
@@ -176,14 +176,14 @@ impl Tiering {
     ) {
         self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
         self.returns.end(replicas, partition, out);
-        self.replicas.remove(&partition);
+        self.partitions.remove(&partition);
     }
 
     /// Tells the remote machine that this node leads a partition, if it is tiered and the epoch is new.
     pub(super) fn lead(&mut self, slot: LogSlot, cx: &mut TierContext<'_>) {
         let led = cx.replicas.led(slot);
         let (partition, epoch) = (led.partition, led.replica.leader_epoch());
-        let Some(tiered) = self.replicas.get_mut(&partition) else {
+        let Some(tiered) = self.partitions.get_mut(&partition) else {
             return;
         };
         let before = tiered.led_in.replace(epoch);
@@ -204,7 +204,7 @@ impl Tiering {
         error: ErrorCode,
         out: &mut ShardOutputs,
     ) {
-        if let Some(tiered) = self.replicas.get_mut(&partition)
+        if let Some(tiered) = self.partitions.get_mut(&partition)
             && let Some(epoch) = tiered.led_in.take()
         {
             std::mem::take(&mut tiered.start).refuse(error, out);
@@ -220,12 +220,12 @@ impl Tiering {
     }
 
     fn follow_heads(&mut self, delta: &MetadataDelta, cx: &mut TierContext<'_>) {
-        if self.replicas.is_empty() {
+        if self.partitions.is_empty() {
             return;
         }
         let changed = delta.heads_changed.iter().copied();
         let changed = match delta.reset {
-            true => self.replicas.keys().copied().collect(),
+            true => self.partitions.keys().copied().collect(),
             false => Vec::from_iter(changed.filter(|it| self.has(*it))),
         };
         for partition in changed {
@@ -316,7 +316,7 @@ impl Tiering {
         self.tick_returns(cx);
         self.pursue_schemas(cx);
         let waits = |it: &Tiered| it.taking.is_some() || it.start.is_open();
-        let waiting = self.replicas.iter().filter(|(_, it)| waits(it));
+        let waiting = self.partitions.iter().filter(|(_, it)| waits(it));
         for partition in Vec::from_iter(waiting.map(|(partition, _)| *partition)) {
             self.ask_for_base(partition, cx);
             self.pursue_log_start(partition, cx);

@@ -26,7 +26,7 @@ use verify::Waits;
 /// The writes of a shard that wait for a coordinator, and the markers that it sends and appends.
 #[derive(Debug, Default)]
 pub(super) struct TxnTraffic {
-    waits: Waits,
+    pub(super) waits: Waits,
     pub(super) deliveries: Deliveries,
     replicating: Replicating,
     /// The topic of transactions is not asked for again before this.
@@ -152,8 +152,8 @@ impl Shard {
 
     /// Ends the waits that have timed out, and repeats the markers that are due.
     pub(super) fn tick_transactions(&mut self, now: Now, out: &mut ShardOutputs) {
-        self.expire_waits(now.mono, out);
         let replicas = &mut self.replicas;
+        self.txn.waits.expire(now.mono, replicas, out);
         self.txn.replicating.expire(now.mono, replicas, out);
         self.txn.deliveries.tries.wake(now.mono);
     }
@@ -162,7 +162,7 @@ impl Shard {
     pub(super) fn stop_transactions(&mut self, out: &mut ShardOutputs) {
         self.txn.is_stopping = true;
         self.coordinate(out).stop_markers();
-        self.refuse_all_waits(STOPPING, out);
+        self.txn.waits.refuse_all(&mut self.replicas, STOPPING, out);
     }
 
     fn answered(&mut self, now: Now, number: i32, answer: CallAnswer<'_>, out: &mut ShardOutputs) {

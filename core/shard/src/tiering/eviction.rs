@@ -23,7 +23,7 @@ const MIN_ROLL_BYTES: u64 = 1 << 20;
 impl Tiering {
     /// Arms the next look at all tiered replicas, if there are any. A shorter interval does not wait for the longer one.
     pub(super) fn schedule_eviction(&mut self, cx: &TierContext<'_>) {
-        if self.replicas.is_empty() || cx.maintenance.is_stopping() {
+        if self.partitions.is_empty() || cx.maintenance.is_stopping() {
             self.evict_at = None;
             return;
         }
@@ -38,7 +38,7 @@ impl Tiering {
     }
 
     pub(super) fn evict_all(&mut self, cx: &mut TierContext<'_>) {
-        for partition in Vec::from_iter(self.replicas.keys().copied()) {
+        for partition in Vec::from_iter(self.partitions.keys().copied()) {
             self.evict(partition, cx);
         }
         self.evict_at = None;
@@ -73,7 +73,7 @@ impl Tiering {
             cx.replicas.store.roll(slot);
             evict_closed(cx.replicas, slot, &heads, &eviction);
         }
-        let led_in = self.replicas.get(&partition);
+        let led_in = self.partitions.get(&partition);
         if let Some(epoch) = led_in.and_then(|it| it.led_in)
             && eviction.space >= Space::Short
             && heads.is_published()

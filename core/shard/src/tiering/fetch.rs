@@ -71,7 +71,7 @@ impl Tiering {
         out: &mut ShardOutputs,
     ) {
         let view = replicas.try_view();
-        if !self.replicas.is_empty() || view.is_some_and(|it| it.image.has_attachments()) {
+        if !self.partitions.is_empty() || view.is_some_and(|it| it.image.has_attachments()) {
             let news = TierNews::Forget(client_of(frontend, connection));
             out.messages.push(Message::Tier(news));
         }

@@ -68,7 +68,7 @@ impl Tiering {
         if log.is_none_or(|log| log.log_start >= log.local_start) {
             return;
         }
-        let has_seen = (self.replicas.get(&partition)).is_some_and(|it| it.is_current);
+        let has_seen = (self.partitions.get(&partition)).is_some_and(|it| it.is_current);
         let has_objects = (replicas.head(partition)).is_some_and(|it| it.root.is_some());
         let view = replicas.view();
         let state = view.image.partition(partition).filter(|_| view.is_current);
@@ -85,7 +85,7 @@ impl Tiering {
         start: Offset,
         cx: &mut TierContext<'_>,
     ) {
-        let tiered = self.replicas.get_mut(&partition);
+        let tiered = self.partitions.get_mut(&partition);
         let wish = &mut tiered.expect("the partition is tiered").start;
         wish.deletions.push(Deletion {
             asker,
@@ -103,7 +103,7 @@ impl Tiering {
         cx: &mut TierContext<'_>,
     ) {
         let partition = cx.replicas.led(slot).partition;
-        let tiered = self.replicas.get_mut(&partition);
+        let tiered = self.partitions.get_mut(&partition);
         let tiered = tiered.expect("the partition is tiered");
         tiered.start.copied = tiered
             .start
@@ -116,7 +116,7 @@ impl Tiering {
     /// Answers the DeleteRecords that the head has reached, and asks the controller for the others. Before the first head
     /// they wait for it.
     pub(super) fn pursue_log_start(&mut self, partition: TopicPartition, cx: &mut TierContext<'_>) {
-        let tiered = self.replicas.get_mut(&partition);
+        let tiered = self.partitions.get_mut(&partition);
         let Some(((tiered, epoch), slot)) = tiered
             .and_then(|it| it.led_in.map(|epoch| (it, epoch)))
             .zip(cx.replicas.led_slot(partition))

@@ -46,7 +46,7 @@ const STORE_FAILS: &str = "the bucket can not be read";
 /// The leaving replicas of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Returns {
-    replicas: BTreeMap<TopicPartition, Leaver>,
+    leavers: BTreeMap<TopicPartition, Leaver>,
     /// By their numbers.
     downloads: BTreeMap<u64, (TopicPartition, Stage)>,
     /// Those that wait for their turn to download.
@@ -116,13 +116,13 @@ impl Tiering {
         let view = Arc::clone(cx.replicas.view());
         let may_act = view.is_current && !cx.maintenance.is_stopping();
         let leaving = view.image.leaving(partition.topic_id).filter(|_| may_act);
-        let known = self.returns.replicas.get(&partition);
+        let known = self.returns.leavers.get(&partition);
         if known.map(|it| it.since) != leaving.map(|it| it.since) {
             self.returns.end(cx.replicas, partition, cx.out);
         }
         let Some(leaving) = leaving else { return };
         let returns = &mut self.returns;
-        returns.replicas.entry(partition).or_default().since = leaving.since;
+        returns.leavers.entry(partition).or_default().since = leaving.since;
         let look_at = *returns
             .look_at
             .get_or_insert_with(|| cx.now.mono.plus_ms(LOOK_MS));
@@ -151,7 +151,7 @@ impl Tiering {
             return self.arm(at);
         }
         returns.look_at = None;
-        for partition in Vec::from_iter(returns.replicas.keys().copied()) {
+        for partition in Vec::from_iter(returns.leavers.keys().copied()) {
             self.pursue_return(partition, cx);
         }
     }
@@ -176,7 +176,7 @@ impl Tiering {
         };
         let (partition, slot) = (*partition, cx.replicas.slot_of(*partition));
         let part = returns
-            .replicas
+            .leavers
             .get_mut(&partition)
             .and_then(|it| it.part.as_mut());
         let (slot, (_, at)) = slot.zip(part).expect("a download ends with its part");
@@ -243,7 +243,7 @@ impl Tiering {
 
     /// Goes on with a partition, and then with those that there is room for.
     fn pass_turn(&mut self, partition: TopicPartition, cx: &mut TierContext<'_>) {
-        if self.returns.replicas.contains_key(&partition) {
+        if self.returns.leavers.contains_key(&partition) {
             self.pursue_return(partition, cx);
         }
         while self.returns.downloads.len() < MAX_DOWNLOADS
@@ -367,9 +367,9 @@ impl Returns {
         partition: TopicPartition,
         out: &mut ShardOutputs,
     ) {
-        if self.replicas.contains_key(&partition) {
+        if self.leavers.contains_key(&partition) {
             self.drop_part(replicas, partition, out);
-            self.replicas.remove(&partition);
+            self.leavers.remove(&partition);
         }
     }
 
@@ -378,7 +378,7 @@ impl Returns {
         &self,
         replicas: &Replicas,
     ) -> impl Iterator<Item = (TopicPartition, String)> {
-        let leavers = self.replicas.iter();
+        let leavers = self.leavers.iter();
         leavers.filter_map(|(partition, leaver)| {
             let absent = || {
                 replicas.led_slot(*partition)?;
@@ -480,7 +480,7 @@ impl Returns {
     }
 
     fn leaver(&mut self, partition: TopicPartition) -> &mut Leaver {
-        let leaver = self.replicas.get_mut(&partition);
+        let leaver = self.leavers.get_mut(&partition);
         leaver.expect("the replica is leaving")
     }
 

@@ -29,7 +29,7 @@ impl Tiering {
     /// Tells the remote machine.
     pub(super) fn take_stock(&self, cx: &mut TierContext<'_>) {
         let mut stock = Stock::default();
-        for partition in self.replicas.keys().copied() {
+        for partition in self.partitions.keys().copied() {
             let slot = cx.replicas.slot_of(partition);
             let slot = slot.filter(|it| cx.replicas.online(*it).is_ok());
             let Some((slot, heads)) = slot.zip(cx.replicas.heads(partition).copied()) else {
@@ -56,7 +56,7 @@ impl Tiering {
                 stock.held_back.extend(held_back);
             }
         }
-        let replicas = self.replicas.iter();
+        let replicas = self.partitions.iter();
         let unserved = replicas.filter(|it| it.1.taking.is_some_and(Taking::has_failed));
         let named =
             unserved.map(|(it, _)| format!("{}-{}", topic_of(cx.replicas, *it), it.partition.0));

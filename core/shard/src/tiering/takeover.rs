@@ -83,7 +83,7 @@ impl Tiering {
         let Some((head, log)) = head.zip(cx.replicas.online(slot).ok()) else {
             return Readiness::Ready;
         };
-        let tiered = self.replicas.get_mut(&partition);
+        let tiered = self.partitions.get_mut(&partition);
         let tiered = tiered.expect("the partition is tiered");
         let taking = tiered.taking.take().filter(|it| it.epoch == epoch);
         if taking.is_some_and(|it| it.stage != Stage::Done) {
@@ -122,7 +122,7 @@ impl Tiering {
     /// Goes on after [`Readiness::Behind`]. Returns whether the replica may lead at once, as it needs nothing from the bucket.
     pub(crate) fn catch_up(&mut self, slot: LogSlot, cx: &mut TierContext<'_>) -> bool {
         let partition = cx.replicas.held_log(slot).partition;
-        let tiered = self.replicas.get(&partition);
+        let tiered = self.partitions.get(&partition);
         if tiered.is_some_and(|it| it.taking.is_some()) {
             self.ask_for_base(partition, cx);
             return false;
@@ -210,7 +210,7 @@ impl Tiering {
         replicas: &Replicas,
         partition: TopicPartition,
     ) -> Option<(&mut Taking, Head)> {
-        let taking = &mut self.replicas.get_mut(&partition)?.taking;
+        let taking = &mut self.partitions.get_mut(&partition)?.taking;
         let view = replicas.view();
         let state = view.image.partition(partition)?;
         taking.take_if(|it| (state.leader, state.leader_epoch) != (Some(view.node_id), it.epoch));

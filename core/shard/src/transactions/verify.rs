@@ -31,21 +31,21 @@ const WRITE_BYTES: usize = 1 << 10;
 const COPIED_BYTES: usize = 128 << 10;
 
 /// A producer at a partition.
-type Place = (TopicPartition, ProducerId);
+type PartitionProducer = (TopicPartition, ProducerId);
 
 /// The queues of a shard.
 #[derive(Debug, Default)]
-pub(super) struct Waits {
-    queues: BTreeMap<Place, Wait>,
+pub(crate) struct Waits {
+    queues: BTreeMap<PartitionProducer, Wait>,
     /// The question of each queue.
-    pub(super) tries: Tries<Place>,
+    pub(super) tries: Tries<PartitionProducer>,
     held_bytes: usize,
     /// No queue times out before this.
     pub(super) expire_at: Option<Mono>,
 }
 
 /// The question of a queue. Its answer counts if the queue has not asked again.
-pub(crate) type Asked = Try<Place>;
+pub(crate) type Asked = Try<PartitionProducer>;
 
 #[derive(Debug)]
 struct Wait {
@@ -98,11 +98,58 @@ impl Waits {
         Some((Arc::clone(&first.claim), Producer { id, epoch }))
     }
 
+    /// This node leads the partition no more.
+    pub(crate) fn resign(
+        &mut self,
+        replicas: &mut Replicas,
+        partition: TopicPartition,
+        error: ErrorCode,
+        out: &mut ShardOutputs,
+    ) {
+        let all = (partition, ProducerId(i64::MIN))..=(partition, ProducerId(i64::MAX));
+        let places = self.queues.range(all).map(|(place, _)| *place);
+        self.refuse_queues(replicas, places.collect(), error, out);
+    }
+
+    pub(super) fn refuse_all(
+        &mut self,
+        replicas: &mut Replicas,
+        error: ErrorCode,
+        out: &mut ShardOutputs,
+    ) {
+        self.refuse_queues(replicas, self.queues.keys().copied().collect(), error, out);
+    }
+
+    pub(super) fn expire(&mut self, now: Mono, replicas: &mut Replicas, out: &mut ShardOutputs) {
+        if self.expire_at.is_none_or(|at| at > now) {
+            return;
+        }
+        let deadlines = self.queues.values().map(|wait| wait.deadline);
+        self.expire_at = deadlines.filter(|at| *at > now).min();
+        let late = self.queues.iter().filter(|(_, it)| it.deadline <= now);
+        let late = late.map(|(place, _)| *place).collect();
+        self.refuse_queues(replicas, late, ErrorCode::CoordinatorNotAvailable, out);
+    }
+
+    fn refuse_queues(
+        &mut self,
+        replicas: &mut Replicas,
+        places: Vec<PartitionProducer>,
+        error: ErrorCode,
+        out: &mut ShardOutputs,
+    ) {
+        for place in places {
+            for write in self.take(place) {
+                refuse_write(replicas, write, error, out);
+            }
+        }
+    }
+
     /// The epoch is checked first: a client can recover from INVALID_PRODUCER_EPOCH, but not from INVALID_TXN_STATE.
     fn has_to_wait(
         &self,
         replicas: &Replicas,
-        place: Place,
+        place: PartitionProducer,
         write: &Write,
     ) -> Result<bool, ErrorCode> {
         let (partition, producer_id) = place;
@@ -119,7 +166,7 @@ impl Waits {
         Ok(matches!(found, InTransaction::First) && asks && !mutant!(ProduceNotVerified))
     }
 
-    fn hold(&mut self, now: Mono, place: Place, mut write: Write) {
+    fn hold(&mut self, now: Mono, place: PartitionProducer, mut write: Write) {
         if let Content::Batch(ProducePart { batch, .. }) = &mut write.content
             && batch.len() <= COPIED_BYTES
         {
@@ -139,7 +186,7 @@ impl Waits {
         self.tries.begin(place);
     }
 
-    fn take(&mut self, place: Place) -> VecDeque<Write> {
+    fn take(&mut self, place: PartitionProducer) -> VecDeque<Write> {
         let wait = self.queues.remove(&place).expect("a queue ends once");
         self.tries.end(&place);
         self.held_bytes -= wait.writes.iter().map(Write::bytes).sum::<usize>();
@@ -201,34 +248,6 @@ impl Shard {
         self.admit(now, place, write, out);
     }
 
-    /// This node leads the partition no more.
-    pub(crate) fn refuse_waits(
-        &mut self,
-        partition: TopicPartition,
-        error: ErrorCode,
-        out: &mut ShardOutputs,
-    ) {
-        let all = (partition, ProducerId(i64::MIN))..=(partition, ProducerId(i64::MAX));
-        let places = self.txn.waits.queues.range(all).map(|(place, _)| *place);
-        self.refuse_queues(places.collect(), error, out);
-    }
-
-    pub(super) fn refuse_all_waits(&mut self, error: ErrorCode, out: &mut ShardOutputs) {
-        self.refuse_queues(self.txn.waits.queues.keys().copied().collect(), error, out);
-    }
-
-    pub(super) fn expire_waits(&mut self, now: Mono, out: &mut ShardOutputs) {
-        let waits = &mut self.txn.waits;
-        if waits.expire_at.is_none_or(|at| at > now) {
-            return;
-        }
-        let deadlines = waits.queues.values().map(|wait| wait.deadline);
-        waits.expire_at = deadlines.filter(|at| *at > now).min();
-        let late = waits.queues.iter().filter(|(_, it)| it.deadline <= now);
-        let late = late.map(|(place, _)| *place).collect();
-        self.refuse_queues(late, ErrorCode::CoordinatorNotAvailable, out);
-    }
-
     /// Each code is the coordinator's for one question.
     pub(super) fn questions_answered(
         &mut self,
@@ -249,7 +268,7 @@ impl Shard {
                 if error == ErrorCode::None {
                     self.carry_out(now, asked.key, write, out);
                 } else {
-                    self.refuse_write(write, error, out);
+                    refuse_write(&mut self.replicas, write, error, out);
                 }
             }
             for write in writes {
@@ -258,19 +277,32 @@ impl Shard {
         }
     }
 
-    fn admit(&mut self, now: Now, place: Place, write: Write, out: &mut ShardOutputs) {
+    fn admit(&mut self, now: Now, place: PartitionProducer, write: Write, out: &mut ShardOutputs) {
         match self.txn.waits.has_to_wait(&self.replicas, place, &write) {
             Ok(false) => self.carry_out(now, place, write, out),
-            Err(error) => self.refuse_write(write, error, out),
-            Ok(true) if self.txn.is_stopping => self.refuse_write(write, STOPPING, out),
+            Err(error) => refuse_write(&mut self.replicas, write, error, out),
+            Ok(true) if self.txn.is_stopping => {
+                refuse_write(&mut self.replicas, write, STOPPING, out)
+            }
             Ok(true) if self.txn.waits.held_bytes >= MAX_HELD_BYTES => {
-                self.refuse_write(write, ErrorCode::CoordinatorNotAvailable, out);
+                refuse_write(
+                    &mut self.replicas,
+                    write,
+                    ErrorCode::CoordinatorNotAvailable,
+                    out,
+                );
             }
             Ok(true) => self.txn.waits.hold(now.mono, place, write),
         }
     }
 
-    fn carry_out(&mut self, now: Now, place: Place, write: Write, out: &mut ShardOutputs) {
+    fn carry_out(
+        &mut self,
+        now: Now,
+        place: PartitionProducer,
+        write: Write,
+        out: &mut ShardOutputs,
+    ) {
         self.replicas
             .note_beginning(now, place.0, place.1, write.epoch);
         match write.content {
@@ -289,27 +321,19 @@ impl Shard {
             }
         }
     }
+}
 
-    fn refuse_queues(&mut self, places: Vec<Place>, error: ErrorCode, out: &mut ShardOutputs) {
-        for place in places {
-            for write in self.txn.waits.take(place) {
-                self.refuse_write(write, error, out);
-            }
-        }
-    }
-
-    fn refuse_write(&mut self, write: Write, error: ErrorCode, out: &mut ShardOutputs) {
-        match write.content {
-            Content::Batch(part) => self.replicas.refuse_batch(&part, error, out),
-            Content::Offsets(CoordinatorRequest { asker, .. }) => {
-                let error = error_code::of_coordinator(error);
-                out.answer(asker, PartitionAnswer::Failed(error));
-            }
+fn refuse_write(replicas: &mut Replicas, write: Write, error: ErrorCode, out: &mut ShardOutputs) {
+    match write.content {
+        Content::Batch(part) => replicas.refuse_batch(&part, error, out),
+        Content::Offsets(CoordinatorRequest { asker, .. }) => {
+            let error = error_code::of_coordinator(error);
+            out.answer(asker, PartitionAnswer::Failed(error));
         }
     }
 }
 
-fn is_newcomer(replicas: &Replicas, (partition, producer_id): Place) -> bool {
+fn is_newcomer(replicas: &Replicas, (partition, producer_id): PartitionProducer) -> bool {
     let slot = replicas.led_slot(partition);
     slot.is_some_and(|slot| !replicas.held_log(slot).producers.has_batches(producer_id))
 }

@@ -224,7 +224,10 @@ fn a_disk_that_is_set_back_after_a_return_is_damaged_and_elected_last() {
         let slot = shard.replicas.slot_of(bench.partition).unwrap();
         let state = bench.cluster.view.image.partition(bench.partition);
         let damage = shard.replicas.damage_of(slot, state.unwrap());
-        (damage.is_some(), shard.log_for_election(slot, true).end.0)
+        (
+            damage.is_some(),
+            shard.replicas.log_for_election(slot, true).end.0,
+        )
     });
     assert_eq!(found, [(false, 6), (true, 0)]);
 }
