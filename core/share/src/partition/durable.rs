@@ -36,6 +36,7 @@ impl SharePartition {
         }
         loaded.ranges.trim();
         loaded.forgo_dead_letters();
+        loaded.invariants();
         loaded
     }
 
@@ -45,6 +46,7 @@ impl SharePartition {
             self.ranges.cut(end);
             self.whole_until = self.next_change();
         }
+        self.invariants();
     }
 
     /// Asks for a write, which stores the leader epoch, if the state is about records of a log that ends at `log_end`.
@@ -68,6 +70,7 @@ impl SharePartition {
             // The write stores the leader epoch, by which the next load knows that the back-off has run.
             self.next_change();
         }
+        self.invariants();
     }
 
     /// The number of the last change that has to be stored. It only rises.

@@ -145,10 +145,12 @@ impl SharePartition {
         });
         self.ranges.trim();
         self.ranges.cut(self.ranges.start() + MAX_SPAN);
+        self.invariants();
     }
 
     /// Locks the records of a loan for a member.
     pub fn lend(&mut self, now: Mono, member: &Arc<str>, loan: Loan) -> Vec<Acquired> {
+        assert!(loan.count <= loan.most.max(0), "a loan keeps its limit");
         let until = now.plus_ms(self.config.lock_duration_ms.into());
         let peers = loan.count();
         for taken in &loan.taken {
@@ -161,6 +163,7 @@ impl SharePartition {
             self.arm(until);
         }
         self.counters.acquired += u64::from(peers);
+        self.invariants();
         loan.taken
     }
 

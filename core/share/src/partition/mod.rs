@@ -146,6 +146,7 @@ impl SharePartition {
             self.due = due;
         }
         self.ranges.trim();
+        self.invariants();
         Ok(change)
     }
 
@@ -153,6 +154,7 @@ impl SharePartition {
     pub fn release(&mut self, member: &str) {
         let count = self.end_attempts(|state| state.is_held_by(member));
         self.counters.released += count;
+        self.invariants();
     }
 
     /// When [`Self::tick`] is wanted.
@@ -175,6 +177,7 @@ impl SharePartition {
             }
         });
         self.rearm();
+        self.invariants();
     }
 
     /// Finishes all offsets below the log start, whoever holds them.
@@ -192,6 +195,7 @@ impl SharePartition {
             }
         });
         self.ranges.trim();
+        self.invariants();
     }
 
     /// The records whose dead letters may be written now, in order.
@@ -277,6 +281,24 @@ impl SharePartition {
         }
     }
 
+    /// What holds between any two calls, whatever was loaded or acknowledged.
+    fn invariants(&self) {
+        self.ranges.invariants();
+        assert!(
+            self.confirmed.max(self.whole_until) <= self.changes,
+            "changes are numbered in order"
+        );
+        debug_assert!(
+            self.ranges.iter().all(|it| it.changed <= self.changes),
+            "a change that is not counted is never written"
+        );
+        let mut ends = self.ranges.iter().filter_map(|it| it.state.until());
+        debug_assert!(
+            ends.all(|until| self.due.is_some_and(|due| due <= until)),
+            "a tick comes for each lock and each back-off"
+        );
+    }
+
     const fn next_change(&mut self) -> u64 {
         self.changes += 1;
         self.changes
@@ -328,6 +350,7 @@ impl SharePartition {
         self.ranges.trim();
         self.changes += u64::from(count > 0);
         self.dead_letter_error = None;
+        self.invariants();
         count
     }
 
@@ -357,6 +380,7 @@ impl<'a> Verdict<'a> {
     }
 
     fn acknowledge(&mut self, now: Mono, range: &mut Range, kind: AckKind) {
+        assert!(range.state.is_held(), "all spans were checked first");
         let records = range.records();
         match kind {
             AckKind::Gap => range.finish(self.change),
@@ -383,6 +407,7 @@ impl<'a> Verdict<'a> {
 
     /// The records get the state `next`, unless this was their last attempt.
     fn end_attempt(&mut self, range: &mut Range, next: State) {
+        assert!(range.attempts > 0, "a running attempt is counted");
         if range.attempts >= self.config.delivery_count_limit {
             self.counters.exhausted += range.records();
             self.give_up(range, DeadCause::Exhausted);

@@ -116,6 +116,20 @@ impl Ranges {
         self.end = self.end.min(end);
     }
 
+    /// What holds after [`Self::trim`].
+    pub(super) fn invariants(&self) {
+        let Some((first, last)) = self.list.front().zip(self.list.back()) else {
+            return;
+        };
+        assert!(!first.state.is_finished(), "the start offset is unfinished");
+        assert_eq!(last.span.end, self.end, "the last range has the end");
+        debug_assert!(
+            self.iter()
+                .is_sorted_by(|a, b| a.span.end == b.span.start && !a.is_like(b)),
+            "neighbours touch, and differ"
+        );
+    }
+
     /// The place of the first range that ends behind `offset`.
     fn place_of(&self, offset: Offset) -> usize {
         self.list.partition_point(|it| it.span.end <= offset)

@@ -110,6 +110,7 @@ impl<K: Ord + Clone, C: Ord + Copy> Sessions<K, C> {
                 (session.fetcher, session.turn) = (connection, session.turn.wrapping_add(1));
                 let stepped = session.stepped(added);
                 self.partitions = total - held + stepped.partitions.len();
+                self.invariants();
                 Ok(stepped)
             }
             Step::Close => {
@@ -133,7 +134,22 @@ impl<K: Ord + Clone, C: Ord + Copy> Sessions<K, C> {
             self.partitions -= session.partitions.len();
             (key, session.fetcher)
         });
-        ended.collect()
+        let ended = ended.collect();
+        self.invariants();
+        ended
+    }
+
+    /// What holds after each change.
+    fn invariants(&self) {
+        let (sessions, owners) = (self.open.len(), self.owned.len());
+        assert!(
+            (sessions.min(1)..=sessions).contains(&owners),
+            "each session has an owner, and each owner a session"
+        );
+        assert!(
+            self.partitions <= sessions.saturating_mul(MAX_PARTITIONS),
+            "only the partitions of open sessions count"
+        );
     }
 
     fn begin(
@@ -162,6 +178,7 @@ impl<K: Ord + Clone, C: Ord + Copy> Sessions<K, C> {
         self.partitions += session.partitions.len();
         self.open.insert(key.clone(), session);
         self.owned.entry(owner).or_default().insert(key.clone());
+        self.invariants();
         Ok(stepped)
     }
 
@@ -180,10 +197,12 @@ impl<K: Ord + Clone, C: Ord + Copy> Sessions<K, C> {
         self.partitions -= session.partitions.len();
         let keys = self.owned.get_mut(&session.owner);
         let keys = keys.expect("an open session is owned");
-        keys.remove(key);
+        let was_owned = keys.remove(key);
+        assert!(was_owned, "a connection knows its sessions");
         if keys.is_empty() {
             self.owned.remove(&session.owner);
         }
+        self.invariants();
         Some(session)
     }
 }

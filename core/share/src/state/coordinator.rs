@@ -230,6 +230,10 @@ impl Entry {
     }
 
     fn set_ranges(&mut self, ranges: Vec<StoredRange>) {
+        debug_assert!(
+            ranges.is_sorted_by(|a, b| a.end <= b.first),
+            "an overlay leaves no overlaps"
+        );
         self.value.state.finished = count_finished(&ranges);
         self.value.state.ranges = ranges;
     }
