@@ -139,6 +139,7 @@ impl Memory {
     }
 
     async fn publish(&mut self, io: &Io, before: &Catalogs) -> Result<(), Failure> {
+        assert!(self.is_admitted, "no catalog goes to an unchecked bucket");
         let number = before.next();
         let bytes = match self.attempt.take().filter(|it| it.0 == number) {
             Some((_, bytes)) => bytes,
@@ -202,6 +203,10 @@ impl Memory {
     }
 
     async fn purge(&mut self, io: &Io, deleted: &[TopicId]) -> Result<(), Failure> {
+        assert!(
+            self.is_admitted,
+            "nothing is deleted in an unchecked bucket"
+        );
         self.empty_since.retain(|topic, _| deleted.contains(topic));
         let mut budget = PURGE_REQUESTS;
         for topic in deleted {

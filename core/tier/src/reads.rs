@@ -174,6 +174,10 @@ impl Reads {
                 outcome = reader.walk.answer(next, wanted, &self.cache);
             }
         }
+        debug_assert!(
+            reader.state != State::Queued || self.queue.contains(&seat),
+            "a queued reader gets a turn"
+        );
         if let Some(outcome) = &outcome {
             let holds = self.run_ahead(now, seat, &mut reader, outcome, out);
             self.hold(now, seat, &mut reader, holds);
@@ -275,6 +279,10 @@ impl Reads {
     }
 
     fn load(&mut self, now: Mono, part: Part, out: &mut Outbox) {
+        assert!(
+            self.cache.has_room(part.memory_bytes()),
+            "a load keeps the budget"
+        );
         for (key, bytes) in part.items() {
             self.cache.reserve(key, bytes);
         }
@@ -313,6 +321,11 @@ impl Reads {
     /// Moves a waiting reader on, and wakes it when its answer is in memory. False if it still lacks room.
     fn go_on(&mut self, now: Mono, seat: Seat, has_turn: bool, out: &mut Outbox) -> bool {
         let mut reader = self.readers.remove(&seat).expect("the reader waits");
+        assert_eq!(
+            reader.state == State::Queued,
+            has_turn,
+            "a queued reader goes on only in its turn"
+        );
         if let Some(next) = self.approach(now, seat, &mut reader, has_turn, out) {
             if let Next::Block(key, _) = next {
                 self.cache.hold(key, seat);
@@ -330,10 +343,26 @@ impl Reads {
         while let Some(seat) = self.queue.front().copied() {
             let waits = (self.readers.get(&seat)).is_some_and(|it| it.state == State::Queued);
             if waits && !self.go_on(now, seat, true, out) {
-                return;
+                break;
             }
             self.queue.pop_front();
         }
+        self.invariants();
+    }
+
+    /// What holds once the queue is served, with which each change of readers or cache ends.
+    fn invariants(&self) {
+        self.cache.invariants();
+        let pinned = self.cache.pinned_items();
+        assert!(self.loads.count() <= pinned, "each load has its room");
+        assert!(
+            self.queue.is_empty() || pinned > 0,
+            "readers wait only for room that is in use"
+        );
+        assert!(
+            self.tidy_at.is_some() || (self.readers.is_empty() && self.cache.bytes() == 0),
+            "all memory is given back in time"
+        );
     }
 
     fn tidy(&mut self, now: Mono) {

@@ -199,6 +199,7 @@ impl Round {
             let result = turn.run().await;
             turn.note(result);
             let memory = turn.memory;
+            memory.garbage.invariants(memory.writer.next);
             Report {
                 is_compacting: memory.compactor.is_at_work(),
                 is_swept: memory.garbage.is_gone() && !memory.writer.has_littered,
@@ -313,6 +314,10 @@ impl Turn<'_> {
         last: &Head,
         changes_tree: bool,
     ) -> Result<(), Failure> {
+        assert!(
+            !self.facts.settings.is_leaving,
+            "replicas that download rely on their root"
+        );
         let Draft {
             mut head,
             edit,
@@ -339,6 +344,11 @@ impl Turn<'_> {
         }
         head.revision = last.revision + 1;
         head.floor = self.memory.writer.next;
+        let stamps = last.floor..head.floor;
+        debug_assert!(
+            edit.entries.iter().all(|it| stamps.contains(&it.id.stamp)),
+            "the objects of a round lie between the two floors"
+        );
         self.commit(HeadChange::Next(head)).await?;
         self.memory.garbage.add(head.revision, dropped);
         Ok(())

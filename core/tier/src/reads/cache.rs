@@ -90,6 +90,7 @@ impl Cache {
     /// Ends the load of an item, without content if it has failed. Returns who holds it.
     pub(super) fn fill(&mut self, now: Mono, key: Key, content: Option<Content>) -> Vec<Seat> {
         let item = self.items.get_mut(&key).expect("what is under way stays");
+        assert!(item.content.is_none(), "a load ends once");
         let holders = item.holders.iter().copied().collect();
         item.content = content;
         if item.content.is_none() {
@@ -106,7 +107,8 @@ impl Cache {
         };
         item.holders.insert(seat);
         if let Some(since) = item.unused_since.take() {
-            self.unused.remove(&(since, key));
+            let was_listed = self.unused.remove(&(since, key));
+            assert!(was_listed, "an unused item is listed by its time");
             self.unused_bytes -= item.bytes;
         }
     }
@@ -122,6 +124,29 @@ impl Cache {
         while self.unused.first().is_some_and(|it| it.0 + linger <= now) {
             self.drop_oldest();
         }
+    }
+
+    /// How many items are under way or held.
+    pub(super) fn pinned_items(&self) -> usize {
+        self.items.len() - self.unused.len()
+    }
+
+    /// What holds between any two calls. Each item takes some bytes, even without content.
+    pub(super) fn invariants(&self) {
+        assert!(
+            self.unused_bytes <= self.bytes && self.unused.len() <= self.items.len(),
+            "unused items are in the cache"
+        );
+        assert_eq!(
+            self.unused.is_empty(),
+            self.unused_bytes == 0,
+            "only unused items count as room"
+        );
+        assert_eq!(
+            self.pinned_items() == 0,
+            self.bytes == self.unused_bytes,
+            "an item gives back the room that it took"
+        );
     }
 
     fn note_if_unused(&mut self, now: Mono, key: Key) {
@@ -141,6 +166,7 @@ impl Cache {
         let Some(item) = oldest.and_then(|(_, key)| self.items.remove(&key)) else {
             return false;
         };
+        assert!(item.holders.is_empty(), "what a reader holds stays");
         self.bytes -= item.bytes;
         self.unused_bytes -= item.bytes;
         true

@@ -156,7 +156,12 @@ impl Loads {
         self.under_way.iter().map(Load::deadline).min()
     }
 
+    pub(super) const fn count(&self) -> usize {
+        self.under_way.len()
+    }
+
     fn begin_try(&self, now: Mono, load: &mut Load, out: &mut Outbox) {
+        assert!(load.sent.is_empty(), "the try before has ended");
         let late = |usual: Duration| usual.saturating_mul(3 * load.part.weight());
         load.second_at = self.usual.map(|it| now + late(it).max(MIN_SECOND_AFTER));
         load.until = now + self.patience.timeout;
@@ -188,6 +193,7 @@ impl Load {
     }
 
     fn send(&mut self, now: Mono, out: &mut Outbox) {
+        assert!(self.sent.len() < 2, "a try has at most two requests");
         let op = ObjectOp::Get {
             name: self.part.name.to_string(),
             range: self.part.range.clone(),
@@ -197,7 +203,10 @@ impl Load {
     }
 
     fn end(self, result: Result<Vec<Content>, Failure>) -> Loaded {
-        let keys = self.part.items().into_iter().map(|(key, _)| key).collect();
+        let keys = Vec::from_iter(self.part.items().into_iter().map(|(key, _)| key));
+        if let Ok(contents) = &result {
+            assert_eq!(contents.len(), keys.len(), "a load brings all or nothing");
+        }
         Loaded { keys, result }
     }
 }

@@ -134,6 +134,7 @@ impl Walk {
 
     /// The answer at the place where it has arrived. With `None` it has to advance further.
     pub(super) fn answer(&mut self, next: Next, wanted: Wanted, cache: &Cache) -> Option<Outcome> {
+        assert!(!self.is_over, "a walk answers once");
         let outcome = match (next, wanted) {
             (Next::End, _) => Some(Outcome::Nothing),
             (Next::Block(key, _), Wanted::Batches { max_bytes, .. }) => {
@@ -200,6 +201,12 @@ impl Walk {
             pieces.extend(Some(block.slice(start..end)).filter(|it| !it.is_empty()));
             index += 1;
         }
+        let lacks_list =
+            self.aborted.is_none() && self.entry().is_some_and(|it| it.aborted.is_some());
+        assert!(
+            !(self.wants_aborted && lacks_list),
+            "aborted transactions are loaded before their batches"
+        );
         let lists = self.aborted.iter().filter(|_| self.wants_aborted);
         let mut aborted: Vec<_> = (lists.flat_map(|list| &list.0.0).copied())
             .filter(|it| it.marker_offset >= self.from && it.first_offset < next_offset)

@@ -77,6 +77,10 @@ impl Turn<'_> {
         if !self.may_compact(&draft.head) {
             return Ok(());
         }
+        assert!(
+            draft.edit.entries.is_empty(),
+            "rewritten objects come before uploaded ones"
+        );
         let known = self.memory.compactor.pass.take();
         let begun = match known {
             Some(pass) => Some(pass),

@@ -55,6 +55,18 @@ impl Garbage {
     pub(super) fn wants_floor_above(&self, floor: Stamp) -> bool {
         self.spared.is_some_and(|it| it >= floor) && !mutant!(OrphansStay)
     }
+
+    /// What holds between rounds. `next` is the stamp of the leader's next object.
+    pub(super) fn invariants(&self, next: Stamp) {
+        assert!(
+            self.heaps.len() <= MAX_HEAPS,
+            "garbage takes bounded memory"
+        );
+        debug_assert!(
+            self.spared < Some(next),
+            "the next floor frees all spared orphans"
+        );
+    }
 }
 
 impl Turn<'_> {
@@ -149,6 +161,10 @@ impl Turn<'_> {
         published: &Head,
         tree: &mut Tree,
     ) -> Result<(), Failure> {
+        assert!(
+            !tree.hides_objects,
+            "only a tree that was read shows orphans"
+        );
         let (stamp, memory) = (name.id.stamp, &mut *self.memory);
         if stamp >= published.floor && !mutant!(SweepIgnoresFloor) {
             // No leader counts so far, and the count must not overflow.
