@@ -5,7 +5,6 @@
 //! A release build has no LTO. A function of this crate that Produce or Fetch calls is marked `#[inline]`.
 
 mod directory;
-mod errands;
 pub mod error_code;
 mod frontend;
 mod internal_topics;
@@ -20,6 +19,7 @@ mod requests;
 pub mod setbacks;
 mod settings;
 mod shard;
+mod shard_calls;
 mod share_sessions;
 mod shares;
 mod status;
@@ -29,7 +29,6 @@ mod view;
 mod wiring;
 
 pub use directory::{Clients, DirectoryInput, TrimAnswer};
-pub use errands::{CallKind, Claim, Errand, JOINING_VERSION, SentMarker};
 pub use frontend::{FrontendInput, TunnelId};
 pub use internal_topics::{
     OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, offsets_topic, share_state_topic,
@@ -53,6 +52,7 @@ pub use requests::{
 };
 pub use settings::{index_bytes, log_config};
 pub use shard::ShardInput;
+pub use shard_calls::{CallKind, Claim, JOINING_VERSION, SentMarker, ShardCall};
 pub use share_sessions::{SessionReply, SessionRequest};
 pub use shares::{Acquire, AcquiredPart, DescribedShare, ShareMember, ShareReply, ShareRequest};
 pub use tiering::{BucketReads, GroupsPage, Leadership, Stock, TierInput, TierNews};

@@ -145,8 +145,8 @@ impl Ticket {
 pub enum Asker {
     /// A request on a connection, be it of a client or of another broker.
     Request(Ticket),
-    /// A shard of this node, by its errand with this number.
-    Errand(ShardId, i32),
+    /// A shard of this node, by its shard call with this number.
+    ShardCall(ShardId, i32),
     /// A frontend that has no producer ids left.
     Frontend(FrontendId),
     /// A shard that needs producer ids for transactions.

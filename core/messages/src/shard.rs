@@ -10,7 +10,7 @@ use chronik_storage::journal::underway::DiskSpeed;
 use chronik_storage::request::DiskDone;
 
 use crate::{
-    ClusterView, Errand, FetchKind, MetadataTrim, MetadataWrite, ShardRequest, SnapshotId,
+    ClusterView, FetchKind, MetadataTrim, MetadataWrite, ShardCall, ShardRequest, SnapshotId,
 };
 
 /// What a shard is told.
@@ -47,7 +47,7 @@ pub enum ShardInput {
         frame: Option<Bytes>,
     },
     /// What another shard wants for a transaction, or answers.
-    Errands(Vec<Errand>),
+    ShardCalls(Vec<ShardCall>),
     /// The answer to the call with this number, without its length prefix; nothing if the connection is lost.
     Called(i32, Option<Bytes>),
     /// All metadata, to be written beside the metadata log.

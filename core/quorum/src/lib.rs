@@ -481,7 +481,7 @@ fn answer(asker: Asker, reply: ControllerReply, offset: Offset) -> Option<Messag
             let input = chronik_messages::RemoteInput::Controller(token, reply, offset);
             Message::Remote(Box::new(input))
         }
-        (Asker::Errand(..), _) => panic!("errands are for shards"),
+        (Asker::ShardCall(..), _) => panic!("shard calls are for shards"),
         (Asker::Quorum, reply) => {
             let reason = if let ControllerReply::RegisterBroker(Err(error)) = reply {
                 error.message

@@ -1,7 +1,7 @@
 //! The one way in which a shard calls the leader of any partition.
 //!
-//! Calls gather during a step, and leave at its end: as errands for the shards of this node, and as one request for each
-//! other node. Each errand and each request is a flight, and is answered exactly once, if need be with a failure.
+//! Calls gather during a step, and leave at its end: as messages for the shards of this node, and as one request for each
+//! other node. Each shard call and each request is a flight, and is answered exactly once, if need be with a failure.
 //!
 //! A new kind of call implements [`Call`], and has a variant in [`Flight`]. Its owner keeps [`Tries`].
 
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use chronik_controller::{ControllerRequest, CreateTopics, NewTopic, TopicImage};
 use chronik_messages::{
-    Asker, CallKind, ClusterView, Errand, Message, PartitionAnswer, PeersInput, QuorumInput,
+    Asker, CallKind, ClusterView, Message, PartitionAnswer, PeersInput, QuorumInput, ShardCall,
     ShardId, ShardInput,
 };
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, Offset, PartitionIndex, TopicPartition};
@@ -50,7 +50,7 @@ pub(crate) trait Call: Sized {
     const KIND: CallKind;
 
     /// The call to a shard of this node.
-    fn errand(self, leader: Leader, asker: Asker, serial: u64) -> (Errand, Flight);
+    fn shard_call(self, leader: Leader, asker: Asker, serial: u64) -> (ShardCall, Flight);
 
     /// The calls to another node as a whole frame, with the correlation id `number`.
     fn frame(calls: Vec<(Leader, Self)>, number: i32, serial: u64) -> (Bytes, Flight);
@@ -69,7 +69,7 @@ pub(crate) enum Flight {
 
 /// What comes back for a flight.
 pub(crate) enum CallAnswer<'a> {
-    Errand(PartitionAnswer),
+    ShardCall(PartitionAnswer),
     /// Without its length prefix; `None` if the connection is lost.
     Frame(Option<&'a Bytes>),
 }
@@ -87,9 +87,9 @@ impl CallAnswer<'_> {
     pub(crate) fn ends(self, count: usize) -> Vec<Result<Offset, ErrorCode>> {
         match self {
             Self::Frame(frame) => end_results(frame, count),
-            Self::Errand(PartitionAnswer::Offset { offset, .. }) => vec![Ok(offset)],
-            Self::Errand(PartitionAnswer::Failed(error)) => vec![Err(error)],
-            Self::Errand(_) => vec![Err(ErrorCode::UnknownServerError)],
+            Self::ShardCall(PartitionAnswer::Offset { offset, .. }) => vec![Ok(offset)],
+            Self::ShardCall(PartitionAnswer::Failed(error)) => vec![Err(error)],
+            Self::ShardCall(_) => vec![Err(ErrorCode::UnknownServerError)],
         }
     }
 }
@@ -141,10 +141,10 @@ impl Calls {
                 continue;
             }
             let number = self.next_number();
-            let (errand, flight) =
-                call.errand(leader, Asker::Errand(self.shard, number), self.sent);
+            let (shard_call, flight) =
+                call.shard_call(leader, Asker::ShardCall(self.shard, number), self.sent);
             self.flights.insert(number, flight);
-            out.send_errand(ShardId::of(leader.partition, self.shards), errand);
+            out.send_shard_call(ShardId::of(leader.partition, self.shards), shard_call);
         }
         for (to, calls) in by_node {
             let mut calls = calls.into_iter();
@@ -167,7 +167,7 @@ impl Calls {
     /// Takes the flight that an answer belongs to.
     pub(crate) fn land(&mut self, number: i32) -> Flight {
         let flight = self.flights.remove(&number);
-        flight.expect("each errand and each call is answered once")
+        flight.expect("each flight is answered once")
     }
 
     fn next_number(&mut self) -> i32 {
@@ -202,16 +202,16 @@ pub(crate) fn want_topic(
 }
 
 impl ShardOutputs {
-    /// All errands of a step for one shard leave as one message.
-    pub(crate) fn send_errand(&mut self, to: ShardId, errand: Errand) {
+    /// All shard calls of a step for one shard leave as one message.
+    pub(crate) fn send_shard_call(&mut self, to: ShardId, shard_call: ShardCall) {
         for message in self.messages.iter_mut().rev() {
-            if let Message::Shard(shard, ShardInput::Errands(errands)) = message
+            if let Message::Shard(shard, ShardInput::ShardCalls(shard_calls)) = message
                 && *shard == to
             {
-                return errands.push(errand);
+                return shard_calls.push(shard_call);
             }
         }
-        let errands = ShardInput::Errands(vec![errand]);
-        self.messages.push(Message::Shard(to, errands));
+        let shard_calls = ShardInput::ShardCalls(vec![shard_call]);
+        self.messages.push(Message::Shard(to, shard_calls));
     }
 }

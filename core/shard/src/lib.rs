@@ -44,7 +44,7 @@ use std::sync::Arc;
 
 use chronik_controller::PartitionReport;
 use chronik_messages::{
-    Asker, DirectoryInput, Errand, KnownTopics, Message, PartitionAnswer, QuorumInput, ShardId,
+    Asker, DirectoryInput, KnownTopics, Message, PartitionAnswer, QuorumInput, ShardCall, ShardId,
     ShardInput, ShardReply, ShardRequest, TrimAnswer,
 };
 use chronik_model::{Mono, Now};
@@ -124,7 +124,9 @@ impl ShardOutputs {
     fn answer(&mut self, asker: Asker, answer: PartitionAnswer) {
         match asker {
             Asker::Request(ticket) => self.replies.push(ShardReply::Partition { ticket, answer }),
-            Asker::Errand(to, number) => self.send_errand(to, Errand::Answer(number, answer)),
+            Asker::ShardCall(to, number) => {
+                self.send_shard_call(to, ShardCall::Answer(number, answer))
+            }
             Asker::Frontend(_)
             | Asker::Shard(_)
             | Asker::Quorum
@@ -265,7 +267,7 @@ impl Shard {
                 frame.as_ref(),
                 out,
             ),
-            ShardInput::Errands(errands) => self.run_errands(now, errands, out),
+            ShardInput::ShardCalls(shard_calls) => self.run_shard_calls(now, shard_calls, out),
             ShardInput::Called(number, frame) => self.called(now, number, frame.as_ref(), out),
             ShardInput::Snapshot { id, bytes } => {
                 self.metadata
@@ -429,12 +431,12 @@ impl Shard {
     /// What follows from any input: replies whose condition holds now, disk operations, trims.
     fn settle(&mut self, now: Now, out: &mut ShardOutputs) {
         self.replicas.store.end_run();
-        // A load that ends here may append, and so may an errand.
+        // A load that ends here may append, and so may a shard call.
         loop {
             let advanced = self.replicas.store.take_advanced();
             if advanced.is_empty()
                 && !(self.shares.has_work() && self.with_shares(now, out, Shares::settle))
-                && !(self.has_calls() && self.run_own_errands(now, out))
+                && !(self.has_calls() && self.run_own_calls(now, out))
             {
                 break;
             }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_messages::{
-    Asker, CallKind, ClusterView, Errand, SHARE_STATE_TOPIC, share_state_topic,
+    Asker, CallKind, ClusterView, SHARE_STATE_TOPIC, ShardCall, share_state_topic,
 };
 use chronik_model::{ErrorCode, Mono};
 use chronik_protocol::calls::SHARE_CLIENT_ID;
@@ -91,10 +91,10 @@ struct StateCall(StateTry, StateRequest);
 impl Call for StateCall {
     const KIND: CallKind = CallKind::ShareState;
 
-    fn errand(self, leader: Leader, asker: Asker, _serial: u64) -> (Errand, Flight) {
+    fn shard_call(self, leader: Leader, asker: Asker, _serial: u64) -> (ShardCall, Flight) {
         let flight = Flight::ShareState(StateApi::of(&self.1.op), vec![self.0]);
-        let errand = Errand::ShareState(asker, leader.partition, Box::new(self.1));
-        (errand, flight)
+        let shard_call = ShardCall::ShareState(asker, leader.partition, Box::new(self.1));
+        (shard_call, flight)
     }
 
     /// All of the calls have one group and one API.
@@ -248,7 +248,7 @@ pub(crate) fn results(
     answer: CallAnswer<'_>,
 ) -> impl Iterator<Item = (StateTry, StateResult)> {
     let results = match answer {
-        CallAnswer::Errand(answer) => Some(vec![answer.into_share_state()]),
+        CallAnswer::ShardCall(answer) => Some(vec![answer.into_share_state()]),
         CallAnswer::Frame(frame) => frame.and_then(|frame| read_results(api, frame).ok()),
     };
     // An answer with another number of entries counts as none.

@@ -1,7 +1,7 @@
 //! A shard's traffic for transactions. Its partitions ask coordinators before a transaction begins (`verify`), and its
 //! coordinators have markers written (`delivery`, `marker`).
 //!
-//! Both are [calls](crate::calls). Errands for the shard itself are run at the end of the step that sends them.
+//! Both are [calls](crate::calls). Calls for the shard itself are run at the end of the step that sends them.
 
 mod delivery;
 mod marker;
@@ -11,7 +11,9 @@ mod tests;
 mod verify;
 
 use bytes::Bytes;
-use chronik_messages::{ClusterView, Errand, Message, PartitionAnswer, ShardInput, ShardRequest};
+use chronik_messages::{
+    ClusterView, Message, PartitionAnswer, ShardCall, ShardInput, ShardRequest,
+};
 use chronik_model::{ErrorCode, Mono, Now};
 
 use super::calls::{CallAnswer, Flight};
@@ -31,7 +33,7 @@ pub(super) struct TxnTraffic {
     replicating: Replicating,
     /// The topic of transactions is not asked for again before this.
     want_topic_at: Mono,
-    /// The node stops. No errand appends any more: the last checkpoint would lack it.
+    /// The node stops. No shard call appends any more: the last checkpoint would lack it.
     is_stopping: bool,
 }
 
@@ -51,7 +53,7 @@ impl TxnTraffic {
 }
 
 impl Shard {
-    /// Whether a call is due or under way. If not, [`Self::run_own_errands`] has nothing to do.
+    /// Whether a call is due or under way. If not, [`Self::run_own_calls`] has nothing to do.
     #[inline]
     pub(super) fn has_calls(&self) -> bool {
         self.txn.waits.tries.are_due()
@@ -61,10 +63,10 @@ impl Shard {
             || self.calls.are_under_way()
     }
 
-    /// Sends what this step has gathered, and runs the errands for this shard. Returns whether there was anything to do.
+    /// Sends what this step has gathered, and runs the shard calls for this shard. Returns whether there was anything to do.
     /// If so, logs may have advanced, and more may have gathered.
     #[inline(never)]
-    pub(super) fn run_own_errands(&mut self, now: Now, out: &mut ShardOutputs) -> bool {
+    pub(super) fn run_own_calls(&mut self, now: Now, out: &mut ShardOutputs) -> bool {
         let mut has_acted = self.send_questions(now, out);
         has_acted |= self.send_due_markers(now, out);
         if self.state_calls.tries.are_due() {
@@ -78,35 +80,40 @@ impl Shard {
             .ask_for_ends(now, &self.replicas, &mut self.calls, out);
         let id = self.config.id;
         let is_own =
-            |it: &Message| matches!(it, Message::Shard(to, ShardInput::Errands(_)) if *to == id);
+            |it: &Message| matches!(it, Message::Shard(to, ShardInput::ShardCalls(_)) if *to == id);
         let own = out.messages.iter().position(is_own);
-        if let Some(Message::Shard(_, ShardInput::Errands(errands))) =
+        if let Some(Message::Shard(_, ShardInput::ShardCalls(shard_calls))) =
             own.map(|place| out.messages.remove(place))
         {
-            self.run_errands(now, errands, out);
+            self.run_shard_calls(now, shard_calls, out);
             return true;
         }
         if has_acted {
-            self.end_errands();
+            self.end_shard_calls();
         }
         has_acted
     }
 
-    pub(super) fn run_errands(&mut self, now: Now, errands: Vec<Errand>, out: &mut ShardOutputs) {
-        for errand in errands {
-            match errand {
-                Errand::Marker(asker, ..)
-                | Errand::Question(asker, ..)
-                | Errand::DeadLetters(asker, ..)
-                | Errand::ShareState(asker, ..)
+    pub(super) fn run_shard_calls(
+        &mut self,
+        now: Now,
+        shard_calls: Vec<ShardCall>,
+        out: &mut ShardOutputs,
+    ) {
+        for shard_call in shard_calls {
+            match shard_call {
+                ShardCall::Marker(asker, ..)
+                | ShardCall::Question(asker, ..)
+                | ShardCall::DeadLetters(asker, ..)
+                | ShardCall::ShareState(asker, ..)
                     if self.txn.is_stopping =>
                 {
                     out.answer(asker, PartitionAnswer::Failed(STOPPING));
                 }
-                Errand::Marker(asker, partition, sent) => {
+                ShardCall::Marker(asker, partition, sent) => {
                     self.write_marker(now, asker, partition, &sent, out);
                 }
-                Errand::Question(asker, partition, request) => {
+                ShardCall::Question(asker, partition, request) => {
                     let request = ShardRequest::Transaction {
                         asker,
                         partition,
@@ -114,11 +121,11 @@ impl Shard {
                     };
                     self.request(now, request, out);
                 }
-                Errand::ShareState(asker, partition, request) => {
+                ShardCall::ShareState(asker, partition, request) => {
                     let request = ShardRequest::ShareState(asker, partition, request);
                     self.request(now, request, out);
                 }
-                Errand::End(asker, partition) => {
+                ShardCall::End(asker, partition) => {
                     let latest = chronik_messages::PartitionOp::ListOffset {
                         timestamp: crate::operations::LATEST,
                         is_committed: false,
@@ -127,15 +134,15 @@ impl Shard {
                     };
                     self.operate(now, asker, partition, latest, out);
                 }
-                Errand::DeadLetters(asker, partition, batch) => {
+                ShardCall::DeadLetters(asker, partition, batch) => {
                     append_letters(now, &mut self.replicas, asker, partition, batch, out);
                 }
-                Errand::Answer(number, answer) => {
-                    self.answered(now, number, CallAnswer::Errand(answer), out);
+                ShardCall::Answer(number, answer) => {
+                    self.answered(now, number, CallAnswer::ShardCall(answer), out);
                 }
             }
         }
-        self.end_errands();
+        self.end_shard_calls();
     }
 
     /// Another node has answered the call with this number, or can not be reached.
@@ -147,7 +154,7 @@ impl Shard {
         out: &mut ShardOutputs,
     ) {
         self.answered(now, number, CallAnswer::Frame(frame), out);
-        self.end_errands();
+        self.end_shard_calls();
     }
 
     /// Ends the waits that have timed out, and repeats the markers that are due.
@@ -194,11 +201,11 @@ impl Shard {
     }
 
     /// No request may follow whose turn could end: records that go past the journal would wait for one.
-    fn end_errands(&mut self) {
+    fn end_shard_calls(&mut self) {
         self.replicas.store.end_run();
         self.replicas.store.end_turn();
     }
 }
 
-/// What a node that stops says to errands and to batches that would wait. Whoever gets it tries again.
+/// What a node that stops says to shard calls and to batches that would wait. Whoever gets it tries again.
 const STOPPING: ErrorCode = ErrorCode::CoordinatorNotAvailable;

@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_messages::{
-    Acks, Asker, CallKind, ClusterView, ConnectionId, Errand, FetchedPart, PartitionAnswer, Piece,
-    ProducePart, Ticket,
+    Acks, Asker, CallKind, ClusterView, ConnectionId, FetchedPart, PartitionAnswer, Piece,
+    ProducePart, ShardCall, Ticket,
 };
 use chronik_model::batch::BatchHeader;
 use chronik_model::config::{DeadLetters, TimestampType};
@@ -79,9 +79,9 @@ struct LettersCall(Posted, Bytes);
 impl Call for LettersCall {
     const KIND: CallKind = CallKind::DeadLetters;
 
-    fn errand(self, leader: Leader, asker: Asker, _serial: u64) -> (Errand, Flight) {
-        let errand = Errand::DeadLetters(asker, leader.partition, self.1);
-        (errand, Flight::DeadLetters(self.0))
+    fn shard_call(self, leader: Leader, asker: Asker, _serial: u64) -> (ShardCall, Flight) {
+        let shard_call = ShardCall::DeadLetters(asker, leader.partition, self.1);
+        (shard_call, Flight::DeadLetters(self.0))
     }
 
     fn frame(mut calls: Vec<(Leader, Self)>, number: i32, _serial: u64) -> (Bytes, Flight) {
@@ -216,8 +216,8 @@ impl Shares {
         cx: &mut ShareContext<'_>,
     ) {
         let error = match answer {
-            CallAnswer::Errand(PartitionAnswer::Failed(error)) => error,
-            CallAnswer::Errand(_) => ErrorCode::None,
+            CallAnswer::ShardCall(PartitionAnswer::Failed(error)) => error,
+            CallAnswer::ShardCall(_) => ErrorCode::None,
             CallAnswer::Frame(frame) => letters_result(frame),
         };
         let Some(loaded) = self.mailing(key) else {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_controller::TopicImage;
-use chronik_messages::{Asker, CallKind, ClusterView, Errand, Leadership, Message, TierNews};
+use chronik_messages::{Asker, CallKind, ClusterView, Leadership, Message, ShardCall, TierNews};
 use chronik_model::{Level, Mono, Offset, PartitionIndex, TopicPartition, mutant};
 use chronik_protocol::calls::ends_frame;
 use chronik_tier::Token;
@@ -49,9 +49,9 @@ struct EndCall(Vec<Token>, String);
 impl Call for EndCall {
     const KIND: CallKind = CallKind::Ends;
 
-    fn errand(self, leader: Leader, asker: Asker, _serial: u64) -> (Errand, Flight) {
+    fn shard_call(self, leader: Leader, asker: Asker, _serial: u64) -> (ShardCall, Flight) {
         (
-            Errand::End(asker, leader.partition),
+            ShardCall::End(asker, leader.partition),
             Flight::SchemasEnd(self.0),
         )
     }

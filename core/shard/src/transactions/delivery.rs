@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_coordinator::{Markers, TxnPartition};
-use chronik_messages::{Asker, CallKind, ClusterView, Errand, SentMarker};
+use chronik_messages::{Asker, CallKind, ClusterView, SentMarker, ShardCall};
 use chronik_model::batch::{ControlKind, Marker};
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now};
 use chronik_protocol::calls;
@@ -48,10 +48,11 @@ struct MarkerCall(Parcel, Marker);
 impl Call for MarkerCall {
     const KIND: CallKind = CallKind::Markers;
 
-    fn errand(self, leader: Leader, asker: Asker, serial: u64) -> (Errand, Flight) {
+    fn shard_call(self, leader: Leader, asker: Asker, serial: u64) -> (ShardCall, Flight) {
         let (marker, dispatch) = (self.1, Some(dispatch(&leader, serial)));
-        let errand = Errand::Marker(asker, leader.partition, SentMarker { marker, dispatch });
-        (errand, Flight::Markers(vec![self.0]))
+        let shard_call =
+            ShardCall::Marker(asker, leader.partition, SentMarker { marker, dispatch });
+        (shard_call, Flight::Markers(vec![self.0]))
     }
 
     fn frame(markers: Vec<(Leader, Self)>, number: i32, serial: u64) -> (Bytes, Flight) {
@@ -237,7 +238,7 @@ const fn dispatch(leader: &Leader, number: u64) -> Dispatch {
 /// One code for each of `count` markers.
 pub(super) fn results(answer: CallAnswer<'_>, count: usize) -> Vec<ErrorCode> {
     match answer {
-        CallAnswer::Errand(answer) => vec![answer.marker_result(); count],
+        CallAnswer::ShardCall(answer) => vec![answer.marker_result(); count],
         CallAnswer::Frame(frame) => calls::marker_results(frame, count),
     }
 }

@@ -8,7 +8,7 @@ use chronik_coordinator::{
     AddPartitions, Joining, Producer, TxnPartition, TxnRequest, TxnResponse,
 };
 use chronik_messages::{
-    Asker, CallKind, Claim, ClusterView, Errand, TRANSACTIONS_TOPIC, transactions_topic,
+    Asker, CallKind, Claim, ClusterView, ShardCall, TRANSACTIONS_TOPIC, transactions_topic,
 };
 use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, Now};
@@ -25,10 +25,10 @@ struct QuestionCall(AddPartitions, Vec<Asked>);
 impl Call for QuestionCall {
     const KIND: CallKind = CallKind::Questions;
 
-    fn errand(self, leader: Leader, asker: Asker, _serial: u64) -> (Errand, Flight) {
+    fn shard_call(self, leader: Leader, asker: Asker, _serial: u64) -> (ShardCall, Flight) {
         let request = Box::new(TxnRequest::AddPartitions(self.0));
-        let errand = Errand::Question(asker, leader.partition, request);
-        (errand, Flight::Questions(self.1))
+        let shard_call = ShardCall::Question(asker, leader.partition, request);
+        (shard_call, Flight::Questions(self.1))
     }
 
     fn frame(questions: Vec<(Leader, Self)>, number: i32, _serial: u64) -> (Bytes, Flight) {
@@ -104,7 +104,7 @@ fn trusts(replicas: &Replicas, coordinator: &Leader, asked: &Asked) -> bool {
 /// One code for each of `count` partitions.
 pub(super) fn results(answer: CallAnswer<'_>, count: usize) -> Vec<ErrorCode> {
     let answer = match answer {
-        CallAnswer::Errand(answer) => answer,
+        CallAnswer::ShardCall(answer) => answer,
         CallAnswer::Frame(frame) => return calls::question_results(frame, count),
     };
     match answer.into_transaction() {

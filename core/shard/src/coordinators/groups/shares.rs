@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_coordinator::{GroupCoordinator, Intention, SharePosition, StateAction, StateOrder};
-use chronik_messages::{Asker, CallKind, Errand, OFFSETS_TOPIC};
+use chronik_messages::{Asker, CallKind, OFFSETS_TOPIC, ShardCall};
 use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
 use chronik_protocol::calls;
@@ -53,9 +53,9 @@ struct EndCall(Look, String);
 impl Call for EndCall {
     const KIND: CallKind = CallKind::Ends;
 
-    fn errand(self, leader: Leader, asker: Asker, _serial: u64) -> (Errand, Flight) {
-        let errand = Errand::End(asker, leader.partition);
-        (errand, Flight::Ends(vec![self.0]))
+    fn shard_call(self, leader: Leader, asker: Asker, _serial: u64) -> (ShardCall, Flight) {
+        let shard_call = ShardCall::End(asker, leader.partition);
+        (shard_call, Flight::Ends(vec![self.0]))
     }
 
     fn frame(calls: Vec<(Leader, Self)>, number: i32, _serial: u64) -> (Bytes, Flight) {

@@ -1,7 +1,7 @@
 //! Markers at a leader, and on their way there.
 
 use chronik_coordinator::{Markers, Producer, TxnPartition};
-use chronik_messages::Errand;
+use chronik_messages::ShardCall;
 use chronik_model::LeaderEpoch;
 use chronik_model::batch::ControlKind::{Abort, Commit};
 
@@ -115,8 +115,8 @@ fn a_marker_that_no_follower_fetches_is_refused_after_five_seconds() {
             number: 1,
         }),
     };
-    let errand = Errand::Marker(Asker::Request(bench.ticket()), partition, sent);
-    bench.step(ShardInput::Errands(vec![errand]));
+    let shard_call = ShardCall::Marker(Asker::Request(bench.ticket()), partition, sent);
+    bench.step(ShardInput::ShardCalls(vec![shard_call]));
     bench.pass(4_999);
     assert_eq!(bench.results(), []);
     bench.pass(1);
@@ -194,7 +194,7 @@ fn a_new_leader_gets_the_marker_at_once_and_the_old_one_is_not_believed() {
 }
 
 #[test]
-fn nothing_is_appended_for_an_errand_once_the_node_stops() {
+fn nothing_is_appended_for_a_shard_call_once_the_node_stops() {
     let mut bench = Bench::new();
     bench.step(ShardInput::Flush);
     bench.deliver(&[OWN, FOLLOWED]);
@@ -202,7 +202,7 @@ fn nothing_is_appended_for_an_errand_once_the_node_stops() {
         marker: marker(2, 1, Commit),
         dispatch: None,
     };
-    let errand = Errand::Marker(Asker::Errand(ShardId(1), 1), bench.partition(OWN), sent);
-    bench.step(ShardInput::Errands(vec![errand]));
+    let shard_call = ShardCall::Marker(Asker::ShardCall(ShardId(1), 1), bench.partition(OWN), sent);
+    bench.step(ShardInput::ShardCalls(vec![shard_call]));
     assert_eq!((bench.log_end(OWN), bench.calls.len()), (0, 0));
 }

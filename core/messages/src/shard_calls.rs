@@ -10,9 +10,9 @@ use chronik_share::state::StateRequest;
 
 use crate::{Asker, PartitionAnswer};
 
-/// What a shard tells a shard of the same node. Errands may overtake each other.
+/// What a shard tells a shard of the same node. These calls may overtake each other.
 #[derive(Debug)]
-pub enum Errand {
+pub enum ShardCall {
     /// Append a marker to a partition.
     Marker(Asker, TopicPartition, SentMarker),
     /// Ask the coordinator of a partition of `__transaction_state`.
@@ -23,7 +23,7 @@ pub enum Errand {
     End(Asker, TopicPartition),
     /// Append a batch of dead letters to a partition.
     DeadLetters(Asker, TopicPartition, bytes::Bytes),
-    /// What came of the errand with this number; see [`Asker::Errand`].
+    /// What came of the shard call with this number; see [`Asker::ShardCall`].
     Answer(i32, PartitionAnswer),
 }
 
