@@ -7,14 +7,14 @@ use bytes::Bytes;
 use chronik_messages::{Client, ConnectionId, Pieces};
 use chronik_model::{Mono, mutant};
 
-use super::departed::Departed;
 use super::fetch::share::Lent;
 use super::fetch::{FetchSlot, FollowerSession};
+use super::leader_hints::departed::Departed;
+use super::leader_hints::misdirected::Strays;
+use super::leader_hints::refusals::Refusals;
 use super::logins::Gate;
 use super::quotas::Meter;
-use super::refusals::Refusals;
 use super::slots::Slot;
-use super::strays::Strays;
 use super::telemetry::Reporter;
 
 /// A connection of which so much is answered, and can not be told yet, hands in no more requests.

@@ -9,22 +9,18 @@
 mod access;
 pub mod api;
 mod connection;
-mod departed;
 mod dispatch;
 mod farewell;
 mod fetch;
 mod forwarding;
 mod io;
+mod leader_hints;
 mod login;
 mod logins;
-mod probes;
 mod produce;
 mod producer_ids;
 mod quotas;
-mod refusals;
 mod slots;
-mod strays;
-mod suspects;
 mod telemetry;
 mod timers;
 
@@ -51,18 +47,18 @@ use fetch::share::ShareRequests;
 use forwarding::Forwarding;
 pub use forwarding::{TunnelOrder, tunnel_listener};
 pub use io::{CloseReason, FrontendOutput, Notice, Observation};
+use leader_hints::probes::Probes;
+use leader_hints::suspects::Suspects;
 pub use login::{
     Caller, CallerStep, Door, LOGIN_DEADLINE_MS, LoginFailure, LoginReport, LoginRules, Records,
     Verdict,
 };
 use logins::Logins;
-use probes::Probes;
 pub(crate) use produce::refuse_whole;
 use produce::{Familiar, Responses, Schemas};
 pub use quotas::SharedLedger;
 use quotas::Throttles;
 pub(crate) use slots::Slot;
-use suspects::Suspects;
 pub use telemetry::SharedClients;
 use telemetry::Telemetry;
 use timers::Timers;

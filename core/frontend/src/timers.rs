@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use chronik_messages::{ConnectionId, Ticket};
 use chronik_model::{Mono, Now};
 
-use super::refusals::MEMBER_TIMER;
+use super::leader_hints::refusals::MEMBER_TIMER;
 use super::{Frontend, FrontendOutput, Slot};
 
 /// Deadlines in order. Those of requests that were answered are taken out: a client may ask for one weeks ahead.

@@ -1,4 +1,4 @@
-//! A frontend asks whether the other brokers still run (`core/frontend/src/probes.rs`). It hears only a yes.
+//! A frontend asks whether the other brokers still run (`core/frontend/src/leader_hints/probes.rs`). It hears only a yes.
 
 use std::collections::VecDeque;
 

@@ -10,7 +10,7 @@
 //! - Fenced brokers are left out. A partition without a live leader is LEADER_NOT_AVAILABLE. One whose leader lacks
 //!   the client's listener is LISTENER_NOT_FOUND from v6.
 //! - A topic that is being restored has no leaders.
-//! - A leader that has resigned names its heir to the clients that it has refused ([`crate::refusals`]).
+//! - A leader that has resigned names its heir to the clients that it has refused ([`crate::leader_hints`]).
 //! - v5 lists offline replicas; v7 has leader epochs (KIP-320); v8 has
 //!   authorized operations on request (KIP-430), those of the cluster up to v10 only.
 //! - The controller is this broker: it hands requests on to the active one. A broker that stops names another.

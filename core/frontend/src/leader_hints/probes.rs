@@ -9,24 +9,24 @@ use bytes::Bytes;
 use chronik_messages::{ConnectionId, QuorumInput};
 use chronik_model::{Mono, Now, mutant};
 
-use super::{Frontend, FrontendOutput};
+use crate::{Frontend, FrontendOutput};
 
 /// Longest wait: a broker may be slow or silent. The connections of a killed process end well within this time.
 const PROBE_MS: i64 = 50;
 
 /// Connections whose backlog begins with such a request, each with the time at which it came, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Probes(VecDeque<(Mono, ConnectionId)>);
+pub(crate) struct Probes(VecDeque<(Mono, ConnectionId)>);
 
 impl Probes {
-    pub(super) fn deadline(&self) -> Option<Mono> {
+    pub(crate) fn deadline(&self) -> Option<Mono> {
         self.0.front().map(|(at, _)| at.plus_ms(PROBE_MS))
     }
 }
 
 impl Frontend {
     /// Keeps such a request for later, unless it has waited already. Returns whether it did.
-    pub(super) fn probe_first(
+    pub(crate) fn probe_first(
         &mut self,
         now: Now,
         id: ConnectionId,
@@ -46,7 +46,7 @@ impl Frontend {
     }
 
     /// Goes on with the requests that came up to this time.
-    pub(super) fn probed(&mut self, now: Now, until: Mono, out: &mut Vec<FrontendOutput>) {
+    pub(crate) fn probed(&mut self, now: Now, until: Mono, out: &mut Vec<FrontendOutput>) {
         // Those behind them may begin to wait in this step.
         let count = self.probes.0.partition_point(|(at, _)| *at <= until);
         for (_, id) in self.probes.0.drain(..count).collect::<Vec<_>>() {
@@ -54,7 +54,7 @@ impl Frontend {
         }
     }
 
-    pub(super) fn expire_probes(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
+    pub(crate) fn expire_probes(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
         while self.probes.deadline().is_some_and(|due| due <= now.mono)
             && let Some((_, id)) = self.probes.0.pop_front()
         {

@@ -14,8 +14,8 @@
 use chronik_messages::ConnectionId;
 use chronik_model::{Mono, Now, TopicPartition, mutant};
 
-use super::connection::Connection;
-use super::{CloseReason, Frontend, FrontendOutput};
+use crate::connection::Connection;
+use crate::{CloseReason, Frontend, FrontendOutput};
 
 /// How the body of ApiVersions begins that Java's client sends: the name of its software, as a compact string.
 const JAVA_CLIENT: &[u8] = b"\x12apache-kafka-java";
@@ -24,11 +24,11 @@ const TURNED_AWAY_MS: i64 = 200;
 /// How long a refusal counts. A client asks more than once before it is at the heir, and must not be called back.
 const REMEMBERED_MS: i64 = 5_000;
 /// The timer of rule L7 has this number of a request, which no connection reaches.
-pub(super) const MEMBER_TIMER: u64 = u64::MAX;
+pub(crate) const MEMBER_TIMER: u64 = u64::MAX;
 
 /// What one connection was refused of late.
 #[derive(Debug, Default)]
-pub(super) struct Refusals {
+pub(crate) struct Refusals {
     /// Sorted. This node led each of them.
     partitions: Vec<TopicPartition>,
     /// When it was last refused.
@@ -48,7 +48,7 @@ impl Refusals {
 impl Frontend {
     /// A Produce or a Fetch has failed for these partitions. The view that names their heirs may still be on its way.
     #[cold]
-    pub(super) fn note_refusals(&mut self, now: Now, id: ConnectionId, failed: &[TopicPartition]) {
+    pub(crate) fn note_refusals(&mut self, now: Now, id: ConnectionId, failed: &[TopicPartition]) {
         let could_resign = |partition: &TopicPartition| {
             let state = self.view.image.partition(*partition);
             state.is_some_and(|it| it.leader == Some(self.view.node_id) && it.replicas.len() > 1)
@@ -68,7 +68,7 @@ impl Frontend {
     }
 
     /// The partitions whose heirs a connection is told, sorted.
-    pub(super) fn refusals(&mut self, now: Now, id: ConnectionId) -> Vec<TopicPartition> {
+    pub(crate) fn refusals(&mut self, now: Now, id: ConnectionId) -> Vec<TopicPartition> {
         if self.view.heirs.is_empty() || mutant!(RefusedClientKept) {
             return Vec::new();
         }
@@ -78,14 +78,14 @@ impl Frontend {
     }
 
     /// `body` is that of an ApiVersions request.
-    pub(super) fn note_software(&mut self, id: ConnectionId, body: &bytes::Bytes) {
+    pub(crate) fn note_software(&mut self, id: ConnectionId, body: &bytes::Bytes) {
         let connection = self.connection(id).expect("a request has a connection");
         connection.is_java = body.starts_with(JAVA_CLIENT);
         connection.note_software(body);
     }
 
     /// A Metadata request is due. Returns whether its connection is closed in place of an answer.
-    pub(super) fn send_away(
+    pub(crate) fn send_away(
         &mut self,
         now: Now,
         id: ConnectionId,
@@ -111,7 +111,7 @@ impl Frontend {
     }
 
     /// A member fetches these partitions here. It has not lost those that this node serves again.
-    pub(super) fn note_member(&mut self, id: ConnectionId, fetched: &[TopicPartition]) {
+    pub(crate) fn note_member(&mut self, id: ConnectionId, fetched: &[TopicPartition]) {
         let connection = Connection::find(&mut self.connections, id);
         let refusals = connection.and_then(|it| it.refusals.as_mut());
         if let Some(refusals) = refusals.filter(|it| it.timer.is_some()) {
@@ -122,7 +122,7 @@ impl Frontend {
     }
 
     /// A [`MEMBER_TIMER`] has run out. It may have outlived its connection, or the refusals that it was for.
-    pub(super) fn review_member(
+    pub(crate) fn review_member(
         &mut self,
         now: Now,
         id: ConnectionId,

@@ -10,23 +10,23 @@ use bytes::Bytes;
 use chronik_messages::{ClusterView, ConnectionId};
 use chronik_model::{BrokerEpoch, Mono, NodeId, Now};
 
-use super::{Frontend, FrontendOutput};
+use crate::{Frontend, FrontendOutput};
 
 /// Longest wait: the broker may be alive, or there may be no controller to fence it.
 const HOLD_MS: i64 = 500;
 
 /// Brokers that may have died, and the connections that wait to learn whether they have.
 #[derive(Debug)]
-pub(super) struct Suspects {
+pub(crate) struct Suspects {
     /// With the epoch in which each was live.
     brokers: BTreeMap<NodeId, BrokerEpoch>,
-    pub(super) until: Mono,
+    pub(crate) until: Mono,
     /// Connections whose backlog begins with such a request.
     held: Vec<ConnectionId>,
 }
 
 impl Frontend {
-    pub(super) fn suspect(&mut self, now: Now, node_id: NodeId) {
+    pub(crate) fn suspect(&mut self, now: Now, node_id: NodeId) {
         assert_ne!(node_id, self.view.node_id, "a node has no link to itself");
         if let Some(epoch) = live_epoch(&self.view, node_id) {
             let suspects = self.suspects.get_or_insert_with(|| Suspects {
@@ -39,7 +39,7 @@ impl Frontend {
     }
 
     /// Keeps such a request for later if a broker is suspected. Returns whether it did.
-    pub(super) fn hold_metadata(&mut self, id: ConnectionId, frame: &Bytes) -> bool {
+    pub(crate) fn hold_metadata(&mut self, id: ConnectionId, frame: &Bytes) -> bool {
         let Some(suspects) = &mut self.suspects else {
             return false;
         };
@@ -50,7 +50,7 @@ impl Frontend {
     }
 
     /// Answers the held requests once every suspect is fenced or has registered anew, or the time is up.
-    pub(super) fn review_suspects(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
+    pub(crate) fn review_suspects(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
         let settled = self.suspects.take_if(|suspects| {
             let mut brokers = suspects.brokers.iter();
             suspects.until <= now.mono

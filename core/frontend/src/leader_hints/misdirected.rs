@@ -7,7 +7,7 @@
 use chronik_messages::ConnectionId;
 use chronik_model::{Mono, Now, TopicPartition};
 
-use super::Frontend;
+use crate::Frontend;
 
 /// A producer that is refused for so long has ignored the leader that each refusal names.
 const ASTRAY_MS: i64 = 3_000;
@@ -16,7 +16,7 @@ const PAUSE_MS: i64 = 2_000;
 
 /// The partitions of other leaders that one connection sends to.
 #[derive(Debug, Default)]
-pub(super) struct Strays {
+pub(crate) struct Strays {
     /// Sorted by partition.
     rows: Vec<Stray>,
     /// When the newest refusal was.
@@ -39,13 +39,13 @@ impl Stray {
 
 impl Strays {
     /// Whether all rows have ended. The connection drops them then, so that its requests do not look through them.
-    pub(super) fn have_ended(&self, now: Now) -> bool {
+    pub(crate) fn have_ended(&self, now: Now) -> bool {
         self.last.plus_ms(PAUSE_MS) <= now.mono
     }
 
     /// The partitions for which a refusal names this node, sorted.
     #[cold]
-    pub(super) fn due(&self, now: Now) -> Vec<TopicPartition> {
+    pub(crate) fn due(&self, now: Now) -> Vec<TopicPartition> {
         let due = self.rows.iter().filter(|it| it.is_due(now));
         due.map(|it| it.partition).collect()
     }
@@ -54,7 +54,7 @@ impl Strays {
 impl Frontend {
     /// A Produce has failed for these partitions, and its response is written.
     #[cold]
-    pub(super) fn note_strays(&mut self, now: Now, id: ConnectionId, failed: &[TopicPartition]) {
+    pub(crate) fn note_strays(&mut self, now: Now, id: ConnectionId, failed: &[TopicPartition]) {
         let is_elsewhere = |partition: &TopicPartition| {
             let state = self.view.image.partition(*partition);
             state.is_some_and(|it| it.leader.is_some_and(|it| it != self.view.node_id))

@@ -9,7 +9,7 @@ use chronik_controller::Cause;
 use chronik_messages::{ClusterView, ConnectionId};
 use chronik_model::{Mono, NodeId, Now};
 
-use super::Frontend;
+use crate::Frontend;
 
 /// librdkafka looks for lost leaders once a second.
 const LISTED_MS: i64 = 1_500;
@@ -18,14 +18,14 @@ const LISTED_IN_STOP_MS: i64 = 500;
 
 /// The brokers that one view has fenced.
 #[derive(Debug)]
-pub(super) struct Departed {
-    pub(super) brokers: Vec<NodeId>,
+pub(crate) struct Departed {
+    pub(crate) brokers: Vec<NodeId>,
     until: Mono,
 }
 
 impl Frontend {
     /// Compares the next view with the current one.
-    pub(super) fn note_departed(&mut self, now: Now, next: &ClusterView) {
+    pub(crate) fn note_departed(&mut self, now: Now, next: &ClusterView) {
         let live = self.view.image.live_brokers().map(|broker| broker.node_id);
         let brokers: Vec<NodeId> = live
             .filter(|id| next.image.live_epoch(*id).is_none())
@@ -48,7 +48,7 @@ impl Frontend {
     }
 
     /// The fenced brokers that a connection is still told of.
-    pub(super) fn departed(&mut self, now: Now, id: ConnectionId) -> Option<Arc<Departed>> {
+    pub(crate) fn departed(&mut self, now: Now, id: ConnectionId) -> Option<Arc<Departed>> {
         let departed = self.connection(id)?.departed.clone();
         departed.filter(|departed| now.mono < departed.until)
     }
