@@ -104,10 +104,10 @@ impl Connection {
         }
     }
 
-    /// The connection in a frontend's table, unless it is closed.
-    pub(super) fn find(table: &mut [Option<Self>], id: ConnectionId) -> Option<&mut Self> {
-        let place = table.get_mut(id.index as usize)?;
-        place.as_mut().filter(|connection| connection.id == id)
+    /// Later requests go to the backlog, until the frontend lowers the barrier.
+    pub(super) fn raise_barrier(&mut self) {
+        assert!(!self.barrier, "a request has passed a barrier");
+        self.barrier = true;
     }
 
     /// Puts a Metadata or FindCoordinator request back, as a barrier.

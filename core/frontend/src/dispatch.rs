@@ -1,15 +1,13 @@
 //! From a frame to its handler, and from the handler's outcome to a slot.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use chronik_controller::ControllerRequest;
-use chronik_messages::{Asker, ConnectionId, Pieces, QuorumInput, Ticket};
+use chronik_messages::{Asker, ConnectionId, Permissions, Pieces, QuorumInput, Ticket};
 use chronik_model::Now;
 use chronik_protocol::calls::is_call;
 use chronik_protocol::{ApiKey, RequestHeader};
 
-use super::access::INTRODUCTION;
+use super::access::{INTRODUCTION, take_introduction};
 use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
 use crate::api::{Context, HandlerError, Outcome, Request, Way, serve};
 
@@ -21,7 +19,7 @@ impl Frontend {
         frame: Bytes,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let Some(connection) = self.connection(id) else {
+        let Some(connection) = self.connections.get(id) else {
             // The frame was read before the connection was closed.
             return;
         };
@@ -43,7 +41,7 @@ impl Frontend {
             self.count_request(now, id, &frame);
         }
         if let Err(reason) = self.request(now, id, &frame, out) {
-            self.observe(Observation::Malformed);
+            self.observations.push(Observation::Malformed);
             out.push(FrontendOutput::Close(id, reason));
         }
     }
@@ -61,10 +59,10 @@ impl Frontend {
         }
         let (header, body) = RequestHeader::decode(frame).map_err(|error| malformed(&error))?;
         let row = crate::api::find(header.api_key);
-        let known = row.filter(|row| row.serves(&self.view, header.api_version));
+        let known = row.filter(|row| row.serves(&self.env.view, header.api_version));
         let Some(row) = known else {
             if (header.api_key, header.api_version) == (INTRODUCTION, 0) {
-                return self.take_introduction(now, id, &body);
+                return take_introduction(now, &self.env, self.connections.of_request(id), &body);
             }
             return self.refuse_version(id, &header);
         };
@@ -103,22 +101,18 @@ impl Frontend {
             Way::Share => self.share(now, id, &request, out),
             Way::Handler(handler) => {
                 let call = self.note_call(id, &header);
-                let (view, client) = (Arc::clone(&self.view), self.client(id));
                 let departed = self.departed(now, id);
                 let refusals = self.refusals(now, id);
                 let context = Context {
                     refusals: &refusals,
                     departed: departed.as_ref().map_or(&[], |it| it.brokers.as_slice()),
-                    view: &view,
-                    identity: &self.config.identity,
-                    loggers: &self.config.loggers,
-                    client: &client,
-                    trail: self.audit.trail(Some(row.key)),
-                    now,
+                    ..self.context(now, id, Some(row.key))
                 };
                 serve(row, handler, &context, &request).map(|outcome| {
                     self.start(now, id, outcome, out);
-                    if let Some(Slot::Partitions(slot)) = call.and_then(|it| self.slot(it)) {
+                    if let Some(Slot::Partitions(slot)) =
+                        call.and_then(|it| self.connections.slot(it))
+                    {
                         slot.overtakes = true;
                     }
                 })
@@ -147,10 +141,10 @@ impl Frontend {
         if !is_call(header) || !self.is_from_broker(id) {
             return None;
         }
-        let connection = self.connection(id)?;
+        let connection = self.connections.get(id)?;
         connection.is_of_node = true;
         let request = connection.next();
-        Some(self.ticket(id, request))
+        Some(self.connections.ticket(id, request))
     }
 
     /// Answers a request whose API or version is not served.
@@ -167,7 +161,7 @@ impl Frontend {
             let (key, version) = (header.api_key, header.api_version);
             CloseReason::Malformed(format!("{client} asked for api {key} version {version}"))
         })?;
-        self.push(id, Slot::Ready(Pieces::One(refusal)));
+        self.connections.reply(id, refusal);
         Ok(())
     }
 
@@ -181,7 +175,7 @@ impl Frontend {
     ) {
         match outcome {
             Outcome::Reply(frame) => {
-                self.push(id, Slot::Ready(Pieces::One(frame)));
+                self.connections.reply(id, frame);
             }
             Outcome::Loggers(changes, then) => {
                 out.push(FrontendOutput::Loggers(changes));
@@ -189,9 +183,9 @@ impl Frontend {
             }
             Outcome::Telemetry(answer) => {
                 if let Some(reply) = self.desk(now, id).map(answer)
-                    && let Some(ticket) = self.push(id, Slot::Busy)
+                    && let Some(ticket) = self.connections.push(id, Slot::Busy)
                 {
-                    self.fill(ticket, reply.map(Pieces::One), out);
+                    self.connections.fill(ticket, reply.map(Pieces::One), out);
                 }
             }
             Outcome::Random(then) => {
@@ -199,7 +193,7 @@ impl Frontend {
                 self.start(now, id, then(random), out);
             }
             Outcome::Controller(request, finish) => {
-                if let Some(ticket) = self.push(id, Slot::Controller(finish)) {
+                if let Some(ticket) = self.connections.push(id, Slot::Controller(finish)) {
                     self.ask_controller(now, ticket, request, out);
                 }
             }
@@ -225,7 +219,7 @@ impl Frontend {
                 out.push(FrontendOutput::Registry(ticket, question));
             }
             Outcome::Groups(requests, finish) => {
-                let permissions = self.permissions(id);
+                let permissions = Permissions::of(&self.env.view, self.connections.client(id));
                 let with_rights = |(partition, it)| (partition, (it, permissions.clone()));
                 let requests = requests.into_iter().map(with_rights).collect();
                 self.start_partitions(now, id, requests, finish, out);
@@ -240,7 +234,7 @@ impl Frontend {
                 self.start_partitions(now, id, requests, finish, out);
             }
             Outcome::ProducerId(finish) => {
-                if let Some(ticket) = self.push(id, Slot::ProducerId(finish)) {
+                if let Some(ticket) = self.connections.push(id, Slot::ProducerId(finish)) {
                     self.wants_producer_id.push_back(ticket);
                     self.hand_out_producer_ids(out);
                 }
@@ -256,10 +250,9 @@ impl Frontend {
         mut request: ControllerRequest,
         out: &mut Vec<FrontendOutput>,
     ) {
-        if let Some(connection) = self.connection(ticket.connection) {
-            assert!(!connection.barrier, "a request has passed a barrier");
-            connection.barrier = true;
-        }
+        self.connections
+            .of_request(ticket.connection)
+            .raise_barrier();
         if self.throttles.is_on {
             self.count_mutations(now, ticket, &mut request);
         }
@@ -275,14 +268,14 @@ impl Frontend {
         id: ConnectionId,
         out: &mut Vec<FrontendOutput>,
     ) {
-        if let Some(connection) = self.connection(id) {
+        if let Some(connection) = self.connections.get(id) {
             assert!(
                 connection.barrier,
                 "a request for the controller is a barrier"
             );
             connection.barrier = false;
         }
-        while let Some(connection) = self.connection(id)
+        while let Some(connection) = self.connections.get(id)
             && !connection.barrier
             && let Some(frame) = connection.backlog.pop_front()
         {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use chronik_messages::{Client, Clients, ConnectionId, DirectoryInput, FrontendInput};
 use chronik_model::{Mono, Now};
 
-use super::{BROKER_LISTENER, CloseReason, Frontend, FrontendOutput};
+use super::{BROKER_LISTENER, CloseReason, Environment, Frontend, FrontendOutput};
 
 /// Clients count as quiet after this time without a request. The steps of one call of a library are closer together.
 const QUIET_MS: i64 = 1_000;
@@ -31,8 +31,9 @@ impl Farewell {
 impl Frontend {
     pub(super) fn linger(&mut self, now: Now) {
         assert!(self.farewell.is_none(), "a node stops once");
-        let connections = self.connections.iter().flatten();
-        let of_clients = connections.filter(|it| !it.is_of_node && self.is_client(&it.client));
+        let connections = self.connections.iter_mut();
+        let of_clients =
+            connections.filter(|it| !it.is_of_node && is_client(&self.env, &it.client));
         self.farewell = Some(Farewell {
             open: of_clients.map(|connection| connection.id).collect(),
             quiet_at: now.mono.plus_ms(QUIET_MS),
@@ -47,10 +48,10 @@ impl Frontend {
         let open: Vec<ConnectionId> = farewell.open.iter().copied().collect();
         farewell.to_close = Some(open.clone());
         for id in open {
-            let connection = self.connection(id).expect("it is open");
+            let connection = self.connections.get(id).expect("it is open");
             let fetch = connection.waiting_fetches().next();
             if let Some((request, ..)) = fetch {
-                self.fetch_expired(now, self.ticket(id, request), out);
+                self.fetch_expired(now, self.connections.ticket(id, request), out);
             }
             self.end_share_waits(now, id, None, out);
         }
@@ -59,7 +60,8 @@ impl Frontend {
     /// Begins each step of a farewell.
     #[cold]
     pub(super) fn note_clients(&mut self, now: Now, input: &FrontendInput) {
-        let is_new = matches!(input, FrontendInput::Connected(_, client) if self.is_client(client));
+        let is_new =
+            matches!(input, FrontendInput::Connected(_, client) if is_client(&self.env, client));
         let farewell = self.farewell.as_mut().expect("the frontend lingers");
         if let FrontendInput::Closed(id) = input {
             farewell.open.remove(id);
@@ -80,7 +82,7 @@ impl Frontend {
     pub(super) fn see_clients_off(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
         let mut farewell = self.farewell.take().expect("the frontend lingers");
         if let Some(to_close) = &mut farewell.to_close {
-            let is_idle = |id: &mut _| self.connection(*id).is_some_and(|it| it.is_idle());
+            let is_idle = |id: &mut _| self.connections.get(*id).is_some_and(|it| it.is_idle());
             let idle = to_close.extract_if(.., is_idle);
             out.extend(idle.map(|id| FrontendOutput::Close(id, CloseReason::Stop)));
         }
@@ -94,15 +96,15 @@ impl Frontend {
             Clients::Quiet
         };
         if farewell.reported.replace(clients) != Some(clients) {
-            let report = DirectoryInput::Clients(self.config.id, clients);
+            let report = DirectoryInput::Clients(self.env.config.id, clients);
             out.push(FrontendOutput::Directory(report));
         }
         self.farewell = Some(farewell);
     }
+}
 
-    /// Followers keep their connections to a former leader, and need no farewell.
-    fn is_client(&self, client: &Client) -> bool {
-        let used = self.config.identity.listener(client.listener);
-        used.is_some_and(|used| used.listener != BROKER_LISTENER)
-    }
+/// Followers keep their connections to a former leader, and need no farewell.
+fn is_client(env: &Environment, client: &Client) -> bool {
+    let used = env.config.identity.listener(client.listener);
+    used.is_some_and(|used| used.listener != BROKER_LISTENER)
 }

@@ -33,7 +33,6 @@ use chronik_protocol::fetch::{
 use chronik_protocol::messages::{FetchResponse, encode_response};
 
 use super::{Frontend, FrontendOutput, Observation, Slot};
-use crate::api::addresses::Addresses;
 use crate::api::{HandlerError, Request};
 pub(crate) use follower::FollowerSession;
 pub(crate) use session::FetchSessions;
@@ -156,7 +155,6 @@ impl Frontend {
         request: &Request<'_>,
     ) -> Result<(), HandlerError> {
         let (fetch, is_impostor) = self.read_fetch(now, id, request)?;
-        let view = Arc::clone(self.view());
         let (opened, changes) = match self.open_session(now, id, &fetch, request.version) {
             Ok(opened) => opened,
             Err(error) => {
@@ -168,7 +166,7 @@ impl Frontend {
                     FetchPiece::Records(_) => None,
                 });
                 let reply = Pieces::Many(pieces.collect());
-                self.push(id, Slot::Ready(reply));
+                self.connections.push(id, Slot::Ready(reply));
                 return Ok(());
             }
         };
@@ -177,10 +175,10 @@ impl Frontend {
             incremental,
             mut wanted,
         } = opened;
-        if view.authorizer.is_some() && !fetch.is_from_follower() {
+        if self.env.view.authorizer.is_some() && !fetch.is_from_follower() {
             self.refuse_unreadable(now, id, &mut wanted, is_impostor);
         }
-        let limit = (view.broker.network.fetch_max_bytes).min(self.fetch_allowance(id));
+        let limit = (self.env.view.broker.network.fetch_max_bytes).min(self.fetch_allowance(id));
         let max_bytes = usize::try_from(fetch.max_bytes).unwrap_or(0).min(limit);
         // More than the answer may hold is never there.
         let min_bytes = usize::try_from(fetch.min_bytes).unwrap_or(0).min(max_bytes);
@@ -210,13 +208,13 @@ impl Frontend {
             reads_bucket: false,
             is_wait_final: false,
             deadline: None,
-            shard_count: self.config().shard_count,
+            shard_count: self.env.config.shard_count,
             wanted,
         };
         if slot.replica.is_some() || (slot.wanted.is_empty() && self.is_from_broker(id)) {
             self.end_last_fetch(now, id);
         }
-        self.push(id, Slot::Fetch(Box::new(slot)));
+        self.connections.push(id, Slot::Fetch(Box::new(slot)));
         Ok(())
     }
 
@@ -229,8 +227,9 @@ impl Frontend {
         request: &Request<'a>,
     ) -> Result<(FetchRequest<'a>, bool), HandlerError> {
         let mut fetch = FetchRequest::decode(request.body, request.version)?;
-        let is_impostor =
-            fetch.is_from_follower() && !self.acts_as_node(now, id, Some(ApiKey::Fetch));
+        let is_impostor = fetch.is_from_follower()
+            && self.env.view.authorizer.is_some()
+            && !self.context(now, id, Some(ApiKey::Fetch)).acts_as_node();
         if is_impostor {
             (fetch.replica_id, fetch.session_epoch) = (NodeId(-1), -1);
         }
@@ -244,12 +243,13 @@ impl Frontend {
     }
 
     /// Checks all partitions with every request, those that a session remembers too.
-    fn refuse_unreadable(&mut self, now: Now, id: ConnectionId, wanted: &mut [Wanted], all: bool) {
+    fn refuse_unreadable(&self, now: Now, id: ConnectionId, wanted: &mut [Wanted], all: bool) {
         let refused = if all {
             vec![true; wanted.len()]
         } else {
             let topics = wanted.iter().map(|it| it.topic.reference());
-            self.refused_topics(now, id, ApiKey::Fetch, Read, topics)
+            let context = self.context(now, id, Some(ApiKey::Fetch));
+            context.refused_topics(Read, topics)
         };
         for (part, _) in wanted.iter_mut().zip(refused).filter(|(_, it)| *it) {
             (part.partition, part.error) = (None, ErrorCode::TopicAuthorizationFailed);
@@ -259,20 +259,20 @@ impl Frontend {
     /// A follower sends a second Fetch when its partitions have changed. The first one stops waiting, or a new leader would
     /// hear of its follower half a second late. A forwarding node sends an empty Fetch when another leader has answered.
     fn end_last_fetch(&mut self, now: Now, id: ConnectionId) {
-        if let Some(connection) = self.connection(id) {
+        if let Some(connection) = self.connections.get(id) {
             connection.is_of_node = true;
         }
-        let next = self.next_ticket(id);
+        let next = self.connections.next_ticket(id);
         let ticket = Ticket {
             request: next.request.saturating_sub(1),
             ..next
         };
-        if let Some(Slot::Fetch(last)) = self.slot(ticket) {
+        if let Some(Slot::Fetch(last)) = self.connections.slot(ticket) {
             (last.max_wait_ms, last.is_wait_final) = (0, true);
             if let Some(deadline) = &mut last.deadline {
                 let armed = std::mem::replace(deadline, now.mono);
-                self.disarm(armed, ticket);
-                self.arm(now.mono, ticket);
+                self.timers.disarm(armed, ticket);
+                self.timers.arm(now.mono, ticket);
             }
         }
     }
@@ -280,7 +280,7 @@ impl Frontend {
     /// Starts a fetch: its reply would be the next of its connection.
     pub(crate) fn begin_fetch(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
         let has_given = self.has_given_records(ticket.connection);
-        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+        let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
             return self.begin_share(now, ticket, out);
         };
         if slot.deadline.is_some() {
@@ -293,14 +293,14 @@ impl Frontend {
             slot.mute();
         }
         if slot.watches {
-            self.arm(deadline, ticket);
+            self.timers.arm(deadline, ticket);
         }
         self.start_round(now, ticket, out);
     }
 
     /// Asks every shard involved for what it has.
     fn start_round(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
-        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+        let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
             return;
         };
         assert_eq!(slot.outstanding, 0, "one round is under way at a time");
@@ -349,7 +349,7 @@ impl Frontend {
         parts: Vec<FetchedPart>,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+        let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
             return;
         };
         assert!(slot.outstanding > 0, "a shard answers each round once");
@@ -370,7 +370,7 @@ impl Frontend {
 
     /// A watched partition moved.
     pub(crate) fn fetch_ready(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
-        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+        let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
             return;
         };
         if slot.outstanding > 0 {
@@ -387,7 +387,7 @@ impl Frontend {
         ticket: Ticket,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+        let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
             return;
         };
         slot.expired = true;
@@ -401,7 +401,7 @@ impl Frontend {
 
     /// Ends the fetch if this round brought enough, starts another if something moved meanwhile.
     fn judge(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
-        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+        let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
             return;
         };
         if slot.outstanding > 0 {
@@ -421,7 +421,7 @@ impl Frontend {
         let (version, bytes) = (slot.version, slot.bytes());
         let is_counted = slot.replica.is_none() && bytes > 0 && self.throttles.is_on;
         let is_withheld = is_counted && !self.count_fetched(now, ticket, version, bytes);
-        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+        let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
             return;
         };
         for part in slot.found.iter_mut().flatten().filter(|_| is_withheld) {
@@ -439,11 +439,11 @@ impl Frontend {
                 out.push(FrontendOutput::Shard(shard, ShardRequest::Count(sent)));
             }
         }
-        let Some(slot) = self.slot(ticket).and_then(Slot::take_fetch) else {
+        let Some(slot) = self.connections.slot(ticket).and_then(Slot::take_fetch) else {
             return;
         };
         if let Some(deadline) = slot.deadline {
-            self.disarm(deadline, ticket);
+            self.timers.disarm(deadline, ticket);
         }
         let failed = slot
             .found
@@ -451,7 +451,7 @@ impl Frontend {
             .flatten()
             .any(|part| !part.error.is_none());
         if slot.replica.is_none() {
-            self.observe(Observation::Fetched {
+            self.observations.push(Observation::Fetched {
                 bytes: slot.bytes() as u64,
                 failed,
             });
@@ -465,7 +465,7 @@ impl Frontend {
             self.note_refusals(now, ticket.connection, &refused);
         }
         let reply = self.encode_fetch(ticket.connection, *slot);
-        self.fill(ticket, reply, out);
+        self.connections.fill(ticket, reply, out);
     }
 
     fn encode_fetch(
@@ -477,7 +477,7 @@ impl Frontend {
         let found = slot.found.drain(..);
         for (wanted, found) in slot.wanted.drain(..).zip(found) {
             let found = found.expect("a round ends when every partition is read");
-            let news = self.sessions().note(slot.session_id, &wanted, &found);
+            let news = self.sessions.note(slot.session_id, &wanted, &found);
             if news || found.preferred_replica.is_some() || !slot.incremental {
                 kept.push((wanted, found));
             }
@@ -494,11 +494,7 @@ impl Frontend {
             slot.session_id,
             topic_count,
         );
-        let addresses = Addresses {
-            listener: self.client(id).listener,
-            view: &self.view,
-            identity: &self.config.identity,
-        };
+        let addresses = self.env.addresses(self.connections.client(id));
         let mut endpoints = Vec::new();
         for group in kept.chunk_by(same_topic) {
             let (first, _) = group.first().expect("a chunk is not empty");

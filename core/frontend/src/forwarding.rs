@@ -20,6 +20,7 @@ use chronik_messages::{ConnectionId, Pieces, Ticket, TunnelId};
 use chronik_model::{Mono, NodeId, Now};
 use chronik_protocol::ApiKey;
 
+use super::access::introduction;
 use super::timers::Timers;
 use super::{BROKER_LISTENER, CloseReason, Frontend, FrontendOutput, Observation, Slot};
 use crate::api::access::Trail;
@@ -127,18 +128,19 @@ impl Forwarding {
 impl Frontend {
     /// Whether the connection came in on a forwarding listener.
     pub fn forwards(&mut self, id: ConnectionId) -> bool {
-        self.connection(id)
+        self.connections
+            .get(id)
             .is_some_and(|connection| connection.forwards)
     }
 
     /// Keeps a Produce for later if partitions have changed since earlier ones were forwarded. Returns whether it did.
     pub(super) fn hold_produce(&mut self, id: ConnectionId, frame: &Bytes) -> bool {
-        let is_outdated = |it: &Forwarded| it.topics_version != self.view.topics_version;
+        let is_outdated = |it: &Forwarded| it.topics_version != self.env.view.topics_version;
         let holds = frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
             && self.oldest_forwarded(id).is_some_and(is_outdated);
         if holds {
             self.forwarding.held.insert(id);
-            let connection = self.connection(id).expect("a request has a connection");
+            let connection = self.connections.of_request(id);
             connection.barrier = true;
             connection.backlog.push_front(frame.clone());
         }
@@ -146,7 +148,10 @@ impl Frontend {
     }
 
     fn oldest_forwarded(&self, id: ConnectionId) -> Option<&Forwarded> {
-        let mut from_first = self.forwarding.requests.range(self.ticket(id, 0)..);
+        let mut from_first = self
+            .forwarding
+            .requests
+            .range(self.connections.ticket(id, 0)..);
         let (ticket, request) = from_first.next()?;
         (ticket.connection == id).then_some(request)
     }
@@ -160,18 +165,12 @@ impl Frontend {
         request: &Request<'_>,
         answerer: Answerer,
     ) -> Planned {
-        let has_own_tunnel = self.forwarding.tunnel(id, self.view.node_id).is_some();
-        let (client, allowance) = (self.client(id), self.fetch_allowance(id));
+        let has_own_tunnel = self.forwarding.tunnel(id, self.env.view.node_id).is_some();
+        let allowance = self.fetch_allowance(id);
         let context = Context {
-            departed: &[],
-            refusals: &[],
-            view: &self.view,
-            identity: &self.config.identity,
-            loggers: &self.config.loggers,
-            client: &client,
             // The node that serves a part writes its refusal down.
             trail: Trail::default(),
-            now,
+            ..self.env.context(now, self.connections.client(id), None)
         };
         answerer(Incoming {
             context: &context,
@@ -196,12 +195,14 @@ impl Frontend {
             for ask in plan.asks {
                 self.send_on(id, ask, None, out);
             }
-            self.observe(Observation::ProduceForwarded { took: None });
+            self.observations
+                .push(Observation::ProduceForwarded { took: None });
             let reason = error.map(CloseReason::UnacknowledgedFailure);
             out.extend(reason.map(|reason| FrontendOutput::Close(id, reason)));
             return;
         }
         let ticket = self
+            .connections
             .push(id, Slot::Forwarded)
             .expect("a request has a connection");
         self.forward_in(now, ticket, correlation_id, plan, out);
@@ -222,14 +223,14 @@ impl Frontend {
         let awaited: Vec<NodeId> = asks
             .filter_map(|ask| self.send_on(id, ask, answer, out))
             .collect();
-        if let Some(connection) = self.connection(id) {
+        if let Some(connection) = self.connections.get(id) {
             connection.barrier = !matches!(plan.manner, Manner::Produce);
         }
         let wait_ms = if awaited.is_empty() { 0 } else { plan.wait_ms };
         let request = Forwarded {
             correlation_id,
             began: now.mono,
-            topics_version: self.view.topics_version,
+            topics_version: self.env.view.topics_version,
             deadline: now.mono.plus_ms(wait_ms),
             is_complete: awaited.len() == asked,
             awaited,
@@ -266,7 +267,8 @@ impl Frontend {
                 },
             );
             out.push(FrontendOutput::Tunnel(id, TunnelOrder::Open(address)));
-            let introduction = self.introduction(client).map(TunnelOrder::Send);
+            let introduction =
+                introduction(&self.env, self.connections.client(client)).map(TunnelOrder::Send);
             out.extend(introduction.map(|order| FrontendOutput::Tunnel(id, order)));
         }
         let tunnel = self.forwarding.tunnel(client, node_id)?;
@@ -275,20 +277,9 @@ impl Frontend {
         Some(node_id)
     }
 
-    /// The name of the listener that tunnels lead to.
-    pub(super) fn tunnel_listener(&self) -> &str {
-        let own = self
-            .config
-            .identity
-            .listeners
-            .iter()
-            .map(|each| each.listener.as_str());
-        tunnel_listener(own, &self.view.static_broker)
-    }
-
     fn address_for_brokers(&self, node_id: NodeId) -> Option<PeerAddress> {
-        let name = self.tunnel_listener();
-        let mut endpoints = self.view.image.broker(node_id)?.endpoints.iter();
+        let name = self.env.tunnel_listener();
+        let mut endpoints = self.env.view.image.broker(node_id)?.endpoints.iter();
         let endpoint = endpoints.find(|each| each.listener.eq_ignore_ascii_case(name))?;
         Some(PeerAddress {
             host: endpoint.host.clone(),
@@ -378,16 +369,17 @@ impl Frontend {
     fn finish_forwarded(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
         let request = self.forwarding.take(ticket).expect("a request ends once");
         if !request.is_complete {
-            self.observe(Observation::ForwardingFailed);
+            self.observations.push(Observation::ForwardingFailed);
         }
         let mut reply = (request.merge)(request.answers);
         if let (true, Ok(reply)) = (self.throttles.is_on, &mut reply) {
             self.count_forwarded(now, ticket, request.correlation_id, reply);
         }
-        self.fill(ticket, reply.map(Pieces::One), out);
+        self.connections.fill(ticket, reply.map(Pieces::One), out);
         if matches!(request.manner, Manner::Produce) {
             let took = Some(now.mono.since(request.began));
-            self.observe(Observation::ProduceForwarded { took });
+            self.observations
+                .push(Observation::ProduceForwarded { took });
             let id = ticket.connection;
             if self.oldest_forwarded(id).is_none() && self.forwarding.held.remove(&id) {
                 self.lower_barrier(now, id, out);
@@ -400,7 +392,7 @@ impl Frontend {
     /// Shortens the wait for nodes that the view has fenced. A paused node would never end its tunnels.
     pub(super) fn review_forwarded(&mut self, now: Now) {
         let (soon, timers) = (now.mono.plus_ms(FENCED_MS), &mut self.forwarding.timers);
-        let is_fenced = |node_id: &NodeId| self.view.image.live_epoch(*node_id).is_none();
+        let is_fenced = |node_id: &NodeId| self.env.view.image.live_epoch(*node_id).is_none();
         for (ticket, request) in &mut self.forwarding.requests {
             if request.deadline > soon && request.awaited.iter().any(is_fenced) {
                 timers.disarm(std::mem::replace(&mut request.deadline, soon), *ticket);

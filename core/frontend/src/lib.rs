@@ -9,7 +9,9 @@
 mod access;
 pub mod api;
 mod connection;
+mod connections;
 mod dispatch;
+mod environment;
 mod farewell;
 mod fetch;
 mod forwarding;
@@ -34,13 +36,14 @@ use chronik_messages::{
 };
 use chronik_model::compression::Decompressor;
 use chronik_model::{Mono, Now, Offset};
-use chronik_protocol::ApiVersionRange;
+use chronik_protocol::{ApiKey, ApiVersionRange};
 
-use api::HandlerError;
+use api::Context;
 use api::access::Audit;
 pub use api::access::AuditEvents;
-use api::addresses::Addresses;
 use connection::Connection;
+use connections::Connections;
+use environment::Environment;
 use farewell::Farewell;
 use fetch::FetchSessions;
 use fetch::share::ShareRequests;
@@ -86,10 +89,9 @@ pub struct FrontendConfig {
 /// The machine that serves the connections of one event loop.
 #[derive(Debug)]
 pub struct Frontend {
-    config: FrontendConfig,
-    view: Arc<ClusterView>,
+    env: Environment,
     served: Vec<ApiVersionRange>,
-    connections: Vec<Option<Connection>>,
+    connections: Connections,
     timers: Timers,
     probes: Probes,
     suspects: Option<Suspects>,
@@ -106,18 +108,11 @@ pub struct Frontend {
     producer_ids: std::ops::Range<i64>,
     wants_producer_id: VecDeque<Ticket>,
     producer_ids_asked: bool,
-    /// Connections whose first slots may have got their replies in this step.
-    to_send: Vec<ConnectionId>,
-    /// Fetches whose turn has come in this step.
-    to_begin: Vec<Ticket>,
     observations: Vec<Observation>,
-    audit: Audit,
     /// The newest Produce request and what the view says of its topic, for the next one like it.
     familiar: Option<Familiar>,
     produce_responses: Responses,
     schemas: Schemas,
-    /// The client of a connection that is gone.
-    nobody: Arc<Client>,
 }
 
 impl Frontend {
@@ -136,12 +131,15 @@ impl Frontend {
         let seed = config.seed ^ u64::from(config.id.0);
         let sessions = FetchSessions::new(seed, session_slots(&view));
         Self {
-            config,
+            connections: Connections::new(&config),
             throttles: Throttles::new(&view),
             telemetry: Telemetry::default(),
-            view,
+            env: Environment {
+                config,
+                view,
+                audit: Audit::default(),
+            },
             served: api::served_versions(),
-            connections: Vec::new(),
             timers: Timers::default(),
             probes: Probes::default(),
             suspects: None,
@@ -155,14 +153,10 @@ impl Frontend {
             producer_ids: 0..0,
             wants_producer_id: VecDeque::new(),
             producer_ids_asked: false,
-            to_send: Vec::new(),
-            to_begin: Vec::new(),
             observations: Vec::new(),
-            audit: Audit::default(),
             familiar: None,
             produce_responses: Responses::default(),
             schemas: Schemas::default(),
-            nobody: Arc::new(Client::anonymous(0, "")),
         }
     }
 
@@ -185,10 +179,10 @@ impl Frontend {
             }
             FrontendInput::Controller(ticket, reply, offset) => {
                 assert_eq!(
-                    ticket.frontend, self.config.id,
+                    ticket.frontend, self.env.config.id,
                     "a reply for another frontend"
                 );
-                if self.view.image.offset() >= offset {
+                if self.env.view.image.offset() >= offset {
                     self.controller_reply(now, ticket, reply, out);
                 } else {
                     self.early.push_back((ticket, reply, offset));
@@ -198,33 +192,22 @@ impl Frontend {
             FrontendInput::View(view) => self.apply_view(now, view, out),
             FrontendInput::Suspect(node_id) => self.suspect(now, node_id),
             FrontendInput::Probed(until) => self.probed(now, until, out),
-            FrontendInput::Loggers(loggers) => self.config.loggers = loggers,
+            FrontendInput::Loggers(loggers) => self.env.config.loggers = loggers,
             FrontendInput::Keys(listener, keys) => self.logins.set_keys(listener, keys),
             FrontendInput::Linger => self.linger(now),
             FrontendInput::Dismiss => self.dismiss(now, out),
             FrontendInput::Tunnel(id, frame) => self.tunnel_news(now, id, frame, out),
             FrontendInput::Tick => self.tick(now, out),
         }
-        self.end_step(now, out);
-        if let Some(events) = self.audit.take() {
+        // A fetch begins once the replies before it are sent, and may be answered at once.
+        while let Some(ticket) = self.connections.flush(out) {
+            self.begin_fetch(now, ticket, out);
+        }
+        if let Some(events) = self.env.audit.take() {
             out.push(FrontendOutput::Audit(events));
         }
         if self.farewell.is_some() {
             self.see_clients_off(now, out);
-        }
-    }
-
-    /// Sends what has become ready, each connection's replies together, and begins the fetches behind
-    /// them, which may be answered at once.
-    fn end_step(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
-        loop {
-            if let Some(id) = self.to_send.pop() {
-                self.send_ready(id, out);
-            } else if let Some(ticket) = self.to_begin.pop() {
-                self.begin_fetch(now, ticket, out);
-            } else {
-                return;
-            }
         }
     }
 
@@ -248,14 +231,16 @@ impl Frontend {
     /// Whether the connection may hand in another request now. A `false` is followed by a
     /// [`FrontendOutput::Resume`].
     pub fn accepts(&mut self, id: ConnectionId) -> bool {
-        let limit = self.config.max_pipelined;
-        self.connection(id)
+        let limit = self.env.config.max_pipelined;
+        self.connections
+            .get(id)
             .is_none_or(|connection| connection.accepts(limit))
     }
 
     /// Whether requests of the connection wait behind one that the controller decides, or whose schemas are checked.
     pub fn holds_back(&mut self, id: ConnectionId) -> bool {
-        self.connection(id)
+        self.connections
+            .get(id)
             .is_some_and(|connection| connection.barrier)
     }
 
@@ -264,79 +249,34 @@ impl Frontend {
         self.observations.drain(..)
     }
 
-    pub(crate) fn observe(&mut self, observation: Observation) {
-        self.observations.push(observation);
-    }
-
     /// How this frontend is set up.
     #[must_use]
     pub const fn config(&self) -> &FrontendConfig {
-        &self.config
+        &self.env.config
     }
 
-    pub(crate) const fn view(&self) -> &Arc<ClusterView> {
-        &self.view
+    /// What a handler may read for this connection. The audit log names `api`.
+    fn context(&self, now: Now, id: ConnectionId, api: Option<ApiKey>) -> Context<'_> {
+        self.env.context(now, self.connections.client(id), api)
     }
 
-    /// What a Produce request is checked with: the cluster, memory that is used again, and the request before.
-    pub(crate) fn produce_tools(
-        &mut self,
-    ) -> (&ClusterView, &mut Decompressor, &mut Option<Familiar>) {
-        (&self.view, &mut self.scratch, &mut self.familiar)
-    }
-
-    pub(crate) const fn sessions(&mut self) -> &mut FetchSessions {
-        &mut self.sessions
-    }
-
-    pub(crate) fn arm(&mut self, at: Mono, ticket: Ticket) {
-        self.timers.arm(at, ticket);
-    }
-
-    pub(crate) fn disarm(&mut self, at: Mono, ticket: Ticket) {
-        self.timers.disarm(at, ticket);
-    }
-
-    /// The slot of a request in flight.
-    pub(crate) fn slot(&mut self, ticket: Ticket) -> Option<&mut Slot> {
-        self.connection(ticket.connection)?.slot(ticket.request)
-    }
-
-    /// Whether a connection may be that of a follower: it came in on the listener for brokers. A cluster without a
-    /// listener of that name replicates through any. Elsewhere a Fetch is a consumer's, whatever replica id it names.
-    pub(crate) fn is_from_broker(&mut self, id: ConnectionId) -> bool {
-        let used = self.client(id).listener;
-        let identity = &self.config.identity;
-        let mut listeners = identity.listeners.iter();
-        let for_brokers = listeners.position(|each| each.listener == BROKER_LISTENER);
-        identity.nodes > 1 && for_brokers.is_none_or(|index| index == used)
+    fn is_from_broker(&self, id: ConnectionId) -> bool {
+        self.env.may_be_broker(self.connections.client(id))
     }
 
     fn connected(&mut self, id: ConnectionId, client: Client) {
-        assert!(self.connection(id).is_none(), "{id:?} was accepted twice");
         assert!(
-            client.listener < self.config.identity.listeners.len(),
+            client.listener < self.env.config.identity.listeners.len(),
             "{id:?} came in on an unknown listener"
         );
-        let addresses = Addresses {
-            view: &self.view,
-            identity: &self.config.identity,
-            listener: client.listener,
-        };
-        let index = id.index as usize;
-        if self.connections.len() <= index {
-            self.connections.resize_with(index + 1, || None);
-        }
-        if let Some(place) = self.connections.get_mut(index) {
-            let forwards = client.is_confined || addresses.forwards();
-            *place = Some(Connection::new(id, Arc::new(client), forwards));
-        }
+        let forwards = client.is_confined || self.env.addresses(&client).forwards();
+        let connection = Connection::new(id, Arc::new(client), forwards);
+        self.connections.insert(connection);
     }
 
     fn closed(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
         self.close_at(id, None);
-        let place = self.connections.get_mut(id.index as usize);
-        let Some(connection) = place.and_then(|place| place.take_if(|it| it.id == id)) else {
+        let Some(connection) = self.connections.remove(id) else {
             // Both ends may close a connection.
             return;
         };
@@ -347,17 +287,17 @@ impl Frontend {
         }
         self.telemetry.leave(&connection);
         if let Some((at, request)) = connection.produce_timer {
-            self.timers.disarm(at, self.ticket(id, request));
+            self.timers.disarm(at, self.connections.ticket(id, request));
         }
         let fed = connection.follower.iter().flat_map(|it| it.shards());
         for shard in fed.chain(connection.bucket_shard) {
             out.push(FrontendOutput::Shard(
                 shard,
-                ShardRequest::EndSession(self.config.id, id),
+                ShardRequest::EndSession(self.env.config.id, id),
             ));
         }
         for (request, deadline, slot) in connection.waiting_fetches() {
-            let ticket = self.ticket(id, request);
+            let ticket = self.connections.ticket(id, request);
             self.timers.disarm(deadline, ticket);
             for shard in slot.shards() {
                 out.push(FrontendOutput::Shard(
@@ -368,99 +308,10 @@ impl Frontend {
         }
     }
 
-    fn client(&mut self, id: ConnectionId) -> Arc<Client> {
-        let known = self.connection(id).map(|it| Arc::clone(&it.client));
-        known.unwrap_or_else(|| Arc::clone(&self.nobody))
-    }
-
-    fn connection(&mut self, id: ConnectionId) -> Option<&mut Connection> {
-        Connection::find(&mut self.connections, id)
-    }
-
-    /// What the next request of the connection gets.
-    pub(crate) fn next_ticket(&mut self, id: ConnectionId) -> Ticket {
-        let request = self
-            .connection(id)
-            .map_or(0, |connection| connection.next());
-        self.ticket(id, request)
-    }
-
-    /// Takes the next slot of a connection.
-    pub(crate) fn push(&mut self, id: ConnectionId, slot: Slot) -> Option<Ticket> {
-        // Only a finished reply or a new fetch can have work to do in this step.
-        if matches!(slot, Slot::Ready(_) | Slot::Fetch(_)) {
-            self.look_at(id);
-        }
-        let connection = self.connection(id)?;
-        let request = connection.push(slot);
-        Some(self.ticket(id, request))
-    }
-
-    const fn ticket(&self, connection: ConnectionId, request: u64) -> Ticket {
-        Ticket {
-            frontend: self.config.id,
-            connection,
-            request,
-            part: 0,
-        }
-    }
-
-    /// Fills a slot with its reply.
-    pub(crate) fn fill(
-        &mut self,
-        ticket: Ticket,
-        reply: Result<Pieces, HandlerError>,
-        out: &mut Vec<FrontendOutput>,
-    ) {
-        let id = ticket.connection;
-        match reply {
-            Ok(pieces) => {
-                if let Some(connection) = self.connection(id) {
-                    connection.answer(ticket.request, pieces);
-                }
-            }
-            Err(error) => {
-                if let Some(slot) = self.slot(ticket) {
-                    *slot = Slot::Busy;
-                }
-                out.push(FrontendOutput::Close(
-                    id,
-                    CloseReason::Malformed(error.to_string()),
-                ));
-            }
-        }
-        self.look_at(id);
-    }
-
-    /// At the end of the step the first slots of the connection are looked at.
-    pub(crate) fn look_at(&mut self, id: ConnectionId) {
-        if self.to_send.last() != Some(&id) {
-            self.to_send.push(id);
-        }
-    }
-
-    /// Sends the replies at the front of the connection's slots.
-    fn send_ready(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
-        let limit = self.config.max_pipelined;
-        let Some(connection) = self.connection(id) else {
-            // The client has closed its connection.
-            return;
-        };
-        while let Some(pieces) = connection.take_ready() {
-            out.push(FrontendOutput::Send(id, pieces));
-        }
-        let to_begin = connection.fetch_to_begin();
-        if connection.resumes(limit) {
-            out.push(FrontendOutput::Resume(id));
-        }
-        let to_begin = to_begin.map(|request| self.ticket(id, request));
-        self.to_begin.extend(to_begin);
-    }
-
     fn shard_reply(&mut self, now: Now, reply: ShardReply, out: &mut Vec<FrontendOutput>) {
         assert_eq!(
             reply.ticket().frontend,
-            self.config.id,
+            self.env.config.id,
             "a reply for another frontend"
         );
         match reply {
@@ -490,33 +341,37 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) {
         let id = ticket.connection;
-        let Some(finish) = self.slot(ticket).and_then(Slot::take_controller) else {
+        let Some(finish) = self
+            .connections
+            .slot(ticket)
+            .and_then(Slot::take_controller)
+        else {
             assert!(
-                self.connection(id).is_none(),
+                self.connections.get(id).is_none(),
                 "{ticket:?} does not wait for the controller"
             );
             return;
         };
         self.settle_mutations(now, ticket, &mut reply);
-        let frame = self.with_context(now, id, None, |context| finish(context, reply));
-        self.fill(ticket, frame.map(Pieces::One), out);
+        let frame = finish(&self.context(now, id, None), reply);
+        self.connections.fill(ticket, frame.map(Pieces::One), out);
         self.lower_barrier(now, id, out);
     }
 
     fn apply_view(&mut self, now: Now, view: Arc<ClusterView>, out: &mut Vec<FrontendOutput>) {
         assert!(
-            view.image.offset() >= self.view.image.offset(),
+            view.image.offset() >= self.env.view.image.offset(),
             "views come in the order of the metadata log"
         );
         self.note_departed(now, &view);
         self.sessions.set_slots(session_slots(&view));
         self.follow_quotas(&view);
         self.review_producer_ids(&view);
-        self.view = view;
+        self.env.view = view;
         self.familiar = None;
         self.review_forwarded(now);
         self.review_suspects(now, out);
-        let offset = self.view.image.offset();
+        let offset = self.env.view.image.offset();
         for (ticket, reply, at) in std::mem::take(&mut self.early) {
             if at <= offset {
                 self.controller_reply(now, ticket, reply, out);

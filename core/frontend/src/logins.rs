@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_messages::{Client, ConnectionId, Login, Pieces};
+use chronik_messages::{Client, ConnectionId, Login};
 use chronik_model::{Mono, Now};
 use chronik_security::sasl::{Entropy, KeySet, TokenKey};
 
 use super::timers::Timers;
-use super::{CloseReason, Connection, Frontend, FrontendOutput, Notice, Slot};
+use super::{CloseReason, Connection, Frontend, FrontendOutput, Notice};
 use crate::login::{
     Door, LOGIN_DEADLINE_MS, LoginFailure, LoginReport, LoginRules, Records, Verdict,
 };
@@ -72,13 +72,16 @@ impl Frontend {
     ) -> Self {
         assert_eq!(
             listeners.len(),
-            self.config.identity.listeners.len(),
+            self.env.config.identity.listeners.len(),
             "each listener has SASL or has not"
         );
-        assert!(self.connections.is_empty(), "somebody is in already");
+        assert!(
+            self.connections.iter_mut().next().is_none(),
+            "somebody is in already"
+        );
         self.logins = Logins {
             listeners,
-            token_key: crate::api::tokens::key(&self.view),
+            token_key: crate::api::tokens::key(&self.env.view),
             entropy: Entropy::new(seed),
             timers: Timers::default(),
         };
@@ -98,8 +101,8 @@ impl Frontend {
 
     /// Gives a new connection its door, if its listener has SASL.
     pub(super) fn guard(&mut self, now: Now, id: ConnectionId) {
-        let client = self.client(id);
-        let Some(rules) = self.login_rules(&client) else {
+        let client = self.connections.client(id);
+        let Some(rules) = self.login_rules(client) else {
             return;
         };
         let gate = Box::new(Gate {
@@ -107,7 +110,7 @@ impl Frontend {
             closes_at: None,
             last_words: None,
         });
-        self.connection(id).expect("it was just accepted").gate = Some(gate);
+        self.connections.get(id).expect("it was just accepted").gate = Some(gate);
         self.close_at(id, Some(now.mono.plus_ms(LOGIN_DEADLINE_MS)));
     }
 
@@ -120,12 +123,12 @@ impl Frontend {
         frame: &Bytes,
         out: &mut Vec<FrontendOutput>,
     ) -> bool {
-        let connection = Connection::find(&mut self.connections, id);
+        let connection = self.connections.get(id);
         let connection = connection.expect("a request has a connection");
         let gate = connection.gate.as_mut().expect("its listener has SASL");
         let listener = self.logins.listeners[connection.client.listener].as_ref();
         let records = Records {
-            accounts: self.view.image.logins(),
+            accounts: self.env.view.image.logins(),
             token_key: self.logins.token_key.as_ref(),
             keys: &listener.expect("its listener has SASL").1,
         };
@@ -163,7 +166,7 @@ impl Frontend {
                 reply
             }
         };
-        self.push(id, Slot::Ready(Pieces::One(reply)));
+        self.connections.reply(id, reply);
         false
     }
 
@@ -174,13 +177,17 @@ impl Frontend {
             let gate = self.gate(id).expect("timers end with their connection");
             gate.closes_at = None;
             let (report, last_words) = (gate.door.shut(LoginFailure::Late), gate.last_words.take());
-            tell(self.connection(id).expect("it has a door"), report, out);
+            tell(
+                self.connections.get(id).expect("it has a door"),
+                report,
+                out,
+            );
             if let Some(reply) = last_words {
-                self.push(id, Slot::Ready(Pieces::One(reply)));
+                self.connections.reply(id, reply);
                 self.close_at(id, Some(now.mono.plus_ms(LINGER_MS)));
-                self.send_ready(id, out);
+                self.connections.send_ready(id, out);
             } else {
-                self.send_ready(id, out);
+                self.connections.send_ready(id, out);
                 out.push(FrontendOutput::Close(id, CloseReason::Login));
             }
         }
@@ -188,7 +195,7 @@ impl Frontend {
 
     /// Sets the one timer of a connection with a door, or with `None` stops it.
     pub(super) fn close_at(&mut self, id: ConnectionId, at: Option<Mono>) {
-        let ticket = self.ticket(id, 0);
+        let ticket = self.connections.ticket(id, 0);
         let Some(gate) = self.gate(id) else { return };
         if let Some(before) = std::mem::replace(&mut gate.closes_at, at) {
             self.logins.timers.disarm(before, ticket);
@@ -199,7 +206,7 @@ impl Frontend {
     }
 
     fn gate(&mut self, id: ConnectionId) -> Option<&mut Gate> {
-        self.connection(id)?.gate.as_deref_mut()
+        self.connections.get(id)?.gate.as_deref_mut()
     }
 }
 

@@ -39,8 +39,7 @@ use chronik_model::{ErrorCode, Now, TopicPartition, mutant};
 use chronik_protocol::ApiKey;
 use chronik_protocol::produce::ProduceRequest;
 
-use super::{CloseReason, Connection, Frontend, FrontendOutput, Observation, Slot};
-use crate::api::addresses::Addresses;
+use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
 use crate::api::support::find_topic;
 use crate::api::{HandlerError, Request};
 use check::TopicChecks;
@@ -82,7 +81,7 @@ impl Frontend {
             Ok(produce) => produce,
             Err(error) => return Ok(Err(error.into())),
         };
-        let ticket = self.next_ticket(id);
+        let ticket = self.connections.next_ticket(id);
         let wait_ms = self.wait_ms(&produce);
         let claim = self.claim(now, id, request.version, &produce);
         let terms = Terms {
@@ -114,10 +113,10 @@ impl Frontend {
                 .partition(index)
                 .is_some_and(|state| state.replicas.len() > 1)
         };
-        let waits_for_followers = self.config.identity.nodes > 1
+        let waits_for_followers = self.env.config.identity.nodes > 1
             && produce.acks == -1
             && produce.topics.clone().any(|mut asked| {
-                let topic = find_topic(&self.view, asked.topic);
+                let topic = find_topic(&self.env.view, asked.topic);
                 topic.is_ok_and(|topic| {
                     asked
                         .partitions
@@ -141,7 +140,7 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) -> Result<(), CloseReason> {
         if !slot.arrival.is_answered() {
-            self.observe(slot.arrival.done(now));
+            self.observations.push(slot.arrival.done(now));
             self.count_refused(slot.refused(), out);
             // Without answers the closed connection tells of it. The other partitions get theirs.
             let mut parts = slot.parts.as_slice().iter();
@@ -152,7 +151,7 @@ impl Frontend {
         }
         let (id, is_decided) = (ticket.connection, slot.waiting == 0);
         let deadline = slot.deadline();
-        self.push(id, Slot::Produce(slot));
+        self.connections.push(id, Slot::Produce(slot));
         if is_decided {
             self.finish_produce(now, ticket, out);
             self.send_responses(id, out);
@@ -171,10 +170,14 @@ impl Frontend {
         produce: &ProduceRequest<'_>,
         out: &mut Vec<FrontendOutput>,
     ) -> (Parts, Arrival) {
-        let shard_count = self.config().shard_count;
-        let topics = produce.topics.clone().map(|topic| topic.topic);
-        let forbidden = self.refused_topics(now, ticket.connection, ApiKey::Produce, Write, topics);
-        let (view, scratch, schemas) = (&*self.view, &mut self.scratch, &mut self.schemas);
+        let shard_count = self.env.config.shard_count;
+        let forbidden = if self.env.view.authorizer.is_some() {
+            let context = self.context(now, ticket.connection, Some(ApiKey::Produce));
+            context.refused_topics(Write, produce.topics.clone().map(|topic| topic.topic))
+        } else {
+            Vec::new()
+        };
+        let (view, scratch, schemas) = (&*self.env.view, &mut self.scratch, &mut self.schemas);
         let mut arrival = Arrival::new(now, produce.acks, terms.wait_ms);
         let mut parts = Parts::NONE;
         let mut number = 0;
@@ -247,7 +250,7 @@ impl Frontend {
         };
         for number in 0..run.requests {
             let ticket = run.ticket.behind(number);
-            let Some(Slot::Produce(slot)) = self.slot(ticket) else {
+            let Some(Slot::Produce(slot)) = self.connections.slot(ticket) else {
                 // The request has timed out, or its connection is closed.
                 continue;
             };
@@ -277,7 +280,8 @@ impl Frontend {
         error: ErrorCode,
         out: &mut Vec<FrontendOutput>,
     ) {
-        self.observe(Observation::ProduceFailed { bytes: 0 });
+        self.observations
+            .push(Observation::ProduceFailed { bytes: 0 });
         let reason = CloseReason::UnacknowledgedFailure(error);
         out.push(FrontendOutput::Close(ticket.connection, reason));
     }
@@ -290,7 +294,7 @@ impl Frontend {
         ticket: Ticket,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let Some(Slot::Produce(slot)) = self.slot(ticket) else {
+        let Some(Slot::Produce(slot)) = self.connections.slot(ticket) else {
             panic!("{ticket:?} is no Produce request in flight");
         };
         for part in slot.parts.as_mut_slice() {
@@ -309,13 +313,8 @@ impl Frontend {
 
     /// Writes the response of a request once all of it is decided. [`Frontend::send_responses`] has to follow.
     fn finish_produce(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
-        let connection = Connection::find(&mut self.connections, ticket.connection);
-        let connection = connection.expect("a request in flight has a connection");
-        let addresses = Addresses {
-            view: &self.view,
-            identity: &self.config.identity,
-            listener: connection.client.listener,
-        };
+        let connection = self.connections.of_request(ticket.connection);
+        let addresses = self.env.addresses(&connection.client);
         connection.strays.take_if(|it| it.have_ended(now));
         let claimed = connection.strays.as_ref().map(|it| it.due(now));
         let responses = &mut self.produce_responses;
@@ -332,21 +331,21 @@ impl Frontend {
             Ok(start) => Some(Ok(Pieces::One(responses.take_newest(start)))),
             Err(error) => Some(Err(error)),
         };
-        self.observe(observed);
+        self.observations.push(observed);
         if !refused.is_empty() {
             self.note_refusals(now, ticket.connection, &refused);
             self.note_strays(now, ticket.connection, &refused);
         }
         self.count_refused(refused, out);
         if let Some(reply) = untold {
-            self.fill(ticket, reply, out);
+            self.connections.fill(ticket, reply, out);
         }
     }
 
     /// Tells shards of refused batches, which they may never have seen.
     fn count_refused(&self, refused: Vec<TopicPartition>, out: &mut Vec<FrontendOutput>) {
         for partition in refused {
-            let shard = ShardId::of(partition, self.config().shard_count);
+            let shard = ShardId::of(partition, self.env.config.shard_count);
             let what = NotedTraffic::Refused;
             let noted = ShardRequest::Count(vec![Noted { partition, what }]);
             out.push(FrontendOutput::Shard(shard, noted));
@@ -357,7 +356,7 @@ impl Frontend {
     fn send_responses(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
         if let Some(bytes) = self.produce_responses.take() {
             out.push(FrontendOutput::Send(id, Pieces::One(bytes)));
-            self.look_at(id);
+            self.connections.look_at(id);
         }
     }
 }

@@ -46,18 +46,18 @@ impl Frontend {
 
     /// Gives up the rest of a block from before a recovery: the cluster that wrote the bucket may have had the same block.
     pub(super) fn review_producer_ids(&mut self, next: &ClusterView) {
-        if self.view.image.catalogs().is_stopped && !next.image.catalogs().is_stopped {
+        if self.env.view.image.catalogs().is_stopped && !next.image.catalogs().is_stopped {
             self.producer_ids = 0..0;
         }
     }
 
     fn ask_producer_ids(&self) -> QuorumInput {
         let block = AllocateProducerIds {
-            node_id: self.config.identity.node_id,
+            node_id: self.env.config.identity.node_id,
             count: PRODUCER_ID_BLOCK,
         };
         QuorumInput::Request {
-            asker: Asker::Frontend(self.config.id),
+            asker: Asker::Frontend(self.env.config.id),
             request: ControllerRequest::AllocateProducerIds(block),
         }
     }
@@ -68,12 +68,16 @@ impl Frontend {
         id: Result<i64, ErrorCode>,
         out: &mut Vec<FrontendOutput>,
     ) {
-        if let Some(finish) = self.slot(ticket).and_then(Slot::take_producer_id) {
+        if let Some(finish) = self
+            .connections
+            .slot(ticket)
+            .and_then(Slot::take_producer_id)
+        {
             let frame = finish(id).map(Pieces::One);
-            self.fill(ticket, frame, out);
+            self.connections.fill(ticket, frame, out);
         } else {
             assert!(
-                self.connection(ticket.connection).is_none(),
+                self.connections.get(ticket.connection).is_none(),
                 "{ticket:?} does not wait for a producer id"
             );
         }

@@ -104,7 +104,7 @@ impl Frontend {
     /// Whether the host is to measure the time that it works for each connection, for [`Frontend::spent`].
     #[must_use]
     pub fn wants_times(&self) -> bool {
-        self.throttles.is_on && self.view.image.quotas().has(Key::RequestPercentage)
+        self.throttles.is_on && self.env.view.image.quotas().has(Key::RequestPercentage)
     }
 
     /// The host has worked for a connection. The next request of its account waits if that was too much.
@@ -121,9 +121,9 @@ impl Frontend {
     /// Whether a connection whose client has hung up is to be closed unread, because its pause lasts beyond a window.
     /// A producer with `acks=0` is read to its end: it takes what it has sent for delivered.
     pub fn is_not_worth_its_pause(&mut self, now: Now, id: ConnectionId) -> bool {
-        let (_, seconds) = self.view.broker.network.quota_windows;
+        let (_, seconds) = self.env.view.broker.network.quota_windows;
         let soon = now.mono + Duration::from_secs(seconds.into());
-        self.connection(id).is_some_and(|connection| {
+        self.connections.get(id).is_some_and(|connection| {
             connection.meter.as_ref().is_some_and(|meter| {
                 // A request without a reply leaves its number to the next one.
                 let is_answered = meter.api_of(connection.next()).is_none();
@@ -136,8 +136,11 @@ impl Frontend {
     #[cold]
     pub(super) fn count_request(&mut self, now: Now, id: ConnectionId, frame: &Bytes) {
         let counted = self.counted(id, frame);
-        let (ticket, quotas) = (self.next_ticket(id), Arc::clone(self.view.image.quotas()));
-        let Some(connection) = self.connection(id) else {
+        let (ticket, quotas) = (
+            self.connections.next_ticket(id),
+            Arc::clone(self.env.view.image.quotas()),
+        );
+        let Some(connection) = self.connections.get(id) else {
             return;
         };
         let meter = connection.meter.get_or_insert_default();
@@ -171,9 +174,9 @@ impl Frontend {
             row.key,
             ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
         );
-        let listener = self.connection(id)?.client.listener;
-        let is_tunnel = self.connection(id).is_some_and(|it| it.is_introduced);
-        let is_own = self.connection(id)?.client.principal.is_of_node();
+        let listener = self.connections.get(id)?.client.listener;
+        let is_tunnel = self.connections.get(id).is_some_and(|it| it.is_introduced);
+        let is_own = self.connections.get(id)?.client.principal.is_of_node();
         if !is_served || is_login || is_tunnel || is_own || self.is_for_brokers(listener) {
             return None;
         }
@@ -193,8 +196,8 @@ impl Frontend {
     )]
     pub(super) fn fetch_allowance(&mut self, id: ConnectionId) -> usize {
         let key = Key::ConsumerByteRate;
-        let windows = windows(&self.view, key);
-        let meter = self.connection(id).and_then(|it| it.meter.as_ref());
+        let windows = windows(&self.env.view, key);
+        let meter = self.connections.get(id).and_then(|it| it.meter.as_ref());
         let limit = meter.and_then(|meter| meter.limit(key));
         limit.map_or(usize::MAX, |limit| limit.burst(windows) as usize)
     }
@@ -261,24 +264,30 @@ impl Frontend {
     /// Counts a connection that was just accepted, before any handshake. If its address has made too many, this returns until
     /// when it is to be held, for [`Frontend::turn_away`].
     pub fn count_connection(&mut self, now: Now, client: &Client) -> Option<Mono> {
-        let quotas = self.view.image.quotas();
+        let quotas = self.env.view.image.quotas();
         if !quotas.has(Key::ConnectionCreationRate) || self.is_dedicated(client.listener) {
             return None;
         }
         let limit = quotas.of_address(client.host.parse().ok()?)?;
-        let delay = with_tally(&mut self.throttles.counts, &self.view, now, &limit, |it| {
-            let delay = it.impose(1.0);
-            if delay.is_zero() {
-                it.add(1.0);
-            }
-            delay
-        });
+        let delay = with_tally(
+            &mut self.throttles.counts,
+            &self.env.view,
+            now,
+            &limit,
+            |it| {
+                let delay = it.impose(1.0);
+                if delay.is_zero() {
+                    it.add(1.0);
+                }
+                delay
+            },
+        );
         (!delay.is_zero()).then(|| now.mono + delay)
     }
 
     /// Never accepts a request of a new connection, and closes it at `until`. The wait slows its client down.
     pub fn turn_away(&mut self, id: ConnectionId, until: Mono) {
-        if let Some(connection) = self.connection(id) {
+        if let Some(connection) = self.connections.get(id) {
             connection.meter.get_or_insert_default().is_refused = true;
             // Nothing lowers it, so that no frame is ever handled.
             connection.barrier = true;
@@ -289,11 +298,12 @@ impl Frontend {
     /// Takes the quotas of a view that is about to replace this frontend's. Whoever has another limit now starts afresh.
     pub(super) fn follow_quotas(&mut self, view: &ClusterView) {
         let quotas = view.image.quotas();
-        if Arc::ptr_eq(quotas, self.view.image.quotas()) {
+        if Arc::ptr_eq(quotas, self.env.view.image.quotas()) {
             return;
         }
         self.throttles.is_on = !quotas.is_empty();
-        for connection in self.connections.iter_mut().flatten() {
+        let mut resumed = Vec::new();
+        for connection in self.connections.iter_mut() {
             let next = connection.next();
             let meter = connection.meter.as_mut();
             let Some(meter) = meter else { continue };
@@ -302,8 +312,11 @@ impl Frontend {
                 && let Some(until) = meter.paused_until.take()
             {
                 self.throttles.pauses.remove(&(until, connection.id));
-                self.to_send.push(connection.id);
+                resumed.push(connection.id);
             }
+        }
+        for id in resumed {
+            self.connections.look_at(id);
         }
     }
 
@@ -317,7 +330,7 @@ impl Frontend {
                 out.push(FrontendOutput::Close(id, CloseReason::ConnectionRate));
             } else {
                 meter.paused_until = None;
-                self.look_at(id);
+                self.connections.look_at(id);
             }
         }
     }
@@ -354,30 +367,30 @@ impl Frontend {
         key: Key,
         act: impl FnOnce(&mut Tally<'_>) -> T,
     ) -> Option<T> {
-        let connection = Connection::find(&mut self.connections, id)?;
+        let connection = self.connections.get(id)?;
         let limit = connection.meter.as_ref()?.limit(key)?;
         let counts = &mut self.throttles.counts;
-        Some(with_tally(counts, &self.view, now, limit, act))
+        Some(with_tally(counts, &self.env.view, now, limit, act))
     }
 
     fn meter(&mut self, id: ConnectionId) -> Option<&mut Meter> {
-        self.connection(id)?.meter.as_deref_mut()
+        self.connections.get(id)?.meter.as_deref_mut()
     }
 
     fn is_for_brokers(&self, listener: usize) -> bool {
-        let identity = &self.config.identity;
+        let identity = &self.env.config.identity;
         let used = identity.listener(listener);
         identity.nodes > 1 && used.is_some_and(|used| used.listener == BROKER_LISTENER)
     }
 
     /// Whether a listener is set apart for nodes, and clients have another one.
     fn is_dedicated(&self, listener: usize) -> bool {
-        let (identity, settings) = (&self.config.identity, &self.view.static_broker);
+        let (identity, settings) = (&self.env.config.identity, &self.env.view.static_broker);
         let is_set_apart = identity.nodes > 1
             && identity.listeners.len() > 1
             && settings.contains_key("inter.broker.listener.name");
         let used = identity.listener(listener).filter(|_| is_set_apart);
-        used.is_some_and(|it| it.listener == self.tunnel_listener())
+        used.is_some_and(|it| it.listener == self.env.tunnel_listener())
             || self.is_for_brokers(listener)
     }
 }

@@ -168,7 +168,13 @@ impl Frontend {
         then: AfterGroup,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let asks = vec![(partition, (request, self.permissions(id)))];
+        let asks = vec![(
+            partition,
+            (
+                request,
+                Permissions::of(&self.env.view, self.connections.client(id)),
+            ),
+        )];
         self.start_as_barrier(id, asks, Finish::Then(then), out);
     }
 
@@ -180,10 +186,7 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) {
         let ticket = self.gather(id, asks.len(), finish);
-        if let Some(connection) = self.connection(id) {
-            assert!(!connection.barrier, "a request has passed a barrier");
-            connection.barrier = true;
-        }
+        self.connections.of_request(id).raise_barrier();
         self.ask_partitions(ticket, asks, out);
     }
 
@@ -195,9 +198,12 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) {
         let id = ticket.connection;
-        let frame = match self.with_context(now, id, None, |context| then(context, answer)) {
+        let frame = match then(&self.context(now, id, None), answer) {
             Ok(Next::Controller(mut request, finish)) => {
-                *self.slot(ticket).expect("it has just been answered") = Slot::Controller(finish);
+                *self
+                    .connections
+                    .slot(ticket)
+                    .expect("it has just been answered") = Slot::Controller(finish);
                 if self.throttles.is_on {
                     self.count_mutations(now, ticket, &mut request);
                 }
@@ -208,7 +214,7 @@ impl Frontend {
             Ok(Next::Reply(frame)) => Ok(Pieces::One(frame)),
             Err(error) => Err(error),
         };
-        self.fill(ticket, frame, out);
+        self.connections.fill(ticket, frame, out);
         self.lower_barrier(now, id, out);
     }
 
@@ -226,7 +232,10 @@ impl Frontend {
             }
             finish(context, answers)
         };
-        let slot = self.slot(ticket).expect("it has just been answered");
+        let slot = self
+            .connections
+            .slot(ticket)
+            .expect("it has just been answered");
         *slot = Slot::Controller(Box::new(after));
         let request = ControllerRequest::CreateTopics(CreateTopics {
             topics: Vec::new(),
@@ -253,7 +262,7 @@ impl Frontend {
             finish,
             overtakes: false,
         };
-        let ticket = self.push(id, Slot::Partitions(Box::new(slot)));
+        let ticket = self.connections.push(id, Slot::Partitions(Box::new(slot)));
         ticket.expect("the request came on this connection in this step")
     }
 
@@ -264,7 +273,7 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) {
         for (part, (partition, ask)) in (0..).zip(asks) {
-            let shard = ShardId::of(partition, self.config.shard_count);
+            let shard = ShardId::of(partition, self.env.config.shard_count);
             let request = ask.request(ticket.of_part(part), partition);
             out.push(FrontendOutput::Shard(shard, request));
         }
@@ -277,9 +286,9 @@ impl Frontend {
         answer: PartitionAnswer,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let Some(Slot::Partitions(slot)) = self.slot(ticket) else {
+        let Some(Slot::Partitions(slot)) = self.connections.slot(ticket) else {
             assert!(
-                self.connection(ticket.connection).is_none(),
+                self.connections.get(ticket.connection).is_none(),
                 "{ticket:?} does not wait for a partition"
             );
             return;
@@ -296,7 +305,10 @@ impl Frontend {
     }
 
     fn finish_partitions(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
-        let gathered = self.slot(ticket).and_then(Slot::take_partitions);
+        let gathered = self
+            .connections
+            .slot(ticket)
+            .and_then(Slot::take_partitions);
         let gathered = *gathered.expect("the request waits for partitions");
         assert!(
             gathered.answers.iter().all(Option::is_some),
@@ -312,15 +324,14 @@ impl Frontend {
                 return self.after_group(now, ticket, (answers.remove(0), then), out);
             }
         };
-        let finish = |context: &Context<'_>| finish(context, answers).map(Pieces::One);
-        let frame = self.with_context(now, ticket.connection, None, finish);
-        match (frame, self.connection(ticket.connection)) {
+        let frame = finish(&self.context(now, ticket.connection, None), answers).map(Pieces::One);
+        match (frame, self.connections.get(ticket.connection)) {
             (Ok(pieces), Some(connection)) if gathered.overtakes => {
                 connection.overtake(ticket.request);
                 out.push(FrontendOutput::Send(ticket.connection, pieces));
-                self.look_at(ticket.connection);
+                self.connections.look_at(ticket.connection);
             }
-            (frame, _) => self.fill(ticket, frame, out),
+            (frame, _) => self.connections.fill(ticket, frame, out),
         }
     }
 }

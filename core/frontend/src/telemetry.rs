@@ -54,10 +54,10 @@ impl Frontend {
 
     /// `None` if the connection is closed.
     pub(super) fn desk(&mut self, now: Now, id: ConnectionId) -> Option<Desk<'_>> {
-        let connection = Connection::find(&mut self.connections, id)?;
+        let connection = self.connections.get(id)?;
         Some(Desk {
             now: now.mono,
-            view: &self.view,
+            view: &self.env.view,
             telemetry: &mut self.telemetry,
             client: &connection.client,
             reporter: connection.reporter.get_or_insert_default(),

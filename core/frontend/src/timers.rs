@@ -45,9 +45,9 @@ impl Frontend {
         while let Some(ticket) = self.timers.pop_due(now.mono) {
             if ticket.request == MEMBER_TIMER {
                 self.review_member(now, ticket.connection, out);
-            } else if matches!(self.slot(ticket), Some(Slot::Fetch(_))) {
+            } else if matches!(self.connections.slot(ticket), Some(Slot::Fetch(_))) {
                 self.fetch_expired(now, ticket, out);
-            } else if matches!(self.slot(ticket), Some(Slot::Share)) {
+            } else if matches!(self.connections.slot(ticket), Some(Slot::Share)) {
                 self.share_expired(now, ticket, out);
             } else {
                 self.time_produces(now, ticket.connection, out);
@@ -57,7 +57,7 @@ impl Frontend {
 
     /// Makes sure that the connection's timer runs out by `deadline`. One timer serves all its Produce requests.
     pub(crate) fn watch_produce(&mut self, ticket: Ticket, deadline: Mono) {
-        let connection = self.connection(ticket.connection);
+        let connection = self.connections.get(ticket.connection);
         let timer = &mut connection
             .expect("a request in flight has a connection")
             .produce_timer;
@@ -72,7 +72,7 @@ impl Frontend {
 
     /// Answers the Produce requests that have timed out, and times the next one.
     fn time_produces(&mut self, now: Now, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
-        let connection = self.connection(id);
+        let connection = self.connections.get(id);
         let connection = connection.expect("timers end with their connection");
         let timer = connection.produce_timer.take();
         assert!(
@@ -81,7 +81,7 @@ impl Frontend {
         );
         let produces: Vec<_> = connection.produces().collect();
         for (request, deadline) in produces {
-            let ticket = self.ticket(id, request);
+            let ticket = self.connections.ticket(id, request);
             if deadline <= now.mono {
                 self.produce_expired(now, ticket, out);
             } else {

@@ -41,16 +41,16 @@ impl Frontend {
     /// A round has ended in which a shard has turned to the bucket.
     #[cold]
     pub(super) fn wait_for_bucket(&mut self, now: Now, ticket: Ticket) {
-        let wait = self.view.broker.remote.fetch_max_wait;
-        let Some(Slot::Fetch(slot)) = self.slot(ticket) else {
+        let wait = self.env.view.broker.remote.fetch_max_wait;
+        let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
             return;
         };
         let (shard, until) = (slot.bucket_shard(), now.mono + wait);
         if let Some(own) = slot.prolong(until) {
-            self.disarm(own, ticket);
-            self.arm(until, ticket);
+            self.timers.disarm(own, ticket);
+            self.timers.arm(until, ticket);
         }
-        if let Some(connection) = self.connection(ticket.connection) {
+        if let Some(connection) = self.connections.get(ticket.connection) {
             connection.bucket_shard = shard.or(connection.bucket_shard);
         }
     }

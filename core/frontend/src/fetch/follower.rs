@@ -127,13 +127,13 @@ impl FetchSlot {
 impl Frontend {
     /// Whether the follower on this connection has been sent records from the offsets that it last asked for.
     pub(super) fn has_given_records(&mut self, id: ConnectionId) -> bool {
-        let session = self.connection(id).and_then(|it| it.follower.as_ref());
+        let session = self.connections.get(id).and_then(|it| it.follower.as_ref());
         session.is_some_and(|session| session.has_given)
     }
 
     /// A follower's Fetch is answered.
     pub(super) fn note_given(&mut self, id: ConnectionId, slot: &FetchSlot) {
-        if let Some(session) = self.connection(id).and_then(|it| it.follower.as_mut()) {
+        if let Some(session) = self.connections.get(id).and_then(|it| it.follower.as_mut()) {
             session.has_given = slot.bytes() > 0 || (slot.is_report && session.has_given);
         }
     }
@@ -154,12 +154,12 @@ impl Frontend {
         if !(is_follower && by_id) || fetch.session_epoch == FINAL {
             return Ok((
                 self.sessions
-                    .open(now.mono, fetch, by_id, &self.view.image)?,
+                    .open(now.mono, fetch, by_id, &self.env.view.image)?,
                 None,
             ));
         }
-        let shard_count = self.config.shard_count;
-        let connection = self.connection(id).expect("a request has a connection");
+        let shard_count = self.env.config.shard_count;
+        let connection = self.connections.of_request(id);
         let changes = connection
             .follower
             .get_or_insert_default()
@@ -181,7 +181,7 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) {
         // The connection may be closed by now.
-        if let Some(Slot::Fetch(slot)) = self.slot(ticket) {
+        if let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) {
             assert!(
                 slot.changes.is_some(),
                 "only a follower's session has feeds"

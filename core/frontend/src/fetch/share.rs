@@ -63,18 +63,18 @@ impl Frontend {
     ) -> Result<(), HandlerError> {
         let mut answer = Answer::new(request);
         let api = Some(request.api_key);
-        let read = self.with_context(now, id, api, |it| asked::read(it, request, &mut answer))?;
+        let read = asked::read(&self.context(now, id, api), request, &mut answer)?;
         let Some((asked, step)) = read else {
-            self.push(id, Slot::Ready(answer.encode(None)?));
+            self.connections.push(id, Slot::Ready(answer.encode(None)?));
             return Ok(());
         };
         // Replies leave in order, and this one must not wait for records that may never come.
         self.end_share_waits(now, id, None, out);
-        let connection = self.connection(id).expect("a request has a connection");
+        let connection = self.connections.of_request(id);
         let may_forward = connection.forwards && !asked.is_forwarded;
         connection.barrier = may_forward;
         connection.lent.get_or_insert_default().take_back(&asked);
-        let ticket = self.push(id, Slot::Share).expect("it is open");
+        let ticket = self.connections.push(id, Slot::Share).expect("it is open");
         let pending = Box::new(Pending {
             asked,
             answer,
@@ -197,11 +197,11 @@ impl Frontend {
                 self.end_acquiring(ticket, &mut pending, out);
             }
         }
-        self.tell_sessions(SessionRequest::HangUp(self.ticket(id, 0)), out);
+        self.tell_sessions(SessionRequest::HangUp(self.connections.ticket(id, 0)), out);
     }
 
     fn take_shares(&mut self, id: ConnectionId) -> Vec<(Ticket, Box<Pending>)> {
-        let tickets = self.ticket(id, 0)..=self.ticket(id, u64::MAX);
+        let tickets = self.connections.ticket(id, 0)..=self.connections.ticket(id, u64::MAX);
         self.shares.0.extract_if(tickets, |_, _| true).collect()
     }
 
@@ -217,7 +217,7 @@ impl Frontend {
             who: pending.asked.who.clone(),
             is_forwarded: pending.asked.is_forwarded,
             step,
-            limit: self.view.broker.shares.max_sessions,
+            limit: self.env.view.broker.shares.max_sessions,
         };
         self.tell_sessions(request, out);
         self.shares.0.insert(ticket, pending);
@@ -231,7 +231,7 @@ impl Frontend {
         stepped: Result<Stepped, ErrorCode>,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let is_open = self.connection(ticket.connection).is_some();
+        let is_open = self.connections.get(ticket.connection).is_some();
         pending.stage = Stage::Done;
         let session = match stepped {
             Ok(session) => session,
@@ -243,7 +243,8 @@ impl Frontend {
                 let wait_ms = pending.asked.wants.max_wait_ms;
                 if error == ErrorCode::ShareSessionLimitReached && wait_ms > 0 {
                     pending.stage = Stage::Refused;
-                    self.arm(*pending.deadline.insert(now.mono.plus_ms(wait_ms)), ticket);
+                    self.timers
+                        .arm(*pending.deadline.insert(now.mono.plus_ms(wait_ms)), ticket);
                 }
                 return self.pursue(now, ticket, pending, out);
             }
@@ -257,9 +258,10 @@ impl Frontend {
         }
         self.acknowledge(ticket, &mut pending, out);
         if !readable.is_empty() {
-            let acquiring = Acquiring::new(readable, self.config.shard_count, pending.asked.wants);
+            let acquiring =
+                Acquiring::new(readable, self.env.config.shard_count, pending.asked.wants);
             pending.stage = Stage::Acquiring(acquiring);
-            self.look_at(ticket.connection);
+            self.connections.look_at(ticket.connection);
         }
         self.pursue(now, ticket, pending, out);
     }
@@ -281,14 +283,13 @@ impl Frontend {
             answer.entry(*added);
         }
         let mut partitions = session.partitions.to_vec();
-        self.with_context(now, id, Some(answer.api_key), |context| {
-            let mut check = asked::Checker::new(context);
-            partitions.retain(|partition| {
-                let refusal = check.partition(*partition).err();
-                refusal
-                    .inspect(|it| answer.entry(*partition).error = *it)
-                    .is_none()
-            });
+        let context = self.context(now, id, Some(answer.api_key));
+        let mut check = asked::Checker::new(&context);
+        partitions.retain(|partition| {
+            let refusal = check.partition(*partition).err();
+            refusal
+                .inspect(|it| answer.entry(*partition).error = *it)
+                .is_none()
         });
         let first = session.turn.checked_rem(partitions.len());
         partitions.rotate_left(first.unwrap_or(0));
@@ -299,7 +300,7 @@ impl Frontend {
     fn acknowledge(&self, ticket: Ticket, pending: &mut Pending, out: &mut Vec<FrontendOutput>) {
         let mut by_shard: BTreeMap<ShardId, Vec<_>> = BTreeMap::new();
         for part in std::mem::take(&mut pending.asked.acks) {
-            let shard = ShardId::of(part.0, self.config.shard_count);
+            let shard = ShardId::of(part.0, self.env.config.shard_count);
             by_shard.entry(shard).or_default().push(part);
         }
         pending.acknowledging = by_shard.len();
@@ -316,12 +317,12 @@ impl Frontend {
     }
 
     fn release(&self, who: &ShareMember, out: &mut Vec<FrontendOutput>) {
-        let shards = (0..self.config.shard_count).map(ShardId);
+        let shards = (0..self.env.config.shard_count).map(ShardId);
         out.extend(shards.map(|shard| to_shard(shard, ShareRequest::Release(who.clone()))));
     }
 
     fn tell_sessions(&self, request: SessionRequest, out: &mut Vec<FrontendOutput>) {
-        let shard = ShardId::of_share_sessions(self.config.shard_count);
+        let shard = ShardId::of_share_sessions(self.env.config.shard_count);
         let request = ShardRequest::ShareSession(Box::new(request));
         out.push(FrontendOutput::Shard(shard, request));
     }

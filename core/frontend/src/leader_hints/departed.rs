@@ -26,7 +26,12 @@ pub(crate) struct Departed {
 impl Frontend {
     /// Compares the next view with the current one.
     pub(crate) fn note_departed(&mut self, now: Now, next: &ClusterView) {
-        let live = self.view.image.live_brokers().map(|broker| broker.node_id);
+        let live = self
+            .env
+            .view
+            .image
+            .live_brokers()
+            .map(|broker| broker.node_id);
         let brokers: Vec<NodeId> = live
             .filter(|id| next.image.live_epoch(*id).is_none())
             .collect();
@@ -41,7 +46,7 @@ impl Frontend {
                 LISTED_MS
             });
             let departed = Arc::new(Departed { brokers, until });
-            for connection in self.connections.iter_mut().flatten() {
+            for connection in self.connections.iter_mut() {
                 connection.departed = Some(Arc::clone(&departed));
             }
         }
@@ -49,7 +54,7 @@ impl Frontend {
 
     /// The fenced brokers that a connection is still told of.
     pub(crate) fn departed(&mut self, now: Now, id: ConnectionId) -> Option<Arc<Departed>> {
-        let departed = self.connection(id)?.departed.clone();
+        let departed = self.connections.get(id)?.departed.clone();
         departed.filter(|departed| now.mono < departed.until)
     }
 }

@@ -56,11 +56,11 @@ impl Frontend {
     #[cold]
     pub(crate) fn note_strays(&mut self, now: Now, id: ConnectionId, failed: &[TopicPartition]) {
         let is_elsewhere = |partition: &TopicPartition| {
-            let state = self.view.image.partition(*partition);
-            state.is_some_and(|it| it.leader.is_some_and(|it| it != self.view.node_id))
+            let state = self.env.view.image.partition(*partition);
+            state.is_some_and(|it| it.leader.is_some_and(|it| it != self.env.view.node_id))
         };
         let failed: Vec<_> = failed.iter().copied().filter(is_elsewhere).collect();
-        let connection = self.connection(id);
+        let connection = self.connections.get(id);
         let Some(connection) = connection.filter(|it| !it.is_java && !failed.is_empty()) else {
             return;
         };

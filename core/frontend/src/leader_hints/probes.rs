@@ -33,14 +33,14 @@ impl Frontend {
         frame: &Bytes,
         out: &mut Vec<FrontendOutput>,
     ) -> bool {
-        let is_alone = self.view.voters.len() == 1 && self.view.listed_brokers() <= Some(1);
-        let connection = self.connection(id).expect("a request has a connection");
+        let is_alone = self.env.view.voters.len() == 1 && self.env.view.listed_brokers() <= Some(1);
+        let connection = self.connections.of_request(id);
         if std::mem::take(&mut connection.has_waited) || is_alone || mutant!(DeadLeaderNamed) {
             return false;
         }
         connection.hold(frame);
         self.probes.0.push_back((now.mono, id));
-        let probe = QuorumInput::Probe(self.config.id, now.mono);
+        let probe = QuorumInput::Probe(self.env.config.id, now.mono);
         out.push(FrontendOutput::Quorum(probe));
         true
     }

@@ -14,7 +14,6 @@
 use chronik_messages::ConnectionId;
 use chronik_model::{Mono, Now, TopicPartition, mutant};
 
-use crate::connection::Connection;
 use crate::{CloseReason, Frontend, FrontendOutput};
 
 /// How the body of ApiVersions begins that Java's client sends: the name of its software, as a compact string.
@@ -50,11 +49,12 @@ impl Frontend {
     #[cold]
     pub(crate) fn note_refusals(&mut self, now: Now, id: ConnectionId, failed: &[TopicPartition]) {
         let could_resign = |partition: &TopicPartition| {
-            let state = self.view.image.partition(*partition);
-            state.is_some_and(|it| it.leader == Some(self.view.node_id) && it.replicas.len() > 1)
+            let state = self.env.view.image.partition(*partition);
+            state
+                .is_some_and(|it| it.leader == Some(self.env.view.node_id) && it.replicas.len() > 1)
         };
         let failed: Vec<_> = failed.iter().copied().filter(could_resign).collect();
-        let Some(connection) = self.connection(id).filter(|_| !failed.is_empty()) else {
+        let Some(connection) = self.connections.get(id).filter(|_| !failed.is_empty()) else {
             return;
         };
         connection.refusals.take_if(|it| !it.count(now));
@@ -69,17 +69,17 @@ impl Frontend {
 
     /// The partitions whose heirs a connection is told, sorted.
     pub(crate) fn refusals(&mut self, now: Now, id: ConnectionId) -> Vec<TopicPartition> {
-        if self.view.heirs.is_empty() || mutant!(RefusedClientKept) {
+        if self.env.view.heirs.is_empty() || mutant!(RefusedClientKept) {
             return Vec::new();
         }
-        let refusals = self.connection(id).and_then(|it| it.refusals.as_ref());
+        let refusals = self.connections.get(id).and_then(|it| it.refusals.as_ref());
         let refusals = refusals.filter(|it| it.count(now));
         refusals.map_or_else(Vec::new, |it| it.partitions.clone())
     }
 
     /// `body` is that of an ApiVersions request.
     pub(crate) fn note_software(&mut self, id: ConnectionId, body: &bytes::Bytes) {
-        let connection = self.connection(id).expect("a request has a connection");
+        let connection = self.connections.of_request(id);
         connection.is_java = body.starts_with(JAVA_CLIENT);
         connection.note_software(body);
     }
@@ -91,10 +91,10 @@ impl Frontend {
         id: ConnectionId,
         out: &mut Vec<FrontendOutput>,
     ) -> bool {
-        if self.view.heirs.is_empty() || mutant!(JavaClientKept) {
+        if self.env.view.heirs.is_empty() || mutant!(JavaClientKept) {
             return false;
         }
-        let connection = self.connection(id).expect("a request has a connection");
+        let connection = self.connections.of_request(id);
         let may_close = connection.is_java && connection.is_idle();
         let may_get_lost = connection.lent.is_some() && !connection.is_java && !connection.forwards;
         let Some(refusals) = connection.refusals.as_mut().filter(|it| it.count(now)) else {
@@ -105,17 +105,18 @@ impl Frontend {
         out.extend(closes.then_some(FrontendOutput::Close(id, CloseReason::Resigned)));
         if may_get_lost && refusals.timer.is_none() {
             let at = *refusals.timer.insert(refusals.at.plus_ms(REMEMBERED_MS));
-            self.arm(at, self.ticket(id, MEMBER_TIMER));
+            self.timers
+                .arm(at, self.connections.ticket(id, MEMBER_TIMER));
         }
         closes
     }
 
     /// A member fetches these partitions here. It has not lost those that this node serves again.
     pub(crate) fn note_member(&mut self, id: ConnectionId, fetched: &[TopicPartition]) {
-        let connection = Connection::find(&mut self.connections, id);
+        let connection = self.connections.get(id);
         let refusals = connection.and_then(|it| it.refusals.as_mut());
         if let Some(refusals) = refusals.filter(|it| it.timer.is_some()) {
-            let heirs = &self.view.heirs;
+            let heirs = &self.env.view.heirs;
             let is_served = |it: &_| !heirs.contains_key(it) && fetched.binary_search(it).is_ok();
             refusals.partitions.retain(|it| !is_served(it));
         }
@@ -128,7 +129,7 @@ impl Frontend {
         id: ConnectionId,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let Some(refusals) = self.connection(id).and_then(|it| it.refusals.as_mut()) else {
+        let Some(refusals) = self.connections.get(id).and_then(|it| it.refusals.as_mut()) else {
             return;
         };
         if refusals.timer.take_if(|at| *at <= now.mono).is_none() || refusals.partitions.is_empty()
@@ -137,7 +138,8 @@ impl Frontend {
         }
         if refusals.count(now) {
             let at = *refusals.timer.insert(refusals.at.plus_ms(REMEMBERED_MS));
-            self.arm(at, self.ticket(id, MEMBER_TIMER));
+            self.timers
+                .arm(at, self.connections.ticket(id, MEMBER_TIMER));
         } else {
             out.push(FrontendOutput::Close(id, CloseReason::MemberAway));
         }

@@ -27,8 +27,11 @@ pub(crate) struct Suspects {
 
 impl Frontend {
     pub(crate) fn suspect(&mut self, now: Now, node_id: NodeId) {
-        assert_ne!(node_id, self.view.node_id, "a node has no link to itself");
-        if let Some(epoch) = live_epoch(&self.view, node_id) {
+        assert_ne!(
+            node_id, self.env.view.node_id,
+            "a node has no link to itself"
+        );
+        if let Some(epoch) = live_epoch(&self.env.view, node_id) {
             let suspects = self.suspects.get_or_insert_with(|| Suspects {
                 brokers: BTreeMap::new(),
                 until: now.mono.plus_ms(HOLD_MS),
@@ -44,7 +47,7 @@ impl Frontend {
             return false;
         };
         suspects.held.push(id);
-        let connection = self.connection(id).expect("a request has a connection");
+        let connection = self.connections.of_request(id);
         connection.hold(frame);
         true
     }
@@ -54,7 +57,7 @@ impl Frontend {
         let settled = self.suspects.take_if(|suspects| {
             let mut brokers = suspects.brokers.iter();
             suspects.until <= now.mono
-                || brokers.all(|(id, epoch)| live_epoch(&self.view, *id) != Some(*epoch))
+                || brokers.all(|(id, epoch)| live_epoch(&self.env.view, *id) != Some(*epoch))
         });
         for id in settled.into_iter().flat_map(|suspects| suspects.held) {
             self.lower_barrier(now, id, out);

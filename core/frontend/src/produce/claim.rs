@@ -19,7 +19,7 @@ impl Frontend {
     /// # Errors
     /// The request has such a batch, and the client may not use the id.
     pub(super) fn claim(
-        &mut self,
+        &self,
         now: Now,
         id: ConnectionId,
         version: i16,
@@ -35,8 +35,8 @@ impl Frontend {
             }
             is_allowed => Ok(is_allowed),
         };
-        let is_allowed = self.view.authorizer.is_none()
-            || self.with_context(now, id, Some(ApiKey::Produce), ask)?;
+        let is_allowed = self.env.view.authorizer.is_none()
+            || ask(&self.context(now, id, Some(ApiKey::Produce)))?;
         Ok(is_allowed.then(|| {
             Arc::new(Claim {
                 transactional_id: transactional_id.into(),

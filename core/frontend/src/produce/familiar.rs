@@ -38,9 +38,12 @@ impl Frontend {
         if self.familiar.as_ref()?.writer.is_some() && !self.is_familiar_writer(id) {
             return None;
         }
-        let (ticket, shard_count) = (self.next_ticket(id), self.config().shard_count);
-        let (view, scratch, familiar) = self.produce_tools();
-        let familiar = familiar.as_ref()?;
+        let (ticket, shard_count) = (
+            self.connections.next_ticket(id),
+            self.env.config.shard_count,
+        );
+        let (view, scratch) = (&self.env.view, &mut self.scratch);
+        let familiar = self.familiar.as_ref()?;
         let (correlation_id, records) = familiar.envelope.open(frame)?;
         let mut arrival = Arrival::new(now, familiar.acks, familiar.terms.wait_ms);
         let partition = ProducePartition {
@@ -65,8 +68,8 @@ impl Frontend {
         Some(self.await_produce(now, ticket, slot, out))
     }
 
-    fn is_familiar_writer(&mut self, id: ConnectionId) -> bool {
-        let client = self.client(id);
+    fn is_familiar_writer(&self, id: ConnectionId) -> bool {
+        let client = self.connections.client(id);
         let writer = self.familiar.as_ref().and_then(|it| it.writer.as_ref());
         writer.is_some_and(|it| it.principal == client.principal && it.host == client.host)
     }
@@ -91,14 +94,21 @@ impl Frontend {
             return;
         };
         // The short way knows nothing of schemas.
-        if self.view.topic_config(topic.id).schema_validation.is_on() {
+        if self
+            .env
+            .view
+            .topic_config(topic.id)
+            .schema_validation
+            .is_on()
+        {
             return;
         }
         let mut partitions = produce.topics.clone().flat_map(|topic| topic.partitions);
         let records = partitions.next().and_then(|partition| partition.records);
         let records = records.expect("a batch that was taken has bytes");
-        let writer = self.view.authorizer.is_some().then(|| self.client(id));
-        let (_, _, familiar) = self.produce_tools();
+        let is_checked = self.env.view.authorizer.is_some();
+        let writer = is_checked.then(|| Arc::clone(self.connections.client(id)));
+        let familiar = &mut self.familiar;
         let mut envelope = familiar.take().map(|it| it.envelope).unwrap_or_default();
         envelope.take(frame, terms.version, &records);
         *familiar = Some(Familiar {

@@ -4,6 +4,7 @@
 //! a producer with `acks=0` is seen only after its last batch. The other batches of the request do not wait.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_controller::TopicImage;
@@ -93,12 +94,12 @@ impl Frontend {
         let at = now.mono;
         self.schemas.asked.insert(ticket, Asked { at, batches });
         let question = SchemaQuestion {
-            client: self.client(ticket.connection),
+            client: Arc::clone(self.connections.client(ticket.connection)),
             client_id: client_id.unwrap_or_default().to_owned(),
             batches: unchecked,
         };
         out.push(FrontendOutput::Schemas(ticket, Box::new(question)));
-        if let Some(connection) = self.connection(ticket.connection)
+        if let Some(connection) = self.connections.get(ticket.connection)
             && !mutant!(UncheckedBatchOvertaken)
         {
             (connection.barrier, connection.awaits_schemas) = (true, true);
@@ -121,14 +122,14 @@ impl Frontend {
             verdicts = told.into_vec().into_iter();
         }
         // If the request has timed out or its client has left, the client sends the batches again.
-        let is_awaited = matches!(self.slot(ticket), Some(Slot::Produce(_)));
+        let is_awaited = matches!(self.connections.slot(ticket), Some(Slot::Produce(_)));
         for (part, rules) in batches {
             let verdict = verdicts.next();
             match verdict.filter(|_| is_awaited || part.acks == Acks::None) {
                 Some(SchemaVerdict::Passed(framings)) => {
                     let topic = (part.partition.topic_id, rules);
                     self.schemas.framings.learn(at, topic, framings);
-                    let shard = ShardId::of(part.partition, self.config.shard_count);
+                    let shard = ShardId::of(part.partition, self.env.config.shard_count);
                     out.push(FrontendOutput::Shard(shard, ShardRequest::Produce(part)));
                 }
                 Some(SchemaVerdict::Refused(error)) => {
@@ -144,10 +145,10 @@ impl Frontend {
             self.finish_produce(now, ticket, out);
             self.send_responses(id, out);
         }
-        if let Some(connection) = self.connection(id) {
+        if let Some(connection) = self.connections.get(id) {
             connection.awaits_schemas = false;
             self.lower_barrier(now, id, out);
-            self.look_at(id);
+            self.connections.look_at(id);
         }
     }
 
@@ -160,13 +161,13 @@ impl Frontend {
             let repeated = Setback::new(stream, &part.header, error);
             repeated.unwrap_or_else(|| Setback::given_up(stream, &part.header))
         });
-        let shard = ShardId::of(part.partition, self.config.shard_count);
+        let shard = ShardId::of(part.partition, self.env.config.shard_count);
         let noted = setback.map(|it| ShardRequest::Setbacks(vec![it]));
         out.extend(noted.map(|it| FrontendOutput::Shard(shard, it)));
         if part.acks == Acks::None {
             self.count_refused(vec![part.partition], out);
             self.unanswered(part.ticket, error, out);
-        } else if let Some(Slot::Produce(slot)) = self.slot(part.ticket) {
+        } else if let Some(Slot::Produce(slot)) = self.connections.slot(part.ticket) {
             let why = slot.arrival.named_within_limits(why);
             let place = slot.parts.as_mut_slice().get_mut(part.ticket.part as usize);
             place.expect("a batch has its part").result = why;

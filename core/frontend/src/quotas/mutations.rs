@@ -54,7 +54,7 @@ impl Frontend {
             Some(api @ (ApiKey::Metadata | ApiKey::StreamsGroupHeartbeat, _)) => (api, false),
             _ => return,
         };
-        let view = std::sync::Arc::clone(&self.view);
+        let view = std::sync::Arc::clone(&self.env.view);
         let (image, default) = (&*view.image, view.broker.num_partitions);
         let mutations = self.tally(now, id, KEY, |tally| {
             let mut all = Mutations {

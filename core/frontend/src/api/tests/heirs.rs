@@ -145,7 +145,12 @@ fn a_connection_forgets_its_refusals_at_a_follower_after_a_pause() {
     // Partition 7 does not exist, so it begins no row.
     let remembers = [(0, 0), (1_999, 7), (2_000, 7)].map(|(at_ms, index)| {
         step(frontend, at_ms, produce("t", &[index], 1));
-        frontend.connection(CONNECTION).unwrap().strays.is_some()
+        frontend
+            .connections
+            .get(CONNECTION)
+            .unwrap()
+            .strays
+            .is_some()
     });
     assert_eq!(remembers, [true, true, false]);
 }

@@ -191,13 +191,13 @@ fn a_replica_id_counts_on_the_listener_for_brokers_only() {
 #[test]
 fn a_former_leader_sends_consumers_to_another_broker_and_never_to_itself() {
     let mut frontend = frontend(CLIENTS);
-    let topic_id = frontend.view().image.topic_by_name("t").unwrap().id;
+    let topic_id = frontend.env.view.image.topic_by_name("t").unwrap().id;
     let partitions = [0, 1].map(|index| FetchPartition::default().with_partition(index));
     let topic = FetchTopic::default()
         .with_topic_id(uuid(topic_id))
         .with_partitions(partitions.into());
     let request = FetchRequest::default().with_topics(vec![topic]);
-    let ticket = frontend.next_ticket(CONNECTION);
+    let ticket = frontend.connections.next_ticket(CONNECTION);
     step(&mut frontend, 0, frame(ApiKey::Fetch, 16, &request));
     let parts = [0, 1]
         .map(|part| FetchedPart::empty(part, ErrorCode::NotLeaderOrFollower))
@@ -225,7 +225,7 @@ fn fetch_of_load(frontend: &mut Frontend, max_wait_ms: i32) -> (Ticket, Vec<Fron
         .with_max_wait_ms(max_wait_ms)
         .with_min_bytes(1)
         .with_topics(vec![topic]);
-    let ticket = frontend.next_ticket(CONNECTION);
+    let ticket = frontend.connections.next_ticket(CONNECTION);
     step(frontend, 0, frame(ApiKey::Fetch, VERSION, &request));
     (ticket, step(frontend, 0, from_bucket(ticket, b"")))
 }

@@ -481,7 +481,7 @@ fn a_member_that_was_told_an_heir_loses_its_connection_unless_it_comes_back() {
         bench.step(frame(ApiKey::Metadata, 12, &MetadataRequest::default()));
         for (epoch, (at_ms, error)) in (1..).zip(later) {
             if error.is_none() {
-                Arc::make_mut(&mut bench.frontend.view).heirs = Arc::default();
+                Arc::make_mut(&mut bench.frontend.env.view).heirs = Arc::default();
             }
             bench.tick(*at_ms);
             bench.fetch(epoch, &[], &[]);

@@ -145,7 +145,7 @@ impl Frontend {
         acquiring.has_begun = true;
         let left = &mut acquiring.left;
         left.max_bytes = left.max_bytes.min(self.most_bytes(ticket.connection));
-        let connection = self.connection(ticket.connection);
+        let connection = self.connections.get(ticket.connection);
         if let Some(lent) = connection.and_then(|it| it.lent.as_ref()) {
             left.max_wait_ms = left.max_wait_ms.min(lent.longest_wait_ms(now));
         }
@@ -154,7 +154,7 @@ impl Frontend {
     /// Bytes of records that one reply may have.
     pub(super) fn most_bytes(&mut self, id: ConnectionId) -> usize {
         let allowance = self.fetch_allowance(id);
-        allowance.min(self.view.broker.network.fetch_max_bytes)
+        allowance.min(self.env.view.broker.network.fetch_max_bytes)
     }
 
     /// Asks the next shard, if the request is at that. Ends the stage if there is nothing to wait for.
@@ -179,7 +179,7 @@ impl Frontend {
         let Some(source) = due else {
             if pending.deadline.is_none() {
                 let deadline = now.mono.plus_ms(it.left.max_wait_ms);
-                self.arm(*pending.deadline.insert(deadline), ticket);
+                self.timers.arm(*pending.deadline.insert(deadline), ticket);
             }
             return;
         };
@@ -207,7 +207,7 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) {
         if let Some(deadline) = pending.deadline.take() {
-            self.disarm(deadline, ticket);
+            self.timers.disarm(deadline, ticket);
         }
         let Stage::Acquiring(it) = std::mem::replace(&mut pending.stage, Stage::Done) else {
             return;

@@ -173,8 +173,8 @@ impl Frontend {
         if !refused.is_empty() {
             self.note_refusals(now, id, &refused);
         }
-        let reply = self.with_context(now, id, None, |it| answer.encode(Some(it.addresses())));
-        self.fill(ticket, reply, out);
+        let reply = answer.encode(Some(self.env.addresses(self.connections.client(id))));
+        self.connections.fill(ticket, reply, out);
         if pending.client_id.is_some() {
             self.lower_barrier(now, id, out);
         }
@@ -196,17 +196,21 @@ impl Frontend {
                 .sum::<u64>();
             let what = NotedTraffic::Sent(entry.bytes() as u64);
             let sent = ShardRequest::Count(vec![Noted { partition, what }]);
-            let shard = ShardId::of(partition, self.config.shard_count);
+            let shard = ShardId::of(partition, self.env.config.shard_count);
             out.push(FrontendOutput::Shard(shard, sent));
         }
-        if let Some(connection) = self.connection(ticket.connection).filter(|_| records > 0) {
+        if let Some(connection) = self
+            .connections
+            .get(ticket.connection)
+            .filter(|_| records > 0)
+        {
             let lent = connection.lent.get_or_insert_default();
             lent.add(now, records, answer.lock_ms);
         }
         if self.throttles.is_on {
             self.count_lent(now, ticket, answer.version, bytes);
         }
-        self.observe(Observation::Fetched {
+        self.observations.push(Observation::Fetched {
             bytes: bytes as u64,
             failed: answer.entries.values().any(|it| !it.error.is_none()),
         });

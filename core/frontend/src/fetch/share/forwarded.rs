@@ -40,7 +40,7 @@ impl Frontend {
     pub(super) fn leads_not_all(&self, session: &Stepped, asked: &Asked) -> bool {
         let of_session = (session.partitions.iter()).filter(|_| asked.fetches || asked.is_last);
         let mut partitions = of_session.chain(asked.acks.keys());
-        partitions.any(|it| self.leader_of(*it) != self.view.node_id)
+        partitions.any(|it| self.leader_of(*it) != self.env.view.node_id)
     }
 
     pub(super) fn forward_share(
@@ -72,7 +72,7 @@ impl Frontend {
             for partition in session.partitions.iter() {
                 parts.entry(self.leader_of(*partition)).or_default();
             }
-            if !parts.contains_key(&self.view.node_id) {
+            if !parts.contains_key(&self.env.view.node_id) {
                 self.release(&asked.who, out);
             }
         }
@@ -82,14 +82,16 @@ impl Frontend {
         let correlation_id = pending.answer.correlation_id;
         match plan(pending, parts) {
             Ok(plan) => self.forward_in(now, ticket, correlation_id, plan, out),
-            Err(error) => self.fill(ticket, Err(error), out),
+            Err(error) => self.connections.fill(ticket, Err(error), out),
         }
     }
 
     /// This node refuses a partition that has no leader.
     fn leader_of(&self, partition: TopicPartition) -> NodeId {
-        let state = self.view.image.partition(partition);
-        state.and_then(|it| it.leader).unwrap_or(self.view.node_id)
+        let state = self.env.view.image.partition(partition);
+        state
+            .and_then(|it| it.leader)
+            .unwrap_or(self.env.view.node_id)
     }
 }
 
