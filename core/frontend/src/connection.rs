@@ -9,9 +9,7 @@ use chronik_model::{Mono, mutant};
 
 use super::fetch::share::Lent;
 use super::fetch::{FetchSlot, FollowerSession};
-use super::leader_hints::departed::Departed;
-use super::leader_hints::misdirected::Strays;
-use super::leader_hints::refusals::Refusals;
+use super::leader_hints::LeaderHints;
 use super::logins::Gate;
 use super::quotas::Meter;
 use super::slots::Slot;
@@ -31,8 +29,6 @@ pub(crate) struct Connection {
     pub(super) gate: Option<Box<Gate>>,
     /// Another node has fetched on it, or has called for a transaction. Clients may use the same listener.
     pub(super) is_of_node: bool,
-    /// Its ApiVersions request has named Java's client.
-    pub(super) is_java: bool,
     /// It is a tunnel, and `client` is whom the other node has introduced.
     pub(super) is_introduced: bool,
     /// It came in on a forwarding listener.
@@ -47,12 +43,7 @@ pub(crate) struct Connection {
     pub(super) backlog: VecDeque<Bytes>,
     /// The timer for Produce requests: its deadline, and the number of the request that set it.
     pub(super) produce_timer: Option<(Mono, u64)>,
-    /// The brokers that were last fenced while this connection was open.
-    pub(super) departed: Option<Arc<Departed>>,
-    /// Set once a Produce or a Fetch has failed for a partition with followers that this node leads.
-    pub(super) refusals: Option<Box<Refusals>>,
-    /// Set once a Produce has failed for a partition that another node leads.
-    pub(super) strays: Option<Box<Strays>>,
+    pub(super) hints: LeaderHints,
     /// Set once a follower has opened a fetch session here.
     pub(super) follower: Option<Box<FollowerSession>>,
     /// A shard that has read from the bucket for it. It tells the remote machine when the connection ends.
@@ -74,13 +65,12 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(super) const fn new(id: ConnectionId, client: Arc<Client>, forwards: bool) -> Self {
+    pub(super) fn new(id: ConnectionId, client: Arc<Client>, forwards: bool) -> Self {
         Self {
             id,
             client,
             gate: None,
             is_of_node: false,
-            is_java: false,
             is_introduced: false,
             forwards,
             barrier: false,
@@ -88,9 +78,7 @@ impl Connection {
             has_waited: false,
             backlog: VecDeque::new(),
             produce_timer: None,
-            departed: None,
-            refusals: None,
-            strays: None,
+            hints: LeaderHints::default(),
             follower: None,
             bucket_shard: None,
             lent: None,
@@ -110,9 +98,9 @@ impl Connection {
         self.barrier = true;
     }
 
-    /// Puts a Metadata or FindCoordinator request back, as a barrier.
-    pub(super) fn hold(&mut self, frame: &Bytes) {
-        (self.barrier, self.has_waited) = (true, true);
+    /// Puts a request back, as a barrier. It is read again when that is lowered.
+    pub(super) fn put_back(&mut self, frame: &Bytes) {
+        self.raise_barrier();
         self.backlog.push_front(frame.clone());
     }
 

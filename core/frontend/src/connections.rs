@@ -66,12 +66,17 @@ impl Connections {
         self.table.iter_mut().flatten()
     }
 
+    /// [`Self::get`] for reading.
+    #[inline]
+    pub(crate) fn peek(&self, id: ConnectionId) -> Option<&Connection> {
+        let place = self.table.get(id.index as usize)?;
+        place.as_ref().filter(|connection| connection.id == id)
+    }
+
     /// The client of a connection, or an anonymous one if it is closed.
     #[inline]
     pub(crate) fn client(&self, id: ConnectionId) -> &Arc<Client> {
-        let place = self.table.get(id.index as usize).and_then(Option::as_ref);
-        let open = place.filter(|connection| connection.id == id);
-        open.map_or(&self.nobody, |connection| &connection.client)
+        self.peek(id).map_or(&self.nobody, |it| &it.client)
     }
 
     /// The slot of a request in flight.

@@ -8,7 +8,8 @@ use chronik_protocol::calls::is_call;
 use chronik_protocol::{ApiKey, RequestHeader};
 
 use super::access::{INTRODUCTION, take_introduction};
-use super::{CloseReason, Frontend, FrontendOutput, Observation, Slot};
+use super::leader_hints::disconnects_at_metadata;
+use super::{CloseReason, Connection, Frontend, FrontendOutput, Observation, Slot};
 use crate::api::{Context, HandlerError, Outcome, Request, Way, serve};
 
 impl Frontend {
@@ -67,9 +68,12 @@ impl Frontend {
             return self.refuse_version(id, &header);
         };
         if row.key == ApiKey::ApiVersions {
-            self.note_software(id, &body);
+            let connection = self.connections.of_request(id);
+            connection.hints.note_software(&body);
+            connection.note_software(&body);
         }
-        if self.withholds_leaders(now, id, row.key, frame, out) {
+        let is_lookup = matches!(row.key, ApiKey::Metadata | ApiKey::FindCoordinator);
+        if is_lookup && self.withholds_leaders(now, id, row.key, frame, out) {
             return Ok(());
         }
         let request = Request {
@@ -101,12 +105,11 @@ impl Frontend {
             Way::Share => self.share(now, id, &request, out),
             Way::Handler(handler) => {
                 let call = self.note_call(id, &header);
-                let departed = self.departed(now, id);
-                let refusals = self.refusals(now, id);
+                let Connection { hints, client, .. } = self.connections.of_request(id);
                 let context = Context {
-                    refusals: &refusals,
-                    departed: departed.as_ref().map_or(&[], |it| it.brokers.as_slice()),
-                    ..self.context(now, id, Some(row.key))
+                    refusals: hints.refusals(now, &self.env.view),
+                    departed: hints.departed(now),
+                    ..self.env.context(now, client, Some(row.key))
                 };
                 serve(row, handler, &context, &request).map(|outcome| {
                     self.start(now, id, outcome, out);
@@ -121,7 +124,7 @@ impl Frontend {
         handled.map_err(failed)
     }
 
-    /// Returns whether this request asks who leads, and gets its answer later or from another node.
+    /// Returns whether a request that asks who leads gets its answer later or from another node.
     fn withholds_leaders(
         &mut self,
         now: Now,
@@ -130,10 +133,15 @@ impl Frontend {
         frame: &Bytes,
         out: &mut Vec<FrontendOutput>,
     ) -> bool {
-        matches!(key, ApiKey::Metadata | ApiKey::FindCoordinator)
-            && (self.probe_first(now, id, frame, out)
-                || self.hold_metadata(id, frame)
-                || (key == ApiKey::Metadata && self.send_away(now, id, out)))
+        let (env, connections) = (&self.env, &mut self.connections);
+        let connection = connections.of_request(id);
+        if self.lookups.hold(now, env, connection, frame, out) {
+            return true;
+        }
+        let closes = key == ApiKey::Metadata
+            && disconnects_at_metadata(now, &env.view, connections, &mut self.timers, id);
+        out.extend(closes.then_some(FrontendOutput::Close(id, CloseReason::Resigned)));
+        closes
     }
 
     /// Nodes may call on the listener of clients. They need no farewell. Returns the ticket that a call will have.

@@ -462,7 +462,8 @@ impl Frontend {
             let parts = slot.wanted.iter().zip(slot.found.iter().flatten());
             let refused = parts.filter(|(_, found)| found.error == ErrorCode::NotLeaderOrFollower);
             let refused: Vec<_> = refused.filter_map(|(it, _)| it.partition).collect();
-            self.note_refusals(now, ticket.connection, &refused);
+            let hints = &mut self.connections.of_request(ticket.connection).hints;
+            hints.note_refusals(now, &self.env.view, &refused);
         }
         let reply = self.encode_fetch(ticket.connection, *slot);
         self.connections.fill(ticket, reply, out);

@@ -50,8 +50,7 @@ use fetch::share::ShareRequests;
 use forwarding::Forwarding;
 pub use forwarding::{TunnelOrder, tunnel_listener};
 pub use io::{CloseReason, FrontendOutput, Notice, Observation};
-use leader_hints::probes::Probes;
-use leader_hints::suspects::Suspects;
+use leader_hints::HeldLookups;
 pub use login::{
     Caller, CallerStep, Door, LOGIN_DEADLINE_MS, LoginFailure, LoginReport, LoginRules, Records,
     Verdict,
@@ -93,8 +92,7 @@ pub struct Frontend {
     served: Vec<ApiVersionRange>,
     connections: Connections,
     timers: Timers,
-    probes: Probes,
-    suspects: Option<Suspects>,
+    lookups: HeldLookups,
     farewell: Option<Farewell>,
     sessions: FetchSessions,
     shares: ShareRequests,
@@ -141,8 +139,7 @@ impl Frontend {
             },
             served: api::served_versions(),
             timers: Timers::default(),
-            probes: Probes::default(),
-            suspects: None,
+            lookups: HeldLookups::default(),
             farewell: None,
             sessions,
             shares: ShareRequests::default(),
@@ -190,8 +187,14 @@ impl Frontend {
             }
             FrontendInput::ProducerIds(ids) => self.take_producer_ids(ids, out),
             FrontendInput::View(view) => self.apply_view(now, view, out),
-            FrontendInput::Suspect(node_id) => self.suspect(now, node_id),
-            FrontendInput::Probed(until) => self.probed(now, until, out),
+            FrontendInput::Suspect(node_id) => {
+                self.lookups.suspects.add(now, &self.env.view, node_id);
+            }
+            FrontendInput::Probed(until) => {
+                for id in self.lookups.probes.take_answered(until) {
+                    self.lower_barrier(now, id, out);
+                }
+            }
             FrontendInput::Loggers(loggers) => self.env.config.loggers = loggers,
             FrontendInput::Keys(listener, keys) => self.logins.set_keys(listener, keys),
             FrontendInput::Linger => self.linger(now),
@@ -214,13 +217,11 @@ impl Frontend {
     /// When [`FrontendInput::Tick`] is wanted.
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
-        let held = self.suspects.as_ref().map(|suspects| suspects.until);
         let quiet = self.farewell.as_ref().and_then(Farewell::deadline);
         self.timers
             .next()
             .into_iter()
-            .chain(held)
-            .chain(self.probes.deadline())
+            .chain(self.lookups.deadline())
             .chain(self.logins.timers.next())
             .chain(quiet)
             .chain(self.throttles.deadline())
@@ -363,7 +364,7 @@ impl Frontend {
             view.image.offset() >= self.env.view.image.offset(),
             "views come in the order of the metadata log"
         );
-        self.note_departed(now, &view);
+        leader_hints::note_departed(now, &self.env.view, &view, &mut self.connections);
         self.sessions.set_slots(session_slots(&view));
         self.follow_quotas(&view);
         self.review_producer_ids(&view);
@@ -378,6 +379,13 @@ impl Frontend {
             } else {
                 self.early.push_back((ticket, reply, at));
             }
+        }
+    }
+
+    fn review_suspects(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
+        let settled = self.lookups.suspects.take_settled(now, &self.env.view);
+        for id in settled.unwrap_or_default() {
+            self.lower_barrier(now, id, out);
         }
     }
 }

@@ -315,8 +315,7 @@ impl Frontend {
     fn finish_produce(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
         let connection = self.connections.of_request(ticket.connection);
         let addresses = self.env.addresses(&connection.client);
-        connection.strays.take_if(|it| it.have_ended(now));
-        let claimed = connection.strays.as_ref().map(|it| it.due(now));
+        let claimed = connection.hints.claimed(now);
         let responses = &mut self.produce_responses;
         let Some(Slot::Produce(slot)) = connection.slot(ticket.request) else {
             panic!("{ticket:?} is no Produce request in flight");
@@ -333,8 +332,9 @@ impl Frontend {
         };
         self.observations.push(observed);
         if !refused.is_empty() {
-            self.note_refusals(now, ticket.connection, &refused);
-            self.note_strays(now, ticket.connection, &refused);
+            let hints = &mut connection.hints;
+            hints.note_refusals(now, &self.env.view, &refused);
+            hints.note_misdirected(now, &self.env.view, &refused);
         }
         self.count_refused(refused, out);
         if let Some(reply) = untold {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use chronik_messages::{ConnectionId, Ticket};
 use chronik_model::{Mono, Now};
 
-use super::leader_hints::refusals::MEMBER_TIMER;
-use super::{Frontend, FrontendOutput, Slot};
+use super::leader_hints::MEMBER_TIMER;
+use super::{Connection, Frontend, FrontendOutput, Slot};
 
 /// Deadlines in order. Those of requests that were answered are taken out: a client may ask for one weeks ahead.
 #[derive(Debug, Default)]
@@ -37,14 +37,19 @@ impl Timers {
 
 impl Frontend {
     pub(super) fn tick(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
-        self.expire_probes(now, out);
+        while let Some(id) = self.lookups.probes.pop_due(now) {
+            self.lower_barrier(now, id, out);
+        }
         self.review_suspects(now, out);
         self.expire_forwarded(now, out);
         self.expire_logins(now, out);
         self.end_pauses(now, out);
         while let Some(ticket) = self.timers.pop_due(now.mono) {
             if ticket.request == MEMBER_TIMER {
-                self.review_member(now, ticket.connection, out);
+                // This timer may outlive its connection.
+                if let Some(Connection { hints, .. }) = self.connections.get(ticket.connection) {
+                    hints.review_member(now, &mut self.timers, ticket, out);
+                }
             } else if matches!(self.connections.slot(ticket), Some(Slot::Fetch(_))) {
                 self.fetch_expired(now, ticket, out);
             } else if matches!(self.connections.slot(ticket), Some(Slot::Share)) {

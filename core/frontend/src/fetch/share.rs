@@ -277,7 +277,8 @@ impl Frontend {
         if !pending.asked.fetches {
             return Vec::new();
         }
-        self.note_member(id, &session.partitions);
+        let hints = &mut self.connections.of_request(id).hints;
+        hints.note_member(&self.env.view, &session.partitions);
         let answer = &mut pending.answer;
         for added in session.added.iter().filter(|_| !pending.asked.is_forwarded) {
             answer.entry(*added);

@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use chronik_controller::Cause;
-use chronik_messages::{ClusterView, ConnectionId};
+use chronik_messages::ClusterView;
 use chronik_model::{Mono, NodeId, Now};
 
-use crate::Frontend;
+use super::LeaderHints;
+use crate::Connections;
 
 /// librdkafka looks for lost leaders once a second.
 const LISTED_MS: i64 = 1_500;
@@ -18,43 +19,43 @@ const LISTED_IN_STOP_MS: i64 = 500;
 
 /// The brokers that one view has fenced.
 #[derive(Debug)]
-pub(crate) struct Departed {
-    pub(crate) brokers: Vec<NodeId>,
+pub(super) struct DepartedBrokers {
+    brokers: Vec<NodeId>,
     until: Mono,
 }
 
-impl Frontend {
-    /// Compares the next view with the current one.
-    pub(crate) fn note_departed(&mut self, now: Now, next: &ClusterView) {
-        let live = self
-            .env
-            .view
-            .image
-            .live_brokers()
-            .map(|broker| broker.node_id);
-        let brokers: Vec<NodeId> = live
-            .filter(|id| next.image.live_epoch(*id).is_none())
-            .collect();
-        if !brokers.is_empty() {
-            let mut causes = brokers
-                .iter()
-                .filter_map(|id| next.image.broker(*id)?.fenced);
-            let is_stop = causes.all(|cause| cause == Cause::Shutdown);
-            let until = now.mono.plus_ms(if is_stop {
-                LISTED_IN_STOP_MS
-            } else {
-                LISTED_MS
-            });
-            let departed = Arc::new(Departed { brokers, until });
-            for connection in self.connections.iter_mut() {
-                connection.departed = Some(Arc::clone(&departed));
-            }
-        }
+impl LeaderHints {
+    /// The fenced brokers that the connection is still told of.
+    pub(crate) fn departed(&self, now: Now) -> &[NodeId] {
+        let listed = self.departed.as_ref().filter(|it| now.mono < it.until);
+        listed.map_or(&[], |it| &it.brokers)
     }
+}
 
-    /// The fenced brokers that a connection is still told of.
-    pub(crate) fn departed(&mut self, now: Now, id: ConnectionId) -> Option<Arc<Departed>> {
-        let departed = self.connections.get(id)?.departed.clone();
-        departed.filter(|departed| now.mono < departed.until)
+/// Compares the next view with the current one.
+pub(crate) fn note_departed(
+    now: Now,
+    view: &ClusterView,
+    next: &ClusterView,
+    connections: &mut Connections,
+) {
+    let live = view.image.live_brokers().map(|broker| broker.node_id);
+    let brokers: Vec<NodeId> = live
+        .filter(|id| next.image.live_epoch(*id).is_none())
+        .collect();
+    if !brokers.is_empty() {
+        let mut causes = brokers
+            .iter()
+            .filter_map(|id| next.image.broker(*id)?.fenced);
+        let is_stop = causes.all(|cause| cause == Cause::Shutdown);
+        let until = now.mono.plus_ms(if is_stop {
+            LISTED_IN_STOP_MS
+        } else {
+            LISTED_MS
+        });
+        let departed = Arc::new(DepartedBrokers { brokers, until });
+        for connection in connections.iter_mut() {
+            connection.hints.departed = Some(Arc::clone(&departed));
+        }
     }
 }

@@ -4,85 +4,84 @@
 //! before it has moved the partition, it ends at the heir with the leader's id. It takes the heir for a preferred replica then,
 //! and stays until it hears another id. After this node's id, the next answer moves it to the leader.
 
-use chronik_messages::ConnectionId;
+use std::collections::BTreeMap;
+
+use chronik_messages::ClusterView;
 use chronik_model::{Mono, Now, TopicPartition};
 
-use crate::Frontend;
+use super::LeaderHints;
 
 /// A producer that is refused for so long has ignored the leader that each refusal names.
-const ASTRAY_MS: i64 = 3_000;
-/// A longer pause ends a row of refusals. Producers wait up to a second between two tries.
+const MISDIRECTED_MS: i64 = 3_000;
+/// A longer pause ends a run of refusals. Producers wait up to a second between two tries.
 const PAUSE_MS: i64 = 2_000;
 
 /// The partitions of other leaders that one connection sends to.
 #[derive(Debug, Default)]
-pub(crate) struct Strays {
-    /// Sorted by partition.
-    rows: Vec<Stray>,
+pub(super) struct MisdirectedProducer {
+    runs: BTreeMap<TopicPartition, Run>,
     /// When the newest refusal was.
     last: Mono,
 }
 
-/// A row of refusals.
+/// Refusals for one partition, without a pause.
 #[derive(Debug)]
-struct Stray {
-    partition: TopicPartition,
+struct Run {
     first: Mono,
     last: Mono,
 }
 
-impl Stray {
+impl Run {
     fn is_due(&self, now: Now) -> bool {
-        self.first.plus_ms(ASTRAY_MS) <= now.mono && now.mono < self.last.plus_ms(PAUSE_MS)
+        self.first.plus_ms(MISDIRECTED_MS) <= now.mono && now.mono < self.last.plus_ms(PAUSE_MS)
     }
 }
 
-impl Strays {
-    /// Whether all rows have ended. The connection drops them then, so that its requests do not look through them.
-    pub(crate) fn have_ended(&self, now: Now) -> bool {
-        self.last.plus_ms(PAUSE_MS) <= now.mono
+impl LeaderHints {
+    /// The partitions for which a refusal names this node, sorted. `None` if the producer is not misdirected.
+    #[inline]
+    pub(crate) fn claimed(&mut self, now: Now) -> Option<Vec<TopicPartition>> {
+        self.misdirected.as_ref()?;
+        self.review_misdirected(now)
     }
 
-    /// The partitions for which a refusal names this node, sorted.
     #[cold]
-    pub(crate) fn due(&self, now: Now) -> Vec<TopicPartition> {
-        let due = self.rows.iter().filter(|it| it.is_due(now));
-        due.map(|it| it.partition).collect()
+    fn review_misdirected(&mut self, now: Now) -> Option<Vec<TopicPartition>> {
+        // Once all runs have ended they are dropped, so that later requests do not look through them.
+        self.misdirected
+            .take_if(|it| it.last.plus_ms(PAUSE_MS) <= now.mono);
+        let runs = self.misdirected.as_ref()?.runs.iter();
+        let due = runs.filter(|(_, run)| run.is_due(now));
+        Some(due.map(|(partition, _)| *partition).collect())
     }
-}
 
-impl Frontend {
     /// A Produce has failed for these partitions, and its response is written.
     #[cold]
-    pub(crate) fn note_strays(&mut self, now: Now, id: ConnectionId, failed: &[TopicPartition]) {
+    pub(crate) fn note_misdirected(
+        &mut self,
+        now: Now,
+        view: &ClusterView,
+        failed: &[TopicPartition],
+    ) {
         let is_elsewhere = |partition: &TopicPartition| {
-            let state = self.env.view.image.partition(*partition);
-            state.is_some_and(|it| it.leader.is_some_and(|it| it != self.env.view.node_id))
+            let state = view.image.partition(*partition);
+            state.is_some_and(|it| it.leader.is_some_and(|it| it != view.node_id))
         };
         let failed: Vec<_> = failed.iter().copied().filter(is_elsewhere).collect();
-        let connection = self.connections.get(id);
-        let Some(connection) = connection.filter(|it| !it.is_java && !failed.is_empty()) else {
+        if self.is_java || failed.is_empty() {
             return;
-        };
-        let strays = connection.strays.get_or_insert_default();
-        strays.last = now.mono;
-        let strays = &mut strays.rows;
-        strays.retain(|it| now.mono < it.last.plus_ms(PAUSE_MS));
+        }
+        let MisdirectedProducer { runs, last } = &mut **self.misdirected.get_or_insert_default();
+        *last = now.mono;
+        runs.retain(|_, run| now.mono < run.last.plus_ms(PAUSE_MS));
         for partition in failed {
             let (first, last) = (now.mono, now.mono);
-            match strays.binary_search_by_key(&partition, |it| it.partition) {
-                Ok(place) if strays[place].is_due(now) => {
-                    strays.remove(place);
-                }
-                Ok(place) => strays[place].last = last,
-                Err(place) => strays.insert(
-                    place,
-                    Stray {
-                        partition,
-                        first,
-                        last,
-                    },
-                ),
+            let run = runs.entry(partition).or_insert(Run { first, last });
+            if run.is_due(now) {
+                // The response has named this node.
+                runs.remove(&partition);
+            } else {
+                run.last = last;
             }
         }
     }

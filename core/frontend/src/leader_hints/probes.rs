@@ -5,11 +5,8 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
-use chronik_messages::{ConnectionId, QuorumInput};
-use chronik_model::{Mono, Now, mutant};
-
-use crate::{Frontend, FrontendOutput};
+use chronik_messages::ConnectionId;
+use chronik_model::{Mono, Now};
 
 /// Longest wait: a broker may be slow or silent. The connections of a killed process end well within this time.
 const PROBE_MS: i64 = 50;
@@ -19,46 +16,24 @@ const PROBE_MS: i64 = 50;
 pub(crate) struct Probes(VecDeque<(Mono, ConnectionId)>);
 
 impl Probes {
-    pub(crate) fn deadline(&self) -> Option<Mono> {
+    #[inline]
+    pub(super) fn deadline(&self) -> Option<Mono> {
         self.0.front().map(|(at, _)| at.plus_ms(PROBE_MS))
     }
-}
 
-impl Frontend {
-    /// Keeps such a request for later, unless it has waited already. Returns whether it did.
-    pub(crate) fn probe_first(
-        &mut self,
-        now: Now,
-        id: ConnectionId,
-        frame: &Bytes,
-        out: &mut Vec<FrontendOutput>,
-    ) -> bool {
-        let is_alone = self.env.view.voters.len() == 1 && self.env.view.listed_brokers() <= Some(1);
-        let connection = self.connections.of_request(id);
-        if std::mem::take(&mut connection.has_waited) || is_alone || mutant!(DeadLeaderNamed) {
-            return false;
-        }
-        connection.hold(frame);
-        self.probes.0.push_back((now.mono, id));
-        let probe = QuorumInput::Probe(self.env.config.id, now.mono);
-        out.push(FrontendOutput::Quorum(probe));
-        true
+    pub(super) fn hold(&mut self, now: Now, id: ConnectionId) {
+        self.0.push_back((now.mono, id));
     }
 
-    /// Goes on with the requests that came up to this time.
-    pub(crate) fn probed(&mut self, now: Now, until: Mono, out: &mut Vec<FrontendOutput>) {
-        // Those behind them may begin to wait in this step.
-        let count = self.probes.0.partition_point(|(at, _)| *at <= until);
-        for (_, id) in self.probes.0.drain(..count).collect::<Vec<_>>() {
-            self.lower_barrier(now, id, out);
-        }
+    /// The pings up to this time are answered. Returns the connections that have waited for them.
+    pub(crate) fn take_answered(&mut self, until: Mono) -> Vec<ConnectionId> {
+        let count = self.0.partition_point(|(at, _)| *at <= until);
+        self.0.drain(..count).map(|(_, id)| id).collect()
     }
 
-    pub(crate) fn expire_probes(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
-        while self.probes.deadline().is_some_and(|due| due <= now.mono)
-            && let Some((_, id)) = self.probes.0.pop_front()
-        {
-            self.lower_barrier(now, id, out);
-        }
+    /// A connection that has waited long enough.
+    pub(crate) fn pop_due(&mut self, now: Now) -> Option<ConnectionId> {
+        let is_due = self.deadline()? <= now.mono;
+        self.0.pop_front_if(|_| is_due).map(|(_, id)| id)
     }
 }

@@ -11,13 +11,12 @@
 //! node, has the partition in its session at the other, and gets no error from either. A closed connection makes it ask for
 //! Metadata again. So a member that stays away from a refused partition loses its connection here (rule L7).
 
-use chronik_messages::ConnectionId;
+use chronik_messages::{ClusterView, ConnectionId, Ticket};
 use chronik_model::{Mono, Now, TopicPartition, mutant};
 
-use crate::{CloseReason, Frontend, FrontendOutput};
+use super::LeaderHints;
+use crate::{CloseReason, Connections, FrontendOutput, Timers};
 
-/// How the body of ApiVersions begins that Java's client sends: the name of its software, as a compact string.
-const JAVA_CLIENT: &[u8] = b"\x12apache-kafka-java";
 /// A client that was not refused for so long has turned to the heir.
 const TURNED_AWAY_MS: i64 = 200;
 /// How long a refusal counts. A client asks more than once before it is at the heir, and must not be called back.
@@ -27,7 +26,7 @@ pub(crate) const MEMBER_TIMER: u64 = u64::MAX;
 
 /// What one connection was refused of late.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals {
+pub(super) struct Refusals {
     /// Sorted. This node led each of them.
     partitions: Vec<TopicPartition>,
     /// When it was last refused.
@@ -42,23 +41,32 @@ impl Refusals {
     fn count(&self, now: Now) -> bool {
         now.mono < self.at.plus_ms(REMEMBERED_MS)
     }
+
+    fn arm(&mut self, timers: &mut Timers, ticket: Ticket) {
+        let at = *self.timer.insert(self.at.plus_ms(REMEMBERED_MS));
+        timers.arm(at, ticket);
+    }
 }
 
-impl Frontend {
+impl LeaderHints {
     /// A Produce or a Fetch has failed for these partitions. The view that names their heirs may still be on its way.
     #[cold]
-    pub(crate) fn note_refusals(&mut self, now: Now, id: ConnectionId, failed: &[TopicPartition]) {
+    pub(crate) fn note_refusals(
+        &mut self,
+        now: Now,
+        view: &ClusterView,
+        failed: &[TopicPartition],
+    ) {
         let could_resign = |partition: &TopicPartition| {
-            let state = self.env.view.image.partition(*partition);
-            state
-                .is_some_and(|it| it.leader == Some(self.env.view.node_id) && it.replicas.len() > 1)
+            let state = view.image.partition(*partition);
+            state.is_some_and(|it| it.leader == Some(view.node_id) && it.replicas.len() > 1)
         };
         let failed: Vec<_> = failed.iter().copied().filter(could_resign).collect();
-        let Some(connection) = self.connections.get(id).filter(|_| !failed.is_empty()) else {
+        if failed.is_empty() {
             return;
-        };
-        connection.refusals.take_if(|it| !it.count(now));
-        let refusals = connection.refusals.get_or_insert_default();
+        }
+        self.refusals.take_if(|it| !it.count(now));
+        let refusals = self.refusals.get_or_insert_default();
         refusals.at = now.mono;
         for partition in failed {
             if let Err(place) = refusals.partitions.binary_search(&partition) {
@@ -67,69 +75,33 @@ impl Frontend {
         }
     }
 
-    /// The partitions whose heirs a connection is told, sorted.
-    pub(crate) fn refusals(&mut self, now: Now, id: ConnectionId) -> Vec<TopicPartition> {
-        if self.env.view.heirs.is_empty() || mutant!(RefusedClientKept) {
-            return Vec::new();
+    /// The partitions whose heirs the connection is told, sorted.
+    pub(crate) fn refusals(&self, now: Now, view: &ClusterView) -> &[TopicPartition] {
+        if view.heirs.is_empty() || mutant!(RefusedClientKept) {
+            return &[];
         }
-        let refusals = self.connections.get(id).and_then(|it| it.refusals.as_ref());
-        let refusals = refusals.filter(|it| it.count(now));
-        refusals.map_or_else(Vec::new, |it| it.partitions.clone())
-    }
-
-    /// `body` is that of an ApiVersions request.
-    pub(crate) fn note_software(&mut self, id: ConnectionId, body: &bytes::Bytes) {
-        let connection = self.connections.of_request(id);
-        connection.is_java = body.starts_with(JAVA_CLIENT);
-        connection.note_software(body);
-    }
-
-    /// A Metadata request is due. Returns whether its connection is closed in place of an answer.
-    pub(crate) fn send_away(
-        &mut self,
-        now: Now,
-        id: ConnectionId,
-        out: &mut Vec<FrontendOutput>,
-    ) -> bool {
-        if self.env.view.heirs.is_empty() || mutant!(JavaClientKept) {
-            return false;
-        }
-        let connection = self.connections.of_request(id);
-        let may_close = connection.is_java && connection.is_idle();
-        let may_get_lost = connection.lent.is_some() && !connection.is_java && !connection.forwards;
-        let Some(refusals) = connection.refusals.as_mut().filter(|it| it.count(now)) else {
-            return false;
-        };
-        let was_told = std::mem::replace(&mut refusals.is_told, true);
-        let closes = may_close && was_told && refusals.at.plus_ms(TURNED_AWAY_MS) <= now.mono;
-        out.extend(closes.then_some(FrontendOutput::Close(id, CloseReason::Resigned)));
-        if may_get_lost && refusals.timer.is_none() {
-            let at = *refusals.timer.insert(refusals.at.plus_ms(REMEMBERED_MS));
-            self.timers
-                .arm(at, self.connections.ticket(id, MEMBER_TIMER));
-        }
-        closes
+        let refusals = self.refusals.as_ref().filter(|it| it.count(now));
+        refusals.map_or(&[], |it| &it.partitions)
     }
 
     /// A member fetches these partitions here. It has not lost those that this node serves again.
-    pub(crate) fn note_member(&mut self, id: ConnectionId, fetched: &[TopicPartition]) {
-        let connection = self.connections.get(id);
-        let refusals = connection.and_then(|it| it.refusals.as_mut());
-        if let Some(refusals) = refusals.filter(|it| it.timer.is_some()) {
-            let heirs = &self.env.view.heirs;
+    pub(crate) fn note_member(&mut self, view: &ClusterView, fetched: &[TopicPartition]) {
+        if let Some(refusals) = self.refusals.as_mut().filter(|it| it.timer.is_some()) {
+            let heirs = &view.heirs;
             let is_served = |it: &_| !heirs.contains_key(it) && fetched.binary_search(it).is_ok();
             refusals.partitions.retain(|it| !is_served(it));
         }
     }
 
-    /// A [`MEMBER_TIMER`] has run out. It may have outlived its connection, or the refusals that it was for.
+    /// A [`MEMBER_TIMER`] has run out. It may have outlived the refusals that it was for.
     pub(crate) fn review_member(
         &mut self,
         now: Now,
-        id: ConnectionId,
+        timers: &mut Timers,
+        ticket: Ticket,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let Some(refusals) = self.connections.get(id).and_then(|it| it.refusals.as_mut()) else {
+        let Some(refusals) = &mut self.refusals else {
             return;
         };
         if refusals.timer.take_if(|at| *at <= now.mono).is_none() || refusals.partitions.is_empty()
@@ -137,11 +109,44 @@ impl Frontend {
             return;
         }
         if refusals.count(now) {
-            let at = *refusals.timer.insert(refusals.at.plus_ms(REMEMBERED_MS));
-            self.timers
-                .arm(at, self.connections.ticket(id, MEMBER_TIMER));
+            refusals.arm(timers, ticket);
         } else {
-            out.push(FrontendOutput::Close(id, CloseReason::MemberAway));
+            out.push(FrontendOutput::Close(
+                ticket.connection,
+                CloseReason::MemberAway,
+            ));
         }
     }
+}
+
+/// A Metadata request is due. Returns whether its connection is to be closed in place of an answer (rule L5).
+/// The timer of rule L7 starts here too, as the answer names the heirs.
+pub(crate) fn disconnects_at_metadata(
+    now: Now,
+    view: &ClusterView,
+    connections: &mut Connections,
+    timers: &mut Timers,
+    id: ConnectionId,
+) -> bool {
+    if view.heirs.is_empty() || mutant!(JavaClientKept) {
+        return false;
+    }
+    let ticket = connections.ticket(id, MEMBER_TIMER);
+    let connection = connections.of_request(id);
+    let is_java = connection.hints.is_java;
+    let may_close = is_java && connection.is_idle();
+    let may_get_lost = connection.lent.is_some() && !is_java && !connection.forwards;
+    let Some(refusals) = connection
+        .hints
+        .refusals
+        .as_mut()
+        .filter(|it| it.count(now))
+    else {
+        return false;
+    };
+    let was_told = std::mem::replace(&mut refusals.is_told, true);
+    if may_get_lost && refusals.timer.is_none() {
+        refusals.arm(timers, ticket);
+    }
+    may_close && was_told && refusals.at.plus_ms(TURNED_AWAY_MS) <= now.mono
 }

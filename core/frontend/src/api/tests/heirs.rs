@@ -142,15 +142,12 @@ fn a_connection_forgets_its_refusals_at_a_follower_after_a_pause() {
     let mut cluster = Cluster::new(&[]);
     cluster.create_on("t", &[&[2, 1]], &[]);
     let frontend = &mut connected(&cluster, "librdkafka");
-    // Partition 7 does not exist, so it begins no row.
+    // Partition 7 does not exist, so it begins no run.
     let remembers = [(0, 0), (1_999, 7), (2_000, 7)].map(|(at_ms, index)| {
         step(frontend, at_ms, produce("t", &[index], 1));
-        frontend
-            .connections
-            .get(CONNECTION)
-            .unwrap()
-            .strays
-            .is_some()
+        // At time 0 the question itself drops nothing.
+        let hints = &mut frontend.connections.of_request(CONNECTION).hints;
+        hints.claimed(Now::default()).is_some()
     });
     assert_eq!(remembers, [true, true, false]);
 }

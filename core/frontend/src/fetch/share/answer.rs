@@ -171,7 +171,8 @@ impl Frontend {
         let refused = entries.filter(|it| it.1.moved() == Some(ErrorCode::NotLeaderOrFollower));
         let refused: Vec<_> = refused.map(|it| *it.0).collect();
         if !refused.is_empty() {
-            self.note_refusals(now, id, &refused);
+            let hints = &mut self.connections.of_request(id).hints;
+            hints.note_refusals(now, &self.env.view, &refused);
         }
         let reply = answer.encode(Some(self.env.addresses(self.connections.client(id))));
         self.connections.fill(ticket, reply, out);
