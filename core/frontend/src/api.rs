@@ -182,8 +182,8 @@ pub(crate) type AfterProducerId =
     Box<dyn FnOnce(Result<i64, ErrorCode>) -> Result<Bytes, HandlerError> + Send>;
 
 /// Makes the reply with the client metrics of the connection and of the node.
-pub(crate) type AtDesk =
-    Box<dyn FnOnce(crate::telemetry::Desk<'_>) -> Result<Bytes, HandlerError> + Send>;
+pub(crate) type WithTelemetry =
+    Box<dyn FnOnce(crate::telemetry::TelemetryContext<'_>) -> Result<Bytes, HandlerError> + Send>;
 
 /// What a handler wants done with its request.
 pub(crate) enum Outcome {
@@ -215,7 +215,7 @@ pub(crate) enum Outcome {
     /// Take an id from this node's block of producer ids; the function makes the reply of the id.
     ProducerId(AfterProducerId),
     /// Answer at once, with what the frontend has of client metrics.
-    Telemetry(AtDesk),
+    Telemetry(WithTelemetry),
     /// Draw random bytes, and go on.
     Random(Box<dyn FnOnce([u8; 16]) -> Self + Send>),
     /// Change levels of the log, and go on.

@@ -1,5 +1,7 @@
 //! From a frame to its handler, and from the handler's outcome to a slot.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 use chronik_controller::ControllerRequest;
 use chronik_messages::{Asker, ConnectionId, Permissions, Pieces, QuorumInput, Ticket};
@@ -31,17 +33,24 @@ impl Frontend {
         let (forwards, has_waited) = (connection.forwards, connection.has_waited);
         if let Some(gate) = &connection.gate
             && !gate.door.lets_pass(now.mono, &frame)
-            && !self.knock(now, id, &frame, out)
+            && let ControlFlow::Break(reply) =
+                self.logins
+                    .authenticate(now, &self.env.view, connection, &frame, out)
         {
+            if let Some(reply) = reply {
+                self.connections.reply(id, reply);
+            }
             return;
         }
         if forwards && self.hold_produce(id, &frame) {
             return;
         }
         if self.throttles.is_on && !has_waited {
-            self.count_request(now, id, &frame);
+            let connection = self.connections.of_request(id);
+            self.throttles
+                .count_request(now, &self.env, connection, &frame);
         }
-        if let Err(reason) = self.request(now, id, &frame, out) {
+        if let Err(reason) = self.request(now, id, &frame, forwards, out) {
             self.observations.push(Observation::Malformed);
             out.push(FrontendOutput::Close(id, reason));
         }
@@ -52,9 +61,9 @@ impl Frontend {
         now: Now,
         id: ConnectionId,
         frame: &Bytes,
+        forwards: bool,
         out: &mut Vec<FrontendOutput>,
     ) -> Result<(), CloseReason> {
-        let forwards = self.forwards(id);
         if !forwards && let Some(produced) = self.produce_familiar(now, id, frame, out) {
             return produced;
         }
@@ -190,9 +199,12 @@ impl Frontend {
                 self.start(now, id, *then, out);
             }
             Outcome::Telemetry(answer) => {
-                if let Some(reply) = self.desk(now, id).map(answer)
-                    && let Some(ticket) = self.connections.push(id, Slot::Busy)
-                {
+                let (connection, random) = (self.connections.of_request(id), self.logins.random());
+                let context = self
+                    .telemetry
+                    .context(now, &self.env.view, connection, random);
+                let reply = answer(context);
+                if let Some(ticket) = self.connections.push(id, Slot::Busy) {
                     self.connections.fill(ticket, reply.map(Pieces::One), out);
                 }
             }
@@ -202,6 +214,7 @@ impl Frontend {
             }
             Outcome::Controller(request, finish) => {
                 if let Some(ticket) = self.connections.push(id, Slot::Controller(finish)) {
+                    self.connections.of_request(id).raise_barrier();
                     self.ask_controller(now, ticket, request, out);
                 }
             }
@@ -243,26 +256,30 @@ impl Frontend {
             }
             Outcome::ProducerId(finish) => {
                 if let Some(ticket) = self.connections.push(id, Slot::ProducerId(finish)) {
-                    self.wants_producer_id.push_back(ticket);
-                    self.hand_out_producer_ids(out);
+                    self.producer_ids
+                        .request(&self.env.config, &mut self.connections, ticket, out);
                 }
             }
         }
     }
 
-    /// Later requests of the connection wait behind a barrier until the controller has answered.
-    fn ask_controller(
+    /// Asks the controller for a request that is the barrier of its connection.
+    pub(super) fn ask_controller(
         &mut self,
         now: Now,
         ticket: Ticket,
         mut request: ControllerRequest,
         out: &mut Vec<FrontendOutput>,
     ) {
-        self.connections
-            .of_request(ticket.connection)
-            .raise_barrier();
         if self.throttles.is_on {
-            self.count_mutations(now, ticket, &mut request);
+            let connection = self.connections.of_request(ticket.connection);
+            self.throttles.count_mutations(
+                now,
+                &self.env.view,
+                connection,
+                ticket.request,
+                &mut request,
+            );
         }
         let asker = Asker::Request(ticket);
         let ask = QuorumInput::Request { asker, request };

@@ -178,12 +178,17 @@ impl Frontend {
         if self.env.view.authorizer.is_some() && !fetch.is_from_follower() {
             self.refuse_unreadable(now, id, &mut wanted, is_impostor);
         }
-        let limit = (self.env.view.broker.network.fetch_max_bytes).min(self.fetch_allowance(id));
+        let connection = self.connections.of_request(id);
+        let (allowance, forwards) = (
+            self.throttles.fetch_allowance(connection),
+            connection.forwards,
+        );
+        let limit = allowance.min(self.env.view.broker.network.fetch_max_bytes);
         let max_bytes = usize::try_from(fetch.max_bytes).unwrap_or(0).min(limit);
         // More than the answer may hold is never there.
         let min_bytes = usize::try_from(fetch.min_bytes).unwrap_or(0).min(max_bytes);
         let may_follow =
-            request.version >= FOLLOWER_VERSION && !fetch.is_from_follower() && !self.forwards(id);
+            request.version >= FOLLOWER_VERSION && !fetch.is_from_follower() && !forwards;
         let replica = (fetch.is_from_follower() && self.is_from_broker(id))
             .then_some((fetch.replica_id, fetch.replica_epoch));
         let slot = FetchSlot {
@@ -420,7 +425,12 @@ impl Frontend {
         slot.keep_to_max_bytes();
         let (version, bytes) = (slot.version, slot.bytes());
         let is_counted = slot.replica.is_none() && bytes > 0 && self.throttles.is_on;
-        let is_withheld = is_counted && !self.count_fetched(now, ticket, version, bytes);
+        let is_withheld = is_counted && {
+            let connection = self.connections.of_request(ticket.connection);
+            !self
+                .throttles
+                .count_fetched(now, connection, ticket.request, version, bytes)
+        };
         let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
             return;
         };

@@ -126,13 +126,6 @@ impl Forwarding {
 }
 
 impl Frontend {
-    /// Whether the connection came in on a forwarding listener.
-    pub fn forwards(&mut self, id: ConnectionId) -> bool {
-        self.connections
-            .get(id)
-            .is_some_and(|connection| connection.forwards)
-    }
-
     /// Keeps a Produce for later if partitions have changed since earlier ones were forwarded. Returns whether it did.
     pub(super) fn hold_produce(&mut self, id: ConnectionId, frame: &Bytes) -> bool {
         let is_outdated = |it: &Forwarded| it.topics_version != self.env.view.topics_version;
@@ -166,7 +159,9 @@ impl Frontend {
         answerer: Answerer,
     ) -> Planned {
         let has_own_tunnel = self.forwarding.tunnel(id, self.env.view.node_id).is_some();
-        let allowance = self.fetch_allowance(id);
+        let allowance = self
+            .throttles
+            .fetch_allowance(self.connections.of_request(id));
         let context = Context {
             // The node that serves a part writes its refusal down.
             trail: Trail::default(),
@@ -372,8 +367,17 @@ impl Frontend {
             self.observations.push(Observation::ForwardingFailed);
         }
         let mut reply = (request.merge)(request.answers);
-        if let (true, Ok(reply)) = (self.throttles.is_on, &mut reply) {
-            self.count_forwarded(now, ticket, request.correlation_id, reply);
+        if self.throttles.is_on
+            && let Ok(reply) = &mut reply
+            && let Some(connection) = self.connections.get(ticket.connection)
+        {
+            self.throttles.count_forwarded(
+                now,
+                connection,
+                ticket.request,
+                request.correlation_id,
+                reply,
+            );
         }
         self.connections.fill(ticket, reply.map(Pieces::One), out);
         if matches!(request.manner, Manner::Produce) {

@@ -15,6 +15,7 @@ mod environment;
 mod farewell;
 mod fetch;
 mod forwarding;
+mod host;
 mod io;
 mod leader_hints;
 mod login;
@@ -58,6 +59,7 @@ pub use login::{
 use logins::Logins;
 pub(crate) use produce::refuse_whole;
 use produce::{Familiar, Responses, Schemas};
+use producer_ids::ProducerIds;
 pub use quotas::SharedLedger;
 use quotas::Throttles;
 pub(crate) use slots::Slot;
@@ -103,9 +105,7 @@ pub struct Frontend {
     scratch: Decompressor,
     /// Controller answers that hold in a later view than this frontend's.
     early: VecDeque<(Ticket, ControllerReply, Offset)>,
-    producer_ids: std::ops::Range<i64>,
-    wants_producer_id: VecDeque<Ticket>,
-    producer_ids_asked: bool,
+    producer_ids: ProducerIds,
     observations: Vec<Observation>,
     /// The newest Produce request and what the view says of its topic, for the next one like it.
     familiar: Option<Familiar>,
@@ -147,9 +147,7 @@ impl Frontend {
             logins: Logins::none(seed),
             scratch: Decompressor::default(),
             early: VecDeque::new(),
-            producer_ids: 0..0,
-            wants_producer_id: VecDeque::new(),
-            producer_ids_asked: false,
+            producer_ids: ProducerIds::default(),
             observations: Vec::new(),
             familiar: None,
             produce_responses: Responses::default(),
@@ -159,14 +157,11 @@ impl Frontend {
 
     /// Takes one input; what is to be done goes to `out`.
     pub fn step(&mut self, now: Now, input: FrontendInput, out: &mut Vec<FrontendOutput>) {
-        if self.farewell.is_some() {
-            self.note_clients(now, &input);
+        if let Some(farewell) = &mut self.farewell {
+            farewell.begin_step(now, &self.env, &input);
         }
         match input {
-            FrontendInput::Connected(id, client) => {
-                self.connected(id, client);
-                self.guard(now, id);
-            }
+            FrontendInput::Connected(id, client) => self.connected(now, id, client),
             FrontendInput::Frame(id, frame) => self.frame(now, id, frame, out),
             FrontendInput::Closed(id) => self.closed(id, out),
             FrontendInput::Shard(replies) => {
@@ -185,7 +180,10 @@ impl Frontend {
                     self.early.push_back((ticket, reply, offset));
                 }
             }
-            FrontendInput::ProducerIds(ids) => self.take_producer_ids(ids, out),
+            FrontendInput::ProducerIds(ids) => {
+                self.producer_ids
+                    .take_block(&self.env.config, &mut self.connections, ids, out);
+            }
             FrontendInput::View(view) => self.apply_view(now, view, out),
             FrontendInput::Suspect(node_id) => {
                 self.lookups.suspects.add(now, &self.env.view, node_id);
@@ -197,7 +195,10 @@ impl Frontend {
             }
             FrontendInput::Loggers(loggers) => self.env.config.loggers = loggers,
             FrontendInput::Keys(listener, keys) => self.logins.set_keys(listener, keys),
-            FrontendInput::Linger => self.linger(now),
+            FrontendInput::Linger => {
+                assert!(self.farewell.is_none(), "a node stops once");
+                self.farewell = Some(Farewell::new(now, &self.env, &mut self.connections));
+            }
             FrontendInput::Dismiss => self.dismiss(now, out),
             FrontendInput::Tunnel(id, frame) => self.tunnel_news(now, id, frame, out),
             FrontendInput::Tick => self.tick(now, out),
@@ -209,8 +210,8 @@ impl Frontend {
         if let Some(events) = self.env.audit.take() {
             out.push(FrontendOutput::Audit(events));
         }
-        if self.farewell.is_some() {
-            self.see_clients_off(now, out);
+        if let Some(farewell) = &mut self.farewell {
+            farewell.end_step(now, &self.env, &self.connections, out);
         }
     }
 
@@ -222,7 +223,7 @@ impl Frontend {
             .next()
             .into_iter()
             .chain(self.lookups.deadline())
-            .chain(self.logins.timers.next())
+            .chain(self.logins.deadline())
             .chain(quiet)
             .chain(self.throttles.deadline())
             .chain(self.forwarding.timers.next())
@@ -265,22 +266,23 @@ impl Frontend {
         self.env.may_be_broker(self.connections.client(id))
     }
 
-    fn connected(&mut self, id: ConnectionId, client: Client) {
+    fn connected(&mut self, now: Now, id: ConnectionId, client: Client) {
         assert!(
             client.listener < self.env.config.identity.listeners.len(),
             "{id:?} came in on an unknown listener"
         );
         let forwards = client.is_confined || self.env.addresses(&client).forwards();
-        let connection = Connection::new(id, Arc::new(client), forwards);
+        let mut connection = Connection::new(id, Arc::new(client), forwards);
+        self.logins.connected(now, &mut connection);
         self.connections.insert(connection);
     }
 
     fn closed(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
-        self.close_at(id, None);
-        let Some(connection) = self.connections.remove(id) else {
+        let Some(mut connection) = self.connections.remove(id) else {
             // Both ends may close a connection.
             return;
         };
+        self.logins.leave(&mut connection);
         self.forwarding.leave(id, out);
         self.throttles.leave(&connection);
         if connection.lent.is_some() {
@@ -353,7 +355,9 @@ impl Frontend {
             );
             return;
         };
-        self.settle_mutations(now, ticket, &mut reply);
+        let connection = self.connections.of_request(id);
+        self.throttles
+            .settle_mutations(now, connection, ticket.request, &mut reply);
         let frame = finish(&self.context(now, id, None), reply);
         self.connections.fill(ticket, frame.map(Pieces::One), out);
         self.lower_barrier(now, id, out);
@@ -366,8 +370,8 @@ impl Frontend {
         );
         leader_hints::note_departed(now, &self.env.view, &view, &mut self.connections);
         self.sessions.set_slots(session_slots(&view));
-        self.follow_quotas(&view);
-        self.review_producer_ids(&view);
+        self.throttles.apply_view(&view, &mut self.connections);
+        self.producer_ids.apply_view(&self.env.view, &view);
         self.env.view = view;
         self.familiar = None;
         self.review_forwarded(now);
@@ -386,6 +390,19 @@ impl Frontend {
         let settled = self.lookups.suspects.take_settled(now, &self.env.view);
         for id in settled.unwrap_or_default() {
             self.lower_barrier(now, id, out);
+        }
+    }
+
+    /// Fetches stop waiting, and each connection is closed behind its last reply.
+    fn dismiss(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
+        let farewell = self.farewell.as_mut().expect("a frontend lingers first");
+        for id in farewell.dismiss() {
+            let connection = self.connections.get(id).expect("it is open");
+            let fetch = connection.waiting_fetches().next();
+            if let Some((request, ..)) = fetch {
+                self.fetch_expired(now, self.connections.ticket(id, request), out);
+            }
+            self.end_share_waits(now, id, None, out);
         }
     }
 }

@@ -1,14 +1,15 @@
 //! Connections of SASL listeners. Each has a [`Door`], which sees every frame before anything else does.
 
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_messages::{Client, ConnectionId, Login};
+use chronik_messages::{Client, ClusterView, ConnectionId, Login};
 use chronik_model::{Mono, Now};
 use chronik_security::sasl::{Entropy, KeySet, TokenKey};
 
-use super::timers::Timers;
-use super::{CloseReason, Connection, Frontend, FrontendOutput, Notice};
+use super::{CloseReason, Connection, Connections, FrontendOutput, Notice};
 use crate::login::{
     Door, LOGIN_DEADLINE_MS, LoginFailure, LoginReport, LoginRules, Records, Verdict,
 };
@@ -24,7 +25,8 @@ pub(super) struct Logins {
     listeners: Vec<Option<(Arc<LoginRules>, Arc<KeySet>)>>,
     token_key: Option<TokenKey>,
     entropy: Entropy,
-    pub(super) timers: Timers,
+    /// The connections that are to be closed, and when.
+    closings: BTreeSet<(Mono, ConnectionId)>,
 }
 
 /// The door of one connection.
@@ -34,7 +36,7 @@ pub(super) struct Gate {
     /// The deadline of the first login, or the end of the delay after a failure.
     closes_at: Option<Mono>,
     /// The answer that the delay holds back.
-    last_words: Option<Bytes>,
+    last_reply: Option<Bytes>,
 }
 
 impl Logins {
@@ -42,11 +44,19 @@ impl Logins {
     pub(super) fn none(seed: u64) -> Self {
         let mut bytes = [0; 32];
         bytes[..8].copy_from_slice(&seed.to_le_bytes());
+        Self::new(Vec::new(), None, bytes)
+    }
+
+    pub(super) fn new(
+        listeners: Vec<Option<(Arc<LoginRules>, Arc<KeySet>)>>,
+        token_key: Option<TokenKey>,
+        seed: [u8; 32],
+    ) -> Self {
         Self {
-            listeners: Vec::new(),
-            token_key: None,
-            entropy: Entropy::new(bytes),
-            timers: Timers::default(),
+            listeners,
+            token_key,
+            entropy: Entropy::new(seed),
+            closings: BTreeSet::new(),
         }
     }
 
@@ -59,97 +69,70 @@ impl Logins {
             *keys = new;
         }
     }
-}
 
-impl Frontend {
-    /// Has the clients of some listeners log in. Each of these has its rules, and the keys of its issuer of bearer
-    /// tokens. `seed` comes from the operating system.
-    #[must_use]
-    pub fn with_logins(
-        mut self,
-        listeners: Vec<Option<(Arc<LoginRules>, Arc<KeySet>)>>,
-        seed: [u8; 32],
-    ) -> Self {
-        assert_eq!(
-            listeners.len(),
-            self.env.config.identity.listeners.len(),
-            "each listener has SASL or has not"
-        );
-        assert!(
-            self.connections.iter_mut().next().is_none(),
-            "somebody is in already"
-        );
-        self.logins = Logins {
-            listeners,
-            token_key: crate::api::tokens::key(&self.env.view),
-            entropy: Entropy::new(seed),
-            timers: Timers::default(),
-        };
-        self
-    }
-
-    /// The largest frame in bytes that a client may send before its login, if it has to log in.
-    #[must_use]
-    pub fn max_bytes_before_login(&self, client: &Client) -> Option<u32> {
-        Some(self.login_rules(client)?.max_frame_bytes)
-    }
-
-    fn login_rules(&self, client: &Client) -> Option<&Arc<LoginRules>> {
-        let (rules, _) = self.logins.listeners.get(client.listener)?.as_ref()?;
-        (!client.principal.is_of_node()).then_some(rules)
+    #[inline]
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.closings.first().map(|(at, _)| *at)
     }
 
     /// Gives a new connection its door, if its listener has SASL.
-    pub(super) fn guard(&mut self, now: Now, id: ConnectionId) {
-        let client = self.connections.client(id);
-        let Some(rules) = self.login_rules(client) else {
+    pub(super) fn connected(&mut self, now: Now, connection: &mut Connection) {
+        let Some(rules) = self.rules(&connection.client) else {
             return;
         };
-        let gate = Box::new(Gate {
+        connection.gate = Some(Box::new(Gate {
             door: Door::new(Arc::clone(rules)),
             closes_at: None,
-            last_words: None,
-        });
-        self.connections.get(id).expect("it was just accepted").gate = Some(gate);
-        self.close_at(id, Some(now.mono.plus_ms(LOGIN_DEADLINE_MS)));
+            last_reply: None,
+        }));
+        self.close_at(connection, Some(now.mono.plus_ms(LOGIN_DEADLINE_MS)));
     }
 
-    /// Hands the door a frame that it does not let pass at sight. Returns whether the frame is to be served.
+    /// Forgets a connection that is closed.
+    pub(super) fn leave(&mut self, connection: &mut Connection) {
+        self.close_at(connection, None);
+    }
+
+    /// `None` if the client need not log in.
+    pub(super) fn rules(&self, client: &Client) -> Option<&Arc<LoginRules>> {
+        let (rules, _) = self.listeners.get(client.listener)?.as_ref()?;
+        (!client.principal.is_of_node()).then_some(rules)
+    }
+
+    /// Hands the door a frame that it does not let pass at sight. Breaks unless the frame is to be served, with the
+    /// reply if one is due now.
     #[cold]
-    pub(super) fn knock(
+    pub(super) fn authenticate(
         &mut self,
         now: Now,
-        id: ConnectionId,
+        view: &ClusterView,
+        connection: &mut Connection,
         frame: &Bytes,
         out: &mut Vec<FrontendOutput>,
-    ) -> bool {
-        let connection = self.connections.get(id);
-        let connection = connection.expect("a request has a connection");
+    ) -> ControlFlow<Option<Bytes>> {
         let gate = connection.gate.as_mut().expect("its listener has SASL");
-        let listener = self.logins.listeners[connection.client.listener].as_ref();
+        let listener = self.listeners[connection.client.listener].as_ref();
         let records = Records {
-            accounts: self.env.view.image.logins(),
-            token_key: self.logins.token_key.as_ref(),
+            accounts: view.image.logins(),
+            token_key: self.token_key.as_ref(),
             keys: &listener.expect("its listener has SASL").1,
         };
-        let (verdict, report) = gate
-            .door
-            .take(now, frame, records, &mut self.logins.entropy);
+        let (verdict, report) = gate.door.take(now, frame, records, &mut self.entropy);
         tell(connection, report, out);
         let gate = connection.gate.as_mut().expect("its listener has SASL");
         let reply = match verdict {
-            Verdict::Serve => return true,
-            Verdict::Ignore => return false,
+            Verdict::Serve => return ControlFlow::Continue(()),
+            Verdict::Ignore => return ControlFlow::Break(None),
             Verdict::Refuse(reply) => {
-                gate.last_words = reply;
+                gate.last_reply = reply;
                 let delay_ms = gate.door.rules().failure_delay_ms;
-                self.close_at(id, Some(now.mono.plus_ms(delay_ms)));
-                return false;
+                self.close_at(connection, Some(now.mono.plus_ms(delay_ms)));
+                return ControlFlow::Break(None);
             }
             Verdict::Reply(reply) => reply,
             // A tunnel that logs in again stays its client's, and must not get the rights of its node back.
             Verdict::Admit(reply, _) if connection.client.login != Login::None => {
-                self.close_at(id, None);
+                self.close_at(connection, None);
                 reply
             }
             Verdict::Admit(reply, admitted) => {
@@ -162,51 +145,50 @@ impl Frontend {
                     },
                     ..Client::clone(&connection.client)
                 });
-                self.close_at(id, None);
+                self.close_at(connection, None);
                 reply
             }
         };
-        self.connections.reply(id, reply);
-        false
+        ControlFlow::Break(Some(reply))
     }
 
     /// Closes the connections whose login is late, or has failed a while ago.
-    pub(super) fn expire_logins(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
-        while let Some(ticket) = self.logins.timers.pop_due(now.mono) {
-            let id = ticket.connection;
-            let gate = self.gate(id).expect("timers end with their connection");
+    pub(super) fn tick(
+        &mut self,
+        now: Now,
+        connections: &mut Connections,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        while self.deadline().is_some_and(|at| at <= now.mono)
+            && let Some((_, id)) = self.closings.pop_first()
+        {
+            let connection = connections
+                .get(id)
+                .expect("timers end with their connection");
+            let gate = connection.gate.as_mut().expect("its listener has SASL");
             gate.closes_at = None;
-            let (report, last_words) = (gate.door.shut(LoginFailure::Late), gate.last_words.take());
-            tell(
-                self.connections.get(id).expect("it has a door"),
-                report,
-                out,
-            );
-            if let Some(reply) = last_words {
-                self.connections.reply(id, reply);
-                self.close_at(id, Some(now.mono.plus_ms(LINGER_MS)));
-                self.connections.send_ready(id, out);
+            let (report, last_reply) = (gate.door.shut(LoginFailure::Late), gate.last_reply.take());
+            tell(connection, report, out);
+            if let Some(reply) = last_reply {
+                self.close_at(connection, Some(now.mono.plus_ms(LINGER_MS)));
+                connections.reply(id, reply);
+                connections.send_ready(id, out);
             } else {
-                self.connections.send_ready(id, out);
+                connections.send_ready(id, out);
                 out.push(FrontendOutput::Close(id, CloseReason::Login));
             }
         }
     }
 
     /// Sets the one timer of a connection with a door, or with `None` stops it.
-    pub(super) fn close_at(&mut self, id: ConnectionId, at: Option<Mono>) {
-        let ticket = self.connections.ticket(id, 0);
-        let Some(gate) = self.gate(id) else { return };
+    fn close_at(&mut self, connection: &mut Connection, at: Option<Mono>) {
+        let Some(gate) = &mut connection.gate else {
+            return;
+        };
         if let Some(before) = std::mem::replace(&mut gate.closes_at, at) {
-            self.logins.timers.disarm(before, ticket);
+            self.closings.remove(&(before, connection.id));
         }
-        if let Some(at) = at {
-            self.logins.timers.arm(at, ticket);
-        }
-    }
-
-    fn gate(&mut self, id: ConnectionId) -> Option<&mut Gate> {
-        self.connections.get(id)?.gate.as_deref_mut()
+        self.closings.extend(at.map(|at| (at, connection.id)));
     }
 }
 

@@ -199,17 +199,12 @@ impl Frontend {
     ) {
         let id = ticket.connection;
         let frame = match then(&self.context(now, id, None), answer) {
-            Ok(Next::Controller(mut request, finish)) => {
+            Ok(Next::Controller(request, finish)) => {
                 *self
                     .connections
                     .slot(ticket)
                     .expect("it has just been answered") = Slot::Controller(finish);
-                if self.throttles.is_on {
-                    self.count_mutations(now, ticket, &mut request);
-                }
-                let (asker, request) = (Asker::Request(ticket), *request);
-                let ask = QuorumInput::Request { asker, request };
-                return out.push(FrontendOutput::Quorum(ask));
+                return self.ask_controller(now, ticket, *request, out);
             }
             Ok(Next::Reply(frame)) => Ok(Pieces::One(frame)),
             Err(error) => Err(error),

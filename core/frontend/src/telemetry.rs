@@ -3,14 +3,14 @@
 use std::fmt;
 use std::sync::Arc;
 
-use chronik_messages::{Client, ClusterView, ConnectionId};
+use chronik_messages::{Client, ClusterView};
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_protocol::Reader;
 use chronik_telemetry::{
     Instance, InstanceId, MAX_WORD_BYTES, Push, Session, Store, Subscriptions, Terms, Who,
 };
 
-use super::{Connection, Frontend};
+use super::Connection;
 
 /// The one store of a broker with several frontends. The host owns it, and lends it for one operation at a time.
 pub trait SharedClients: fmt::Debug + Send + Sync {
@@ -37,33 +37,13 @@ pub(super) struct Reporter {
 }
 
 /// What the handler of one request works with.
-pub(crate) struct Desk<'a> {
+pub(crate) struct TelemetryContext<'a> {
     pub(crate) now: Mono,
     pub(crate) view: &'a ClusterView,
     telemetry: &'a mut Telemetry,
     client: &'a Client,
     reporter: &'a mut Reporter,
     random: [u8; 16],
-}
-
-impl Frontend {
-    /// Keeps client metrics in the store of the whole broker from now on.
-    pub fn share_clients(&mut self, store: Arc<dyn SharedClients>) {
-        self.telemetry.shared = Some(store);
-    }
-
-    /// `None` if the connection is closed.
-    pub(super) fn desk(&mut self, now: Now, id: ConnectionId) -> Option<Desk<'_>> {
-        let connection = self.connections.get(id)?;
-        Some(Desk {
-            now: now.mono,
-            view: &self.env.view,
-            telemetry: &mut self.telemetry,
-            client: &connection.client,
-            reporter: connection.reporter.get_or_insert_default(),
-            random: self.logins.random(),
-        })
-    }
 }
 
 impl Connection {
@@ -80,6 +60,28 @@ impl Connection {
 }
 
 impl Telemetry {
+    pub(super) fn share_store(&mut self, store: Arc<dyn SharedClients>) {
+        self.shared = Some(store);
+    }
+
+    /// For one request of this connection.
+    pub(super) fn context<'a>(
+        &'a mut self,
+        now: Now,
+        view: &'a ClusterView,
+        connection: &'a mut Connection,
+        random: [u8; 16],
+    ) -> TelemetryContext<'a> {
+        TelemetryContext {
+            now: now.mono,
+            view,
+            telemetry: self,
+            client: &connection.client,
+            reporter: connection.reporter.get_or_insert_default(),
+            random,
+        }
+    }
+
     /// Forgets a connection that is closed.
     pub(super) fn leave(&mut self, connection: &Connection) {
         if let Some(session) = connection
@@ -99,7 +101,7 @@ impl Telemetry {
     }
 }
 
-impl Desk<'_> {
+impl TelemetryContext<'_> {
     /// The terms of an instance, which is a new one if the client has none yet.
     pub(crate) fn ask(
         mut self,

@@ -42,8 +42,8 @@ impl Frontend {
         }
         self.review_suspects(now, out);
         self.expire_forwarded(now, out);
-        self.expire_logins(now, out);
-        self.end_pauses(now, out);
+        self.logins.tick(now, &mut self.connections, out);
+        self.throttles.tick(now, &mut self.connections, out);
         while let Some(ticket) = self.timers.pop_due(now.mono) {
             if ticket.request == MEMBER_TIMER {
                 // This timer may outlive its connection.

@@ -19,10 +19,10 @@ pub(super) fn handle(
         let response: ClientsResponse = Err(ErrorCode::BrokerNotAvailable);
         return reply.frame(&response.encode()).map(Outcome::Reply);
     }
-    Ok(Outcome::Telemetry(Box::new(move |mut desk| {
-        let all = desk.instances().into_iter();
+    Ok(Outcome::Telemetry(Box::new(move |mut telemetry| {
+        let all = telemetry.instances().into_iter();
         let wanted = all.filter(|it| instance.is_none_or(|id| id == it.who.instance.0));
-        let told = wanted.map(|it| told(&it, desk.now, instance.is_some()));
+        let told = wanted.map(|it| told(&it, telemetry.now, instance.is_some()));
         reply.frame(&ClientsResponse::Ok(told.collect()).encode())
     })))
 }

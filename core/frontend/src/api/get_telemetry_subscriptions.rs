@@ -23,10 +23,10 @@ pub(super) fn handle(_: &Context<'_>, request: &Request<'_>) -> Result<Outcome, 
     let instance = InstanceId(body.client_instance_id.into_bytes());
     let client_id = request.client_id.unwrap_or_default().to_owned();
     let reply = ReplyTo::new(request);
-    Ok(Outcome::Telemetry(Box::new(move |desk| {
-        let max_bytes = desk.view.broker.network.telemetry_max_bytes;
+    Ok(Outcome::Telemetry(Box::new(move |telemetry| {
+        let max_bytes = telemetry.view.broker.network.telemetry_max_bytes;
         let response = GetTelemetrySubscriptionsResponse::default();
-        reply.encode(&match desk.ask(instance, client_id) {
+        reply.encode(&match telemetry.ask(instance, client_id) {
             Ok((instance, terms)) => response
                 .with_client_instance_id(uuid(TopicId(instance.0)))
                 .with_subscription_id(terms.id)

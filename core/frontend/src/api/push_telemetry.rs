@@ -16,14 +16,14 @@ pub(super) fn handle(_: &Context<'_>, request: &Request<'_>) -> Result<Outcome, 
     let instance = InstanceId(body.client_instance_id.into_bytes());
     let client_id = request.client_id.unwrap_or_default().to_owned();
     let reply = ReplyTo::new(request);
-    Ok(Outcome::Telemetry(Box::new(move |desk| {
+    Ok(Outcome::Telemetry(Box::new(move |telemetry| {
         let push = Push {
             terms_id: body.subscription_id,
             is_last: body.terminating,
             compression: body.compression_type,
             metrics: &body.metrics,
         };
-        let error = desk.push(instance, client_id, push).err();
+        let error = telemetry.push(instance, client_id, push).err();
         let code = error.unwrap_or(ErrorCode::None).code();
         reply.encode(&PushTelemetryResponse::default().with_error_code(code))
     })))

@@ -10,14 +10,14 @@ use chronik_controller::{
     ControllerReply, ControllerRequest, MAX_PARTITIONS_PER_TOPIC, MetadataImage, NewPartitions,
     NewTopic, RequestError, TopicRef,
 };
-use chronik_messages::Ticket;
+use chronik_messages::ClusterView;
 use chronik_messages::error_code::refusal;
 use chronik_model::{ErrorCode, Now};
 use chronik_protocol::ApiKey;
 use chronik_security::quotas::Key;
 
-use super::Tally;
-use crate::Frontend;
+use super::{Tally, Throttles};
+use crate::Connection;
 
 const KEY: Key = Key::ControllerMutationRate;
 
@@ -37,26 +37,27 @@ pub(super) struct Mutations {
     clippy::wildcard_enum_match_arm,
     reason = "nothing else creates or deletes partitions for a client"
 )]
-impl Frontend {
-    /// Counts the topics of a request, and takes out those that are above the quota.
+impl Throttles {
+    /// Counts the topics of the request with this number, and takes out those that are above the quota.
     #[cold]
     pub(crate) fn count_mutations(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        view: &ClusterView,
+        connection: &mut Connection,
+        number: u64,
         request: &mut ControllerRequest,
     ) {
-        let id = ticket.connection;
-        let (api, is_strict) = match self.meter(id).and_then(|it| it.api_of(ticket.request)) {
+        let meter = connection.meter.as_ref();
+        let (api, is_strict) = match meter.and_then(|it| it.api_of(number)) {
             Some(api @ (ApiKey::CreateTopics, version)) => (api, version >= 6),
             Some(api @ (ApiKey::DeleteTopics, version)) => (api, version >= 5),
             Some(api @ (ApiKey::CreatePartitions, version)) => (api, version >= 3),
             Some(api @ (ApiKey::Metadata | ApiKey::StreamsGroupHeartbeat, _)) => (api, false),
             _ => return,
         };
-        let view = std::sync::Arc::clone(&self.env.view);
         let (image, default) = (&*view.image, view.broker.num_partitions);
-        let mutations = self.tally(now, id, KEY, |tally| {
+        let mutations = self.tally(now, connection, KEY, |tally| {
             let mut all = Mutations {
                 api,
                 is_strict,
@@ -77,18 +78,19 @@ impl Frontend {
             }
             all
         });
-        self.meter(id).expect("it is counted").mutations = mutations;
+        connection.meter.as_mut().expect("it is counted").mutations = mutations;
     }
 
     /// Takes back what the controller has not done, and adds the topics that it has not heard of to its reply.
     pub(crate) fn settle_mutations(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        connection: &mut Connection,
+        number: u64,
         reply: &mut ControllerReply,
     ) {
-        let id = ticket.connection;
-        let Some(mut all) = self.meter(id).and_then(|meter| meter.mutations.take()) else {
+        let meter = connection.meter.as_mut();
+        let Some(mut all) = meter.and_then(|meter| meter.mutations.take()) else {
             return;
         };
         let waits = !all.refused.is_empty() || (!all.is_strict && !all.counted.is_empty());
@@ -103,11 +105,12 @@ impl Frontend {
             ControllerReply::DeleteTopics(results) => all.settle(results, Clone::clone, |it| it),
             _ => {}
         }
-        let delay = self.tally(now, id, KEY, |tally| {
+        let delay = self.tally(now, connection, KEY, |tally| {
             tally.add(-all.counted.values().copied().map(f64::from).sum::<f64>());
             waits.then(|| tally.impose(0.0))
         });
-        self.throttle(now, ticket, all.api, delay.flatten().unwrap_or_default());
+        let delay = delay.flatten().unwrap_or_default();
+        self.throttle(now, connection, number, all.api, delay);
     }
 }
 

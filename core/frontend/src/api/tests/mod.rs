@@ -170,7 +170,7 @@ impl Cluster {
             Outcome::Status(_, after) | Outcome::Search(_, after) | Outcome::Registry(_, after) => {
                 after(&context(&self.view, &self.identity), Vec::new())
             }
-            Outcome::Telemetry(_) => panic!("only a frontend has a desk"),
+            Outcome::Telemetry(_) => panic!("only a frontend has client metrics"),
             Outcome::Random(then) => self.finish(then([7; 16])),
             Outcome::ProducerId(after) => after(Ok(NEW_PRODUCER_ID)),
             Outcome::Loggers(changes, then) => {

@@ -153,7 +153,9 @@ impl Frontend {
 
     /// Bytes of records that one reply may have.
     pub(super) fn most_bytes(&mut self, id: ConnectionId) -> usize {
-        let allowance = self.fetch_allowance(id);
+        let allowance = self
+            .throttles
+            .fetch_allowance(self.connections.of_request(id));
         allowance.min(self.env.view.broker.network.fetch_max_bytes)
     }
 
@@ -173,7 +175,8 @@ impl Frontend {
         }
         let (watch, is_full) = (it.waits(), it.is_full());
         let due = it.sources.iter_mut().find(|source| source.is_due);
-        if is_full || (due.is_none() && !watch) || self.is_in_debt(now, ticket.connection) {
+        let connection = self.connections.of_request(ticket.connection);
+        if is_full || (due.is_none() && !watch) || self.throttles.is_in_debt(now, connection) {
             return self.end_acquiring(ticket, pending, out);
         }
         let Some(source) = due else {

@@ -200,16 +200,14 @@ impl Frontend {
             let shard = ShardId::of(partition, self.env.config.shard_count);
             out.push(FrontendOutput::Shard(shard, sent));
         }
-        if let Some(connection) = self
-            .connections
-            .get(ticket.connection)
-            .filter(|_| records > 0)
-        {
+        let connection = self.connections.of_request(ticket.connection);
+        if records > 0 {
             let lent = connection.lent.get_or_insert_default();
             lent.add(now, records, answer.lock_ms);
         }
         if self.throttles.is_on {
-            self.count_lent(now, ticket, answer.version, bytes);
+            self.throttles
+                .count_lent(now, connection, ticket.request, answer.version, bytes);
         }
         self.observations.push(Observation::Fetched {
             bytes: bytes as u64,

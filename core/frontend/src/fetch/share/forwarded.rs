@@ -53,7 +53,8 @@ impl Frontend {
     ) {
         let asked = &mut pending.asked;
         let mut parts: BTreeMap<NodeId, Part> = BTreeMap::new();
-        if !self.is_in_debt(now, ticket.connection) {
+        let connection = self.connections.of_request(ticket.connection);
+        if !self.throttles.is_in_debt(now, connection) {
             for partition in readable {
                 let part = parts.entry(self.leader_of(partition)).or_default();
                 part.fetched.push(partition);
