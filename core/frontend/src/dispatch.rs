@@ -31,6 +31,7 @@ impl Frontend {
             return;
         }
         let (forwards, has_waited) = (connection.forwards, connection.has_waited);
+        // Nothing sees a frame before authentication does. Quotas come last, so that a Produce which is put back counts once.
         if let Some(gate) = &connection.gate
             && !gate.door.lets_pass(now.mono, &frame)
             && let ControlFlow::Break(reply) =
@@ -42,7 +43,11 @@ impl Frontend {
             }
             return;
         }
-        if forwards && self.hold_produce(id, &frame) {
+        if forwards
+            && self
+                .forwarding
+                .hold_produce(&self.env.view, &mut self.connections, id, &frame)
+        {
             return;
         }
         if self.throttles.is_on && !has_waited {
@@ -100,18 +105,20 @@ impl Frontend {
                 header.api_version
             ))
         };
-        if forwards
-            && let Some(plan) = self
-                .plan(now, id, frame, &request, row.answerer)
-                .map_err(failed)?
-        {
-            self.forward(now, id, request.correlation_id, plan, out);
-            return Ok(());
+        if forwards {
+            let forwarded = self.lend(now, out, |cx, _, forwarding| {
+                forwarding.request(cx, id, frame, &request, row.answerer)
+            });
+            if forwarded.map_err(failed)? {
+                return Ok(());
+            }
         }
         let handled = match row.way {
             Way::Produce => self.produce(now, id, frame, &request, out)?,
             Way::Fetch => self.fetch(now, id, &request),
-            Way::Share => self.share(now, id, &request, out),
+            Way::Share => self.lend(now, out, |cx, shares, forwarding| {
+                shares.request(cx, forwarding, id, &request)
+            }),
             Way::Handler(handler) => {
                 let call = self.note_call(id, &header);
                 let Connection { hints, client, .. } = self.connections.of_request(id);

@@ -27,8 +27,8 @@ use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition};
 use chronik_protocol::ApiKey;
 use chronik_protocol::api_key::is_flexible;
 use chronik_protocol::fetch::{
-    EpochEndOffset, FetchPartitionResponse, FetchPiece, FetchRequest, FetchResponseWriter,
-    IsolationLevel,
+    EpochEndOffset, FetchPartitionResponse, FetchPiece, FetchRequest, FetchResponseFrame,
+    FetchResponseWriter, IsolationLevel,
 };
 use chronik_protocol::messages::{FetchResponse, encode_response};
 
@@ -160,12 +160,7 @@ impl Frontend {
             Err(error) => {
                 let (version, correlation_id) = (request.version, request.correlation_id);
                 let writer = FetchResponseWriter::new(version, correlation_id, 0, error, 0, 0);
-                let frame = writer.finish(&[])?;
-                let pieces = frame.pieces().filter_map(|piece| match piece {
-                    FetchPiece::Own(bytes) => Some(Piece::Memory(bytes)),
-                    FetchPiece::Records(_) => None,
-                });
-                let reply = Pieces::Many(pieces.collect());
+                let reply = interleave(&writer.finish(&[])?, std::iter::empty());
                 self.connections.push(id, Slot::Ready(reply));
                 return Ok(());
             }
@@ -286,7 +281,7 @@ impl Frontend {
     pub(crate) fn begin_fetch(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
         let has_given = self.has_given_records(ticket.connection);
         let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
-            return self.begin_share(now, ticket, out);
+            return self.lend(now, out, |cx, shares, _| shares.begin(cx, ticket));
         };
         if slot.deadline.is_some() {
             // Its turn was noticed more than once in this step.
@@ -368,7 +363,10 @@ impl Frontend {
             assert!(known.is_none(), "one shard answers for each partition");
         }
         if slot.reads_bucket && slot.outstanding == 0 {
-            self.wait_for_bucket(now, ticket);
+            let until = now.mono + self.env.view.broker.remote.fetch_max_wait;
+            if let Some(shard) = slot.wait_for_bucket(ticket, until, &mut self.timers) {
+                self.connections.of_request(ticket.connection).bucket_shard = Some(shard);
+            }
         }
         self.judge(now, ticket, out);
     }
@@ -523,21 +521,21 @@ impl Frontend {
             }
         }
         let frame = writer.finish(&endpoints)?;
-        let mut records = kept
-            .into_iter()
-            .map(|(_, found)| found)
-            .filter(|found| found.bytes > 0);
-        let mut pieces = Vec::new();
-        for piece in frame.pieces() {
-            match piece {
-                FetchPiece::Own(bytes) => pieces.push(Piece::Memory(bytes)),
-                FetchPiece::Records(_) => {
-                    pieces.extend(records.next().into_iter().flat_map(|it| it.records))
-                }
-            }
-        }
-        Ok(Pieces::Many(pieces))
+        let records = kept.into_iter().filter(|(_, found)| found.bytes > 0);
+        Ok(interleave(&frame, records.map(|(_, found)| found.records)))
     }
+}
+
+/// A whole reply. `records` has an item for each partition that has any, in the order of the frame.
+fn interleave(frame: &FetchResponseFrame, mut records: impl Iterator<Item = Vec<Piece>>) -> Pieces {
+    let mut pieces = Vec::new();
+    for piece in frame.pieces() {
+        match piece {
+            FetchPiece::Own(bytes) => pieces.push(Piece::Memory(bytes)),
+            FetchPiece::Records(_) => pieces.extend(records.next().unwrap_or_default()),
+        }
+    }
+    Pieces::Many(pieces)
 }
 
 fn part(number: u32, partition: TopicPartition, wanted: &Wanted) -> FetchPart {

@@ -5,6 +5,10 @@
 //! the calls of other nodes for transactions. A request that waits for the controller is a barrier:
 //! later ones of its connection wait in the backlog. A fetch begins when it is at the front, so that
 //! records are read when they can be sent.
+//!
+//! [`Frontend`] itself dispatches requests, and serves Produce and Fetch. Each feature is a field with its own state and
+//! methods, which borrows `Environment` and `Connections`. The frontend calls it when a frame or a reply arrives, on a
+//! new view, on a tick, and when a connection closes.
 
 mod access;
 pub mod api;
@@ -24,6 +28,7 @@ mod produce;
 mod producer_ids;
 mod quotas;
 mod slots;
+mod step_context;
 mod telemetry;
 mod timers;
 
@@ -163,7 +168,7 @@ impl Frontend {
         match input {
             FrontendInput::Connected(id, client) => self.connected(now, id, client),
             FrontendInput::Frame(id, frame) => self.frame(now, id, frame, out),
-            FrontendInput::Closed(id) => self.closed(id, out),
+            FrontendInput::Closed(id) => self.closed(now, id, out),
             FrontendInput::Shard(replies) => {
                 for reply in replies {
                     self.shard_reply(now, reply, out);
@@ -200,7 +205,11 @@ impl Frontend {
                 self.farewell = Some(Farewell::new(now, &self.env, &mut self.connections));
             }
             FrontendInput::Dismiss => self.dismiss(now, out),
-            FrontendInput::Tunnel(id, frame) => self.tunnel_news(now, id, frame, out),
+            FrontendInput::Tunnel(id, frame) => {
+                self.lend(now, out, |cx, _, forwarding| {
+                    forwarding.tunnel_news(cx, id, frame)
+                });
+            }
             FrontendInput::Tick => self.tick(now, out),
         }
         // A fetch begins once the replies before it are sent, and may be answered at once.
@@ -226,7 +235,7 @@ impl Frontend {
             .chain(self.logins.deadline())
             .chain(quiet)
             .chain(self.throttles.deadline())
-            .chain(self.forwarding.timers.next())
+            .chain(self.forwarding.deadline())
             .min()
     }
 
@@ -277,7 +286,7 @@ impl Frontend {
         self.connections.insert(connection);
     }
 
-    fn closed(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
+    fn closed(&mut self, now: Now, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
         let Some(mut connection) = self.connections.remove(id) else {
             // Both ends may close a connection.
             return;
@@ -286,7 +295,7 @@ impl Frontend {
         self.forwarding.leave(id, out);
         self.throttles.leave(&connection);
         if connection.lent.is_some() {
-            self.leave_shares(id, out);
+            self.lend(now, out, |cx, shares, _| shares.leave(cx, id));
         }
         self.telemetry.leave(&connection);
         if let Some((at, request)) = connection.produce_timer {
@@ -322,9 +331,15 @@ impl Frontend {
             ShardReply::Unanswered { ticket, error } => self.unanswered(ticket, error, out),
             ShardReply::Fetched { ticket, parts } => self.fetched(now, ticket, parts, out),
             ShardReply::Fed { ticket, parts } => self.fed(now, ticket, parts, out),
-            ShardReply::Share { ticket, reply } => self.share_reply(now, ticket, *reply, out),
+            ShardReply::Share { ticket, reply } => {
+                self.lend(now, out, |cx, shares, _| {
+                    shares.shard_reply(cx, ticket, *reply)
+                });
+            }
             ShardReply::ShareSession { ticket, reply } => {
-                self.session_reply(now, ticket, *reply, out);
+                self.lend(now, out, |cx, shares, forwarding| {
+                    shares.session_reply(cx, forwarding, ticket, *reply)
+                });
             }
             ShardReply::FetchReady(ticket) => self.fetch_ready(now, ticket, out),
             ShardReply::Partition { ticket, answer } if self.schemas.awaits(ticket) => {
@@ -372,9 +387,10 @@ impl Frontend {
         self.sessions.set_slots(session_slots(&view));
         self.throttles.apply_view(&view, &mut self.connections);
         self.producer_ids.apply_view(&self.env.view, &view);
+        // The calls above compare with the old view. Those below may serve requests, which need the new one.
         self.env.view = view;
         self.familiar = None;
-        self.review_forwarded(now);
+        self.forwarding.apply_view(now, &self.env.view);
         self.review_suspects(now, out);
         let offset = self.env.view.image.offset();
         for (ticket, reply, at) in std::mem::take(&mut self.early) {
@@ -402,7 +418,7 @@ impl Frontend {
             if let Some((request, ..)) = fetch {
                 self.fetch_expired(now, self.connections.ticket(id, request), out);
             }
-            self.end_share_waits(now, id, None, out);
+            self.lend(now, out, |cx, shares, _| shares.end_waits(cx, id, None));
         }
     }
 }

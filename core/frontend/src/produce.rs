@@ -31,8 +31,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_controller::TopicImage;
 use chronik_messages::{
-    Claim, ConnectionId, Noted, NotedTraffic, Pieces, ProduceRun, Produced, ShardId, ShardRequest,
-    Ticket,
+    Acks, Claim, ConnectionId, Noted, NotedTraffic, PartitionAnswer, Pieces, ProducePart,
+    ProduceRun, Produced, ShardId, ShardRequest, Ticket,
 };
 use chronik_model::rights::Operation::Write;
 use chronik_model::{ErrorCode, Now, TopicPartition, mutant};
@@ -93,7 +93,9 @@ impl Frontend {
         };
         let (parts, arrival) = self.hand_on(now, ticket, &terms, &produce, out);
         if self.schemas.has_gathered() {
-            self.ask_schemas(now, ticket, request.client_id, out);
+            let connection = self.connections.of_request(id);
+            self.schemas
+                .ask(now, connection, ticket, request.client_id, out);
         }
         self.remember(id, frame, terms, &produce, &parts);
         let slot = ProduceSlot {
@@ -357,6 +359,53 @@ impl Frontend {
         if let Some(bytes) = self.produce_responses.take() {
             out.push(FrontendOutput::Send(id, Pieces::One(bytes)));
             self.connections.look_at(id);
+        }
+    }
+
+    /// Hands on the batches that have passed schema validation, refuses the others, and lets the connection go on.
+    pub(crate) fn schemas_answered(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        answer: PartitionAnswer,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let is_awaited = matches!(self.connections.slot(ticket), Some(Slot::Produce(_)));
+        for (part, refusal) in self.schemas.answered(ticket, answer, is_awaited) {
+            if let Some(why) = refusal {
+                self.refuse_held(&part, why, out);
+            } else {
+                let shard = ShardId::of(part.partition, self.env.config.shard_count);
+                out.push(FrontendOutput::Shard(shard, ShardRequest::Produce(part)));
+            }
+        }
+        let id = ticket.connection;
+        if is_awaited {
+            self.finish_produce(now, ticket, out);
+            self.send_responses(id, out);
+        }
+        if let Some(connection) = self.connections.get(id) {
+            connection.awaits_schemas = false;
+            self.lower_barrier(now, id, out);
+            self.connections.look_at(id);
+        }
+    }
+
+    /// The shard hears of it before any later batch of the connection.
+    fn refuse_held(&mut self, part: &ProducePart, why: PartResult, out: &mut Vec<FrontendOutput>) {
+        let error = why.error().expect("a refusal has an error");
+        let setback = setbacks::of_held(part, error);
+        let shard = ShardId::of(part.partition, self.env.config.shard_count);
+        let noted = setback.map(|it| ShardRequest::Setbacks(vec![it]));
+        out.extend(noted.map(|it| FrontendOutput::Shard(shard, it)));
+        if part.acks == Acks::None {
+            self.count_refused(vec![part.partition], out);
+            self.unanswered(part.ticket, error, out);
+        } else if let Some(Slot::Produce(slot)) = self.connections.slot(part.ticket) {
+            let why = slot.arrival.named_within_limits(why);
+            let place = slot.parts.as_mut_slice().get_mut(part.ticket.part as usize);
+            place.expect("a batch has its part").result = why;
+            slot.waiting -= 1;
         }
     }
 }

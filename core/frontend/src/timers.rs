@@ -41,7 +41,16 @@ impl Frontend {
             self.lower_barrier(now, id, out);
         }
         self.review_suspects(now, out);
-        self.expire_forwarded(now, out);
+        while let Some((ticket, late)) = self.forwarding.pop_due(now) {
+            if late.is_empty() {
+                self.lend(now, out, |cx, _, forwarding| forwarding.finish(cx, ticket));
+            }
+            for node_id in late {
+                self.lend(now, out, |cx, _, forwarding| {
+                    forwarding.give_up(cx, ticket, node_id)
+                });
+            }
+        }
         self.logins.tick(now, &mut self.connections, out);
         self.throttles.tick(now, &mut self.connections, out);
         while let Some(ticket) = self.timers.pop_due(now.mono) {
@@ -53,7 +62,7 @@ impl Frontend {
             } else if matches!(self.connections.slot(ticket), Some(Slot::Fetch(_))) {
                 self.fetch_expired(now, ticket, out);
             } else if matches!(self.connections.slot(ticket), Some(Slot::Share)) {
-                self.share_expired(now, ticket, out);
+                self.lend(now, out, |cx, shares, _| shares.expired(cx, ticket));
             } else {
                 self.time_produces(now, ticket.connection, out);
             }

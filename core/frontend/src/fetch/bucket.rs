@@ -4,12 +4,27 @@
 //! own wait is shorter. The loads go on when it ends.
 
 use chronik_messages::{FetchedPart, InBucket, ShardId, Ticket};
-use chronik_model::{Mono, Now};
+use chronik_model::Mono;
 
 use super::FetchSlot;
-use crate::{Frontend, Slot};
+use crate::Timers;
 
 impl FetchSlot {
+    /// A round has ended in which a shard may have turned to the bucket. Returns such a shard.
+    #[cold]
+    pub(super) fn wait_for_bucket(
+        &mut self,
+        ticket: Ticket,
+        until: Mono,
+        timers: &mut Timers,
+    ) -> Option<ShardId> {
+        if let Some(own) = self.prolong(until) {
+            timers.disarm(own, ticket);
+            timers.arm(until, ticket);
+        }
+        self.bucket_shard()
+    }
+
     /// A shard that has turned to the bucket in the last round.
     fn bucket_shard(&self) -> Option<ShardId> {
         let is_of_bucket = |found: &FetchedPart| found.bucket != InBucket::No;
@@ -34,24 +49,5 @@ impl FetchSlot {
         self.moved |= !is_watching;
         (self.watches, self.expired, self.min_bytes) = (true, false, 1);
         self.deadline.replace(until)
-    }
-}
-
-impl Frontend {
-    /// A round has ended in which a shard has turned to the bucket.
-    #[cold]
-    pub(super) fn wait_for_bucket(&mut self, now: Now, ticket: Ticket) {
-        let wait = self.env.view.broker.remote.fetch_max_wait;
-        let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
-            return;
-        };
-        let (shard, until) = (slot.bucket_shard(), now.mono + wait);
-        if let Some(own) = slot.prolong(until) {
-            self.timers.disarm(own, ticket);
-            self.timers.arm(until, ticket);
-        }
-        if let Some(connection) = self.connections.get(ticket.connection) {
-            connection.bucket_shard = shard.or(connection.bucket_shard);
-        }
     }
 }

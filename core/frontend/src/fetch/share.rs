@@ -15,11 +15,12 @@ use chronik_messages::{
     ConnectionId, SessionReply, SessionRequest, ShardId, ShardRequest, ShareMember, ShareReply,
     ShareRequest, Ticket,
 };
-use chronik_model::{ErrorCode, Mono, Now, TopicPartition};
-use chronik_share::session::{Step, Stepped};
+use chronik_model::{ErrorCode, Mono, TopicPartition};
+use chronik_share::session::Stepped;
 
 use crate::api::{HandlerError, Request};
-use crate::{Frontend, FrontendOutput, Slot};
+use crate::step_context::StepContext;
+use crate::{Forwarding, FrontendOutput, Slot};
 use acquiring::Acquiring;
 pub(crate) use acquiring::Lent;
 use answer::Answer;
@@ -31,6 +32,7 @@ pub(crate) struct ShareRequests(BTreeMap<Ticket, Box<Pending>>);
 
 #[derive(Debug)]
 struct Pending {
+    ticket: Ticket,
     asked: Asked,
     answer: Answer,
     stage: Stage,
@@ -52,30 +54,31 @@ enum Stage {
     Done,
 }
 
-impl Frontend {
+impl ShareRequests {
     /// Takes a request of either API.
-    pub(crate) fn share(
+    pub(crate) fn request(
         &mut self,
-        now: Now,
+        cx: &mut StepContext<'_>,
+        forwarding: &mut Forwarding,
         id: ConnectionId,
         request: &Request<'_>,
-        out: &mut Vec<FrontendOutput>,
     ) -> Result<(), HandlerError> {
         let mut answer = Answer::new(request);
-        let api = Some(request.api_key);
-        let read = asked::read(&self.context(now, id, api), request, &mut answer)?;
-        let Some((asked, step)) = read else {
-            self.connections.push(id, Slot::Ready(answer.encode(None)?));
+        let client = cx.connections.client(id);
+        let context = cx.env.context(cx.now, client, Some(request.api_key));
+        let Some((asked, step)) = asked::read(&context, request, &mut answer)? else {
+            cx.connections.push(id, Slot::Ready(answer.encode(None)?));
             return Ok(());
         };
         // Replies leave in order, and this one must not wait for records that may never come.
-        self.end_share_waits(now, id, None, out);
-        let connection = self.connections.of_request(id);
+        self.end_waits(cx, id, None);
+        let connection = cx.connections.of_request(id);
         let may_forward = connection.forwards && !asked.is_forwarded;
         connection.barrier = may_forward;
         connection.lent.get_or_insert_default().take_back(&asked);
-        let ticket = self.connections.push(id, Slot::Share).expect("it is open");
+        let ticket = cx.connections.push(id, Slot::Share).expect("it is open");
         let pending = Box::new(Pending {
+            ticket,
             asked,
             answer,
             stage: Stage::Session,
@@ -83,44 +86,50 @@ impl Frontend {
             deadline: None,
             client_id: may_forward.then(|| request.client_id.unwrap_or_default().to_owned()),
         });
-        match step {
-            Some(step) => self.step_session(ticket, pending, step, out),
-            None => self.stepped(now, ticket, pending, Ok(Stepped::default()), out),
-        }
+        let Some(step) = step else {
+            self.stepped(cx, forwarding, pending, Ok(Stepped::default()));
+            return Ok(());
+        };
+        let request = SessionRequest::Step {
+            ticket,
+            who: pending.asked.who.clone(),
+            is_forwarded: pending.asked.is_forwarded,
+            step,
+            limit: cx.env.view.broker.shares.max_sessions,
+        };
+        tell_sessions(cx, request);
+        self.0.insert(ticket, pending);
         Ok(())
     }
 
     /// The shard of the sessions has something to say.
     pub(crate) fn session_reply(
         &mut self,
-        now: Now,
+        cx: &mut StepContext<'_>,
+        forwarding: &mut Forwarding,
         ticket: Ticket,
         reply: SessionReply,
-        out: &mut Vec<FrontendOutput>,
     ) {
         match reply {
             SessionReply::Stepped(stepped) => {
-                let pending = self.shares.0.remove(&ticket);
+                let pending = self.0.remove(&ticket);
                 let pending = pending.expect("a request stays until its session has answered");
-                self.stepped(now, ticket, pending, stepped, out);
+                self.stepped(cx, forwarding, pending, stepped);
             }
-            SessionReply::Ended(who) => self.release(&who, out),
-            SessionReply::Stop(who) => {
-                self.end_share_waits(now, ticket.connection, Some(&who), out)
-            }
+            SessionReply::Ended(who) => release(cx, &who),
+            SessionReply::Stop(who) => self.end_waits(cx, ticket.connection, Some(&who)),
         }
     }
 
     /// The shard of some partitions has something to say. `ticket.part` is its number.
-    pub(crate) fn share_reply(
+    pub(crate) fn shard_reply(
         &mut self,
-        now: Now,
+        cx: &mut StepContext<'_>,
         ticket: Ticket,
         reply: ShareReply,
-        out: &mut Vec<FrontendOutput>,
     ) {
         let (shard, ticket) = (ticket.part, ticket.of_part(0));
-        let Some(mut pending) = self.shares.0.remove(&ticket) else {
+        let Some(mut pending) = self.0.remove(&ticket) else {
             // It was answered, or its connection closed, while the message was on its way.
             return;
         };
@@ -138,100 +147,77 @@ impl Frontend {
             (ShareReply::Ready, _) => {}
             (ShareReply::Acquired(_), _) => panic!("a fetch waits for each shard that it asks"),
         }
-        self.pursue(now, ticket, pending, out);
+        self.pursue(cx, pending);
     }
 
     /// The reply to a request would be the next of its connection.
-    pub(crate) fn begin_share(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
+    pub(crate) fn begin(&mut self, cx: &mut StepContext<'_>, ticket: Ticket) {
         let waits_for_turn =
             |it: &Pending| matches!(&it.stage, Stage::Acquiring(it) if !it.has_begun);
-        if self
-            .shares
-            .0
-            .get(&ticket)
-            .is_some_and(|it| waits_for_turn(it))
-            && let Some(mut pending) = self.shares.0.remove(&ticket)
+        if self.0.get(&ticket).is_some_and(|it| waits_for_turn(it))
+            && let Some(mut pending) = self.0.remove(&ticket)
         {
-            self.begin_acquiring(now, ticket, &mut pending);
-            self.pursue(now, ticket, pending, out);
+            pending.begin_acquiring(cx);
+            self.pursue(cx, pending);
         }
     }
 
     /// The timer of a request has run out.
-    pub(crate) fn share_expired(
-        &mut self,
-        now: Now,
-        ticket: Ticket,
-        out: &mut Vec<FrontendOutput>,
-    ) {
-        let pending = self.shares.0.remove(&ticket);
+    pub(crate) fn expired(&mut self, cx: &mut StepContext<'_>, ticket: Ticket) {
+        let pending = self.0.remove(&ticket);
         let mut pending = pending.expect("a timer ends with its request");
         pending.end_wait();
-        self.pursue(now, ticket, pending, out);
+        self.pursue(cx, pending);
     }
 
     /// The fetches of a connection wait no longer. With `ended`, that is for one member, and they acquire no more.
-    pub(crate) fn end_share_waits(
+    pub(crate) fn end_waits(
         &mut self,
-        now: Now,
+        cx: &mut StepContext<'_>,
         id: ConnectionId,
         ended: Option<&ShareMember>,
-        out: &mut Vec<FrontendOutput>,
     ) {
-        for (ticket, mut pending) in self.take_shares(id) {
+        for mut pending in self.take_all(cx, id) {
             match (ended, &mut pending.stage) {
                 (None, _) => pending.end_wait(),
                 (Some(who), Stage::Acquiring(it)) if *who == pending.asked.who => it.stop(),
                 (Some(_), _) => {}
             }
-            self.pursue(now, ticket, pending, out);
+            self.pursue(cx, pending);
         }
     }
 
     /// A connection that has sent share requests is closed. Acknowledgements that wait for their session still count.
-    pub(crate) fn leave_shares(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
-        for (ticket, mut pending) in self.take_shares(id) {
+    pub(crate) fn leave(&mut self, cx: &mut StepContext<'_>, id: ConnectionId) {
+        for mut pending in self.take_all(cx, id) {
             if matches!(pending.stage, Stage::Session) {
-                self.shares.0.insert(ticket, pending);
+                self.0.insert(pending.ticket, pending);
             } else {
-                self.end_acquiring(ticket, &mut pending, out);
+                pending.end_acquiring(cx);
             }
         }
-        self.tell_sessions(SessionRequest::HangUp(self.connections.ticket(id, 0)), out);
+        tell_sessions(cx, SessionRequest::HangUp(cx.connections.ticket(id, 0)));
     }
 
-    fn take_shares(&mut self, id: ConnectionId) -> Vec<(Ticket, Box<Pending>)> {
-        let tickets = self.connections.ticket(id, 0)..=self.connections.ticket(id, u64::MAX);
-        self.shares.0.extract_if(tickets, |_, _| true).collect()
-    }
-
-    fn step_session(
+    fn take_all(
         &mut self,
-        ticket: Ticket,
-        pending: Box<Pending>,
-        step: Step,
-        out: &mut Vec<FrontendOutput>,
-    ) {
-        let request = SessionRequest::Step {
-            ticket,
-            who: pending.asked.who.clone(),
-            is_forwarded: pending.asked.is_forwarded,
-            step,
-            limit: self.env.view.broker.shares.max_sessions,
-        };
-        self.tell_sessions(request, out);
-        self.shares.0.insert(ticket, pending);
+        cx: &StepContext<'_>,
+        id: ConnectionId,
+    ) -> impl Iterator<Item = Box<Pending>> + use<> {
+        let tickets = cx.connections.ticket(id, 0)..=cx.connections.ticket(id, u64::MAX);
+        let taken: Vec<_> = self.0.extract_if(tickets, |_, _| true).collect();
+        taken.into_iter().map(|(_, pending)| pending)
     }
 
     fn stepped(
         &mut self,
-        now: Now,
-        ticket: Ticket,
+        cx: &mut StepContext<'_>,
+        forwarding: &mut Forwarding,
         mut pending: Box<Pending>,
         stepped: Result<Stepped, ErrorCode>,
-        out: &mut Vec<FrontendOutput>,
     ) {
-        let is_open = self.connections.get(ticket.connection).is_some();
+        let ticket = pending.ticket;
+        let is_open = cx.connections.get(ticket.connection).is_some();
         pending.stage = Stage::Done;
         let session = match stepped {
             Ok(session) => session,
@@ -243,104 +229,38 @@ impl Frontend {
                 let wait_ms = pending.asked.wants.max_wait_ms;
                 if error == ErrorCode::ShareSessionLimitReached && wait_ms > 0 {
                     pending.stage = Stage::Refused;
-                    self.timers
-                        .arm(*pending.deadline.insert(now.mono.plus_ms(wait_ms)), ticket);
+                    let deadline = cx.now.mono.plus_ms(wait_ms);
+                    cx.timers.arm(*pending.deadline.insert(deadline), ticket);
                 }
-                return self.pursue(now, ticket, pending, out);
+                return self.pursue(cx, pending);
             }
         };
         if !is_open {
-            return self.acknowledge(ticket, &mut pending, out);
+            return pending.acknowledge(cx);
         }
-        let readable = self.readable(now, ticket.connection, &session, &mut pending);
-        if pending.client_id.is_some() && self.leads_not_all(&session, &pending.asked) {
-            return self.forward_share(now, ticket, *pending, (&session, readable), out);
+        let readable = pending.readable(cx, &session);
+        if pending.client_id.is_some()
+            && forwarded::leads_not_all(&cx.env.view, &session, &pending.asked)
+        {
+            return pending.forward(cx, forwarding, &session, readable);
         }
-        self.acknowledge(ticket, &mut pending, out);
+        pending.acknowledge(cx);
         if !readable.is_empty() {
             let acquiring =
-                Acquiring::new(readable, self.env.config.shard_count, pending.asked.wants);
+                Acquiring::new(readable, cx.env.config.shard_count, pending.asked.wants);
             pending.stage = Stage::Acquiring(acquiring);
-            self.connections.look_at(ticket.connection);
+            cx.connections.look_at(ticket.connection);
         }
-        self.pursue(now, ticket, pending, out);
-    }
-
-    /// The partitions to acquire from, in the order of this turn. Those of the session are checked with every request.
-    fn readable(
-        &mut self,
-        now: Now,
-        id: ConnectionId,
-        session: &Stepped,
-        pending: &mut Pending,
-    ) -> Vec<TopicPartition> {
-        if !pending.asked.fetches {
-            return Vec::new();
-        }
-        let hints = &mut self.connections.of_request(id).hints;
-        hints.note_member(&self.env.view, &session.partitions);
-        let answer = &mut pending.answer;
-        for added in session.added.iter().filter(|_| !pending.asked.is_forwarded) {
-            answer.entry(*added);
-        }
-        let mut partitions = session.partitions.to_vec();
-        let context = self.context(now, id, Some(answer.api_key));
-        let mut check = asked::Checker::new(&context);
-        partitions.retain(|partition| {
-            let refusal = check.partition(*partition).err();
-            refusal
-                .inspect(|it| answer.entry(*partition).error = *it)
-                .is_none()
-        });
-        let first = session.turn.checked_rem(partitions.len());
-        partitions.rotate_left(first.unwrap_or(0));
-        partitions
-    }
-
-    /// A shard takes requests in order. So it applies acknowledgements before it lends more, and before it releases the rest.
-    fn acknowledge(&self, ticket: Ticket, pending: &mut Pending, out: &mut Vec<FrontendOutput>) {
-        let mut by_shard: BTreeMap<ShardId, Vec<_>> = BTreeMap::new();
-        for part in std::mem::take(&mut pending.asked.acks) {
-            let shard = ShardId::of(part.0, self.env.config.shard_count);
-            by_shard.entry(shard).or_default().push(part);
-        }
-        pending.acknowledging = by_shard.len();
-        for (shard, parts) in by_shard {
-            let (ticket, who) = (ticket.of_part(shard.0.into()), pending.asked.who.clone());
-            out.push(to_shard(
-                shard,
-                ShareRequest::Acknowledge { ticket, who, parts },
-            ));
-        }
-        if pending.asked.is_last {
-            self.release(&pending.asked.who, out);
-        }
-    }
-
-    fn release(&self, who: &ShareMember, out: &mut Vec<FrontendOutput>) {
-        let shards = (0..self.env.config.shard_count).map(ShardId);
-        out.extend(shards.map(|shard| to_shard(shard, ShareRequest::Release(who.clone()))));
-    }
-
-    fn tell_sessions(&self, request: SessionRequest, out: &mut Vec<FrontendOutput>) {
-        let shard = ShardId::of_share_sessions(self.env.config.shard_count);
-        let request = ShardRequest::ShareSession(Box::new(request));
-        out.push(FrontendOutput::Shard(shard, request));
+        self.pursue(cx, pending);
     }
 
     /// Asks the next shard, waits, or answers.
-    fn pursue(
-        &mut self,
-        now: Now,
-        ticket: Ticket,
-        mut pending: Box<Pending>,
-        out: &mut Vec<FrontendOutput>,
-    ) {
-        self.acquire(now, ticket, &mut pending, out);
+    fn pursue(&mut self, cx: &mut StepContext<'_>, mut pending: Box<Pending>) {
+        pending.acquire(cx);
         if matches!(pending.stage, Stage::Done) && pending.acknowledging == 0 {
-            self.answer_share(now, ticket, *pending, out);
+            pending.finish(cx);
         } else {
-            self.shares.0.insert(ticket, pending);
+            self.0.insert(pending.ticket, pending);
         }
     }
 }
@@ -354,8 +274,65 @@ impl Pending {
             Stage::Session | Stage::Done => {}
         }
     }
+
+    /// The partitions to acquire from, in the order of this turn. Those of the session are checked with every request.
+    fn readable(&mut self, cx: &mut StepContext<'_>, session: &Stepped) -> Vec<TopicPartition> {
+        if !self.asked.fetches {
+            return Vec::new();
+        }
+        let id = self.ticket.connection;
+        let hints = &mut cx.connections.of_request(id).hints;
+        hints.note_member(&cx.env.view, &session.partitions);
+        let answer = &mut self.answer;
+        for added in session.added.iter().filter(|_| !self.asked.is_forwarded) {
+            answer.entry(*added);
+        }
+        let mut partitions = session.partitions.to_vec();
+        let client = cx.connections.client(id);
+        let context = cx.env.context(cx.now, client, Some(answer.api_key));
+        let mut check = asked::Checker::new(&context);
+        partitions.retain(|partition| {
+            let refusal = check.partition(*partition).err();
+            refusal
+                .inspect(|it| answer.entry(*partition).error = *it)
+                .is_none()
+        });
+        let first = session.turn.checked_rem(partitions.len());
+        partitions.rotate_left(first.unwrap_or(0));
+        partitions
+    }
+
+    /// A shard takes requests in order. So it applies acknowledgements before it lends more, and before it releases the rest.
+    fn acknowledge(&mut self, cx: &mut StepContext<'_>) {
+        let mut by_shard: BTreeMap<ShardId, Vec<_>> = BTreeMap::new();
+        for part in std::mem::take(&mut self.asked.acks) {
+            let shard = ShardId::of(part.0, cx.env.config.shard_count);
+            by_shard.entry(shard).or_default().push(part);
+        }
+        self.acknowledging = by_shard.len();
+        for (shard, parts) in by_shard {
+            let (ticket, who) = (self.ticket.of_part(shard.0.into()), self.asked.who.clone());
+            tell_shard(cx, shard, ShareRequest::Acknowledge { ticket, who, parts });
+        }
+        if self.asked.is_last {
+            release(cx, &self.asked.who);
+        }
+    }
 }
 
-fn to_shard(shard: ShardId, request: ShareRequest) -> FrontendOutput {
-    FrontendOutput::Shard(shard, ShardRequest::Share(Box::new(request)))
+fn tell_shard(cx: &mut StepContext<'_>, shard: ShardId, request: ShareRequest) {
+    let request = ShardRequest::Share(Box::new(request));
+    cx.out.push(FrontendOutput::Shard(shard, request));
+}
+
+fn release(cx: &mut StepContext<'_>, who: &ShareMember) {
+    for shard in (0..cx.env.config.shard_count).map(ShardId) {
+        tell_shard(cx, shard, ShareRequest::Release(who.clone()));
+    }
+}
+
+fn tell_sessions(cx: &mut StepContext<'_>, request: SessionRequest) {
+    let shard = ShardId::of_share_sessions(cx.env.config.shard_count);
+    let request = ShardRequest::ShareSession(Box::new(request));
+    cx.out.push(FrontendOutput::Shard(shard, request));
 }

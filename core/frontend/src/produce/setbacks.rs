@@ -1,9 +1,9 @@
 //! Tells shards of the batches that the frontend has refused without them. [`chronik_messages::setbacks`] says why.
 
 use chronik_messages::setbacks::{SETBACKS_REMEMBERED, Setback, Stream, TopicKey};
-use chronik_messages::{ShardId, ShardRequest};
-use chronik_model::TopicPartition;
+use chronik_messages::{ProducePart, ShardId, ShardRequest};
 use chronik_model::batch::BatchHeader;
+use chronik_model::{ErrorCode, TopicPartition};
 use chronik_protocol::produce::{ProducePartition, ProduceRequest};
 
 use super::slot::{Part, Parts, TopicLabel};
@@ -36,6 +36,14 @@ pub(super) fn tell_shards(
             out.push(FrontendOutput::Shard(shard, ShardRequest::Setbacks(own)));
         }
     }
+}
+
+/// Of a batch that is refused after it has waited for schema validation.
+pub(super) fn of_held(part: &ProducePart, error: ErrorCode) -> Option<Setback> {
+    let topic = TopicKey::Id(part.partition.topic_id);
+    let stream = Stream::of(topic, part.partition.partition, &part.header)?;
+    let repeated = Setback::new(stream, &part.header, error);
+    Some(repeated.unwrap_or_else(|| Setback::given_up(stream, &part.header)))
 }
 
 fn setback((part, batch): (&Part, ProducePartition)) -> Option<Setback> {

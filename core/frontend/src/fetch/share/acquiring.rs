@@ -1,12 +1,12 @@
 //! What a shard lends is locked, so all of it has to be sent. A fetch therefore asks one shard after another for what is left
 //! of its limits, and asks none while its quota is used up. Any record ends its wait, whatever MinBytes says.
 
-use chronik_messages::{Acquire, AcquiredPart, ConnectionId, ShardId, ShareRequest, Ticket};
+use chronik_messages::{Acquire, AcquiredPart, ConnectionId, ShardId, ShareRequest};
 use chronik_model::{Mono, Now, TopicPartition};
 
 use super::asked::Wants;
-use super::{Answer, Asked, Pending, Stage, to_shard};
-use crate::{Frontend, FrontendOutput};
+use super::{Answer, Asked, Pending, Stage, tell_shard};
+use crate::step_context::StepContext;
 
 /// The shortest wait of a fetch whose member holds records.
 const HOLDING_WAIT_MS: i64 = 10;
@@ -137,37 +137,23 @@ impl Acquiring {
     }
 }
 
-impl Frontend {
-    pub(super) fn begin_acquiring(&mut self, now: Now, ticket: Ticket, pending: &mut Pending) {
-        let Stage::Acquiring(acquiring) = &mut pending.stage else {
+impl Pending {
+    pub(super) fn begin_acquiring(&mut self, cx: &mut StepContext<'_>) {
+        let Stage::Acquiring(acquiring) = &mut self.stage else {
             return;
         };
         acquiring.has_begun = true;
         let left = &mut acquiring.left;
-        left.max_bytes = left.max_bytes.min(self.most_bytes(ticket.connection));
-        let connection = self.connections.get(ticket.connection);
+        left.max_bytes = left.max_bytes.min(most_bytes(cx, self.ticket.connection));
+        let connection = cx.connections.get(self.ticket.connection);
         if let Some(lent) = connection.and_then(|it| it.lent.as_ref()) {
-            left.max_wait_ms = left.max_wait_ms.min(lent.longest_wait_ms(now));
+            left.max_wait_ms = left.max_wait_ms.min(lent.longest_wait_ms(cx.now));
         }
     }
 
-    /// Bytes of records that one reply may have.
-    pub(super) fn most_bytes(&mut self, id: ConnectionId) -> usize {
-        let allowance = self
-            .throttles
-            .fetch_allowance(self.connections.of_request(id));
-        allowance.min(self.env.view.broker.network.fetch_max_bytes)
-    }
-
     /// Asks the next shard, if the request is at that. Ends the stage if there is nothing to wait for.
-    pub(super) fn acquire(
-        &mut self,
-        now: Now,
-        ticket: Ticket,
-        pending: &mut Pending,
-        out: &mut Vec<FrontendOutput>,
-    ) {
-        let Stage::Acquiring(it) = &mut pending.stage else {
+    pub(super) fn acquire(&mut self, cx: &mut StepContext<'_>) {
+        let Stage::Acquiring(it) = &mut self.stage else {
             return;
         };
         if !it.has_begun || it.is_asking {
@@ -175,14 +161,14 @@ impl Frontend {
         }
         let (watch, is_full) = (it.waits(), it.is_full());
         let due = it.sources.iter_mut().find(|source| source.is_due);
-        let connection = self.connections.of_request(ticket.connection);
-        if is_full || (due.is_none() && !watch) || self.throttles.is_in_debt(now, connection) {
-            return self.end_acquiring(ticket, pending, out);
+        let connection = cx.connections.of_request(self.ticket.connection);
+        if is_full || (due.is_none() && !watch) || cx.throttles.is_in_debt(cx.now, connection) {
+            return self.end_acquiring(cx);
         }
         let Some(source) = due else {
-            if pending.deadline.is_none() {
-                let deadline = now.mono.plus_ms(it.left.max_wait_ms);
-                self.timers.arm(*pending.deadline.insert(deadline), ticket);
+            if self.deadline.is_none() {
+                let deadline = cx.now.mono.plus_ms(it.left.max_wait_ms);
+                cx.timers.arm(*self.deadline.insert(deadline), self.ticket);
             }
             return;
         };
@@ -190,8 +176,8 @@ impl Frontend {
         source.is_watching |= watch;
         it.is_asking = true;
         let acquire = Acquire {
-            ticket: ticket.of_part(source.shard.0.into()),
-            who: pending.asked.who.clone(),
+            ticket: self.ticket.of_part(source.shard.0.into()),
+            who: self.asked.who.clone(),
             partitions: source.partitions.clone(),
             max_records: it.left.max_records,
             is_record_limit: it.left.is_record_limit,
@@ -199,20 +185,15 @@ impl Frontend {
             at_least_one: !it.has_records,
             watch,
         };
-        out.push(to_shard(source.shard, ShareRequest::Acquire(acquire)));
+        tell_shard(cx, source.shard, ShareRequest::Acquire(acquire));
     }
 
     /// Takes the fetch out of all lines. A shard that is still at work for a closed connection stops.
-    pub(super) fn end_acquiring(
-        &mut self,
-        ticket: Ticket,
-        pending: &mut Pending,
-        out: &mut Vec<FrontendOutput>,
-    ) {
-        if let Some(deadline) = pending.deadline.take() {
-            self.timers.disarm(deadline, ticket);
+    pub(super) fn end_acquiring(&mut self, cx: &mut StepContext<'_>) {
+        if let Some(deadline) = self.deadline.take() {
+            cx.timers.disarm(deadline, self.ticket);
         }
-        let Stage::Acquiring(it) = std::mem::replace(&mut pending.stage, Stage::Done) else {
+        let Stage::Acquiring(it) = std::mem::replace(&mut self.stage, Stage::Done) else {
             return;
         };
         let told = it
@@ -220,10 +201,14 @@ impl Frontend {
             .iter()
             .filter(|source| source.is_watching || it.is_asking);
         for shard in told.map(|source| source.shard) {
-            out.push(to_shard(
-                shard,
-                ShareRequest::Cancel(ticket.of_part(shard.0.into())),
-            ));
+            let ticket = self.ticket.of_part(shard.0.into());
+            tell_shard(cx, shard, ShareRequest::Cancel(ticket));
         }
     }
+}
+
+/// Bytes of records that one reply may have.
+pub(super) fn most_bytes(cx: &mut StepContext<'_>, id: ConnectionId) -> usize {
+    let allowance = cx.throttles.fetch_allowance(cx.connections.of_request(id));
+    allowance.min(cx.env.view.broker.network.fetch_max_bytes)
 }

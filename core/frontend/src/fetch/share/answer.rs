@@ -2,11 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use chronik_messages::{
-    AcquiredPart, Noted, NotedTraffic, Piece, Pieces, ShardId, ShardRequest, Ticket,
-};
-use chronik_model::{ErrorCode, Now, TopicId, TopicPartition};
-use chronik_protocol::fetch::FetchPiece;
+use chronik_messages::{AcquiredPart, Noted, NotedTraffic, Piece, Pieces, ShardId, ShardRequest};
+use chronik_model::{ErrorCode, TopicId, TopicPartition};
 use chronik_protocol::messages::encode_response;
 use chronik_protocol::share::{
     AcknowledgedPartition, AcknowledgedTopic, AcquiredRecords, FetchedPartition, FetchedTopic,
@@ -17,7 +14,9 @@ use chronik_protocol::{ApiKey, NodeEndpoint};
 use super::Pending;
 use crate::api::addresses::Addresses;
 use crate::api::{HandlerError, Request};
-use crate::{Frontend, FrontendOutput, Observation};
+use crate::fetch::interleave;
+use crate::step_context::StepContext;
+use crate::{FrontendOutput, Observation};
 
 /// A reply that is being gathered.
 #[derive(Debug)]
@@ -139,55 +138,36 @@ impl Answer {
             return Ok(Pieces::One(frame));
         }
         let frame = response.frame(version, correlation_id, records.iter().map(|it| it.0))?;
-        let mut records = records.into_iter().filter(|it| it.0 > 0);
-        let mut pieces = Vec::new();
-        for piece in frame.pieces() {
-            match piece {
-                FetchPiece::Own(bytes) => pieces.push(Piece::Memory(bytes)),
-                FetchPiece::Records(_) => {
-                    pieces.extend(records.next().into_iter().flat_map(|it| it.1));
-                }
-            }
-        }
-        Ok(Pieces::Many(pieces))
+        let records = records.into_iter().filter(|it| it.0 > 0);
+        Ok(interleave(&frame, records.map(|it| it.1)))
     }
 }
 
-impl Frontend {
+impl Pending {
     /// Counts what is sent, and sends it.
-    pub(super) fn answer_share(
-        &mut self,
-        now: Now,
-        ticket: Ticket,
-        mut pending: Pending,
-        out: &mut Vec<FrontendOutput>,
-    ) {
-        self.end_acquiring(ticket, &mut pending, out);
-        let (id, answer) = (ticket.connection, pending.answer);
-        if pending.asked.fetches {
-            self.count_share(now, ticket, &answer, out);
+    pub(super) fn finish(mut self, cx: &mut StepContext<'_>) {
+        self.end_acquiring(cx);
+        let id = self.ticket.connection;
+        if self.asked.fetches {
+            self.count(cx);
         }
-        let entries = answer.entries.iter();
+        let entries = self.answer.entries.iter();
         let refused = entries.filter(|it| it.1.moved() == Some(ErrorCode::NotLeaderOrFollower));
         let refused: Vec<_> = refused.map(|it| *it.0).collect();
         if !refused.is_empty() {
-            let hints = &mut self.connections.of_request(id).hints;
-            hints.note_refusals(now, &self.env.view, &refused);
+            let hints = &mut cx.connections.of_request(id).hints;
+            hints.note_refusals(cx.now, &cx.env.view, &refused);
         }
-        let reply = answer.encode(Some(self.env.addresses(self.connections.client(id))));
-        self.connections.fill(ticket, reply, out);
-        if pending.client_id.is_some() {
-            self.lower_barrier(now, id, out);
+        let addresses = cx.env.addresses(cx.connections.client(id));
+        let reply = self.answer.encode(Some(addresses));
+        cx.connections.fill(self.ticket, reply, cx.out);
+        if self.client_id.is_some() {
+            cx.lower_barrier(id);
         }
     }
 
-    fn count_share(
-        &mut self,
-        now: Now,
-        ticket: Ticket,
-        answer: &Answer,
-        out: &mut Vec<FrontendOutput>,
-    ) {
+    fn count(&self, cx: &mut StepContext<'_>) {
+        let answer = &self.answer;
         let (mut bytes, mut records) = (0, 0);
         for (&partition, entry) in answer.entries.iter().filter(|it| !it.1.acquired.is_empty()) {
             bytes += entry.bytes();
@@ -197,19 +177,24 @@ impl Frontend {
                 .sum::<u64>();
             let what = NotedTraffic::Sent(entry.bytes() as u64);
             let sent = ShardRequest::Count(vec![Noted { partition, what }]);
-            let shard = ShardId::of(partition, self.env.config.shard_count);
-            out.push(FrontendOutput::Shard(shard, sent));
+            let shard = ShardId::of(partition, cx.env.config.shard_count);
+            cx.out.push(FrontendOutput::Shard(shard, sent));
         }
-        let connection = self.connections.of_request(ticket.connection);
+        let connection = cx.connections.of_request(self.ticket.connection);
         if records > 0 {
             let lent = connection.lent.get_or_insert_default();
-            lent.add(now, records, answer.lock_ms);
+            lent.add(cx.now, records, answer.lock_ms);
         }
-        if self.throttles.is_on {
-            self.throttles
-                .count_lent(now, connection, ticket.request, answer.version, bytes);
+        if cx.throttles.is_on {
+            cx.throttles.count_lent(
+                cx.now,
+                connection,
+                self.ticket.request,
+                answer.version,
+                bytes,
+            );
         }
-        self.observations.push(Observation::Fetched {
+        cx.observations.push(Observation::Fetched {
             bytes: bytes as u64,
             failed: answer.entries.values().any(|it| !it.error.is_none()),
         });

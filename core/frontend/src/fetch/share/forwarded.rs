@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_messages::{Piece, ShareMember, Ticket};
-use chronik_model::{ErrorCode, NodeId, Now, TopicPartition};
+use chronik_messages::{ClusterView, Piece, ShareMember};
+use chronik_model::{ErrorCode, NodeId, TopicPartition};
 use chronik_protocol::messages::{decode_response, encode_request};
 use chronik_protocol::share::{
     AcknowledgementBatch, CLOSING_EPOCH, FORWARDED_TAG, ForgottenTopic, OPENING_EPOCH,
@@ -17,11 +17,13 @@ use chronik_protocol::{ApiKey, RequestHeader};
 use chronik_share::partition::Acks;
 use chronik_share::session::Stepped;
 
+use super::acquiring::most_bytes;
 use super::asked::{Wants, partition};
-use super::{Answer, Asked, Pending};
+use super::{Answer, Asked, Pending, release};
+use crate::Forwarding;
 use crate::api::HandlerError;
 use crate::api::forward::{ANSWER_MS, Frames, MAX_FETCH_BYTES, Manner, Plan};
-use crate::{Frontend, FrontendOutput};
+use crate::step_context::StepContext;
 
 const VERSION: i16 = 2;
 /// The longest wait of a fetch that wants fewer records than it has leaders. The next fetch asks those that it leaves out.
@@ -35,64 +37,47 @@ struct Part {
     max_records: u32,
 }
 
-impl Frontend {
-    /// Whether another node leads a partition that the request is about.
-    pub(super) fn leads_not_all(&self, session: &Stepped, asked: &Asked) -> bool {
-        let of_session = (session.partitions.iter()).filter(|_| asked.fetches || asked.is_last);
-        let mut partitions = of_session.chain(asked.acks.keys());
-        partitions.any(|it| self.leader_of(*it) != self.env.view.node_id)
-    }
-
-    pub(super) fn forward_share(
-        &mut self,
-        now: Now,
-        ticket: Ticket,
-        mut pending: Pending,
-        (session, readable): (&Stepped, Vec<TopicPartition>),
-        out: &mut Vec<FrontendOutput>,
+impl Pending {
+    /// Divides the request among the leaders of its partitions.
+    pub(super) fn forward(
+        mut self,
+        cx: &mut StepContext<'_>,
+        forwarding: &mut Forwarding,
+        session: &Stepped,
+        readable: Vec<TopicPartition>,
     ) {
-        let asked = &mut pending.asked;
+        let (ticket, view) = (self.ticket, &*cx.env.view);
+        let asked = &mut self.asked;
         let mut parts: BTreeMap<NodeId, Part> = BTreeMap::new();
-        let connection = self.connections.of_request(ticket.connection);
-        if !self.throttles.is_in_debt(now, connection) {
+        let connection = cx.connections.of_request(ticket.connection);
+        if !cx.throttles.is_in_debt(cx.now, connection) {
             for partition in readable {
-                let part = parts.entry(self.leader_of(partition)).or_default();
+                let part = parts.entry(leader_of(view, partition)).or_default();
                 part.fetched.push(partition);
             }
         }
-        asked.wants.max_bytes = asked
-            .wants
-            .max_bytes
-            .min(self.most_bytes(ticket.connection));
+        asked.wants.max_bytes = asked.wants.max_bytes.min(most_bytes(cx, ticket.connection));
         divide(&mut parts, &mut asked.wants, session.turn);
         for (partition, acks) in std::mem::take(&mut asked.acks) {
-            let part = parts.entry(self.leader_of(partition)).or_default();
+            let part = parts.entry(leader_of(view, partition)).or_default();
             part.acks.insert(partition, acks);
         }
         if asked.is_last {
             for partition in session.partitions.iter() {
-                parts.entry(self.leader_of(*partition)).or_default();
+                parts.entry(leader_of(view, *partition)).or_default();
             }
-            if !parts.contains_key(&self.env.view.node_id) {
-                self.release(&asked.who, out);
+            if !parts.contains_key(&view.node_id) {
+                release(cx, &asked.who);
             }
         }
         if parts.is_empty() {
-            return self.answer_share(now, ticket, pending, out);
+            return self.finish(cx);
         }
-        let correlation_id = pending.answer.correlation_id;
-        match plan(pending, parts) {
-            Ok(plan) => self.forward_in(now, ticket, correlation_id, plan, out),
-            Err(error) => self.connections.fill(ticket, Err(error), out),
+        let correlation_id = self.answer.correlation_id;
+        match plan(self, parts) {
+            Ok(plan) => forwarding.forward_in(cx, ticket, correlation_id, plan),
+            Err(error) => cx.connections.fill(ticket, Err(error), cx.out),
         }
-    }
-
-    /// This node refuses a partition that has no leader.
-    fn leader_of(&self, partition: TopicPartition) -> NodeId {
-        let state = self.env.view.image.partition(partition);
-        state
-            .and_then(|it| it.leader)
-            .unwrap_or(self.env.view.node_id)
     }
 }
 
@@ -232,4 +217,17 @@ fn take(answer: &mut Answer, part: &Part, response: Option<ShareFetchResponse>) 
             entry.acquired = fetched.acquired_records;
         }
     }
+}
+
+/// Whether another node leads a partition that the request is about.
+pub(super) fn leads_not_all(view: &ClusterView, session: &Stepped, asked: &Asked) -> bool {
+    let of_session = (session.partitions.iter()).filter(|_| asked.fetches || asked.is_last);
+    let mut partitions = of_session.chain(asked.acks.keys());
+    partitions.any(|it| leader_of(view, *it) != view.node_id)
+}
+
+/// This node refuses a partition that has no leader.
+fn leader_of(view: &ClusterView, partition: TopicPartition) -> NodeId {
+    let state = view.image.partition(partition);
+    state.and_then(|it| it.leader).unwrap_or(view.node_id)
 }
