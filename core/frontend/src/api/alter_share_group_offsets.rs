@@ -18,9 +18,9 @@ use chronik_protocol::messages::{
 };
 use chronik_share::state::decode_ranges;
 
-use super::groups::ask;
+use super::groups::{ask, flatten};
 use super::partitions::{ByTopic, codes, existing};
-use super::share_groups::{explain, flatten, message, named_question, pick_changed};
+use super::share_groups::{explain, message, named_question, pick_changed};
 use super::support::{ReplyTo, decode, text, topic_id_of};
 use super::{Context, HandlerError, Outcome, Request};
 

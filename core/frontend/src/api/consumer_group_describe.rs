@@ -8,7 +8,6 @@ use chronik_coordinator::{
     AssignedTopic, ConsumerDescription, ConsumerMemberDescription, GroupRequest, GroupResponse,
 };
 use chronik_messages::Permissions;
-use chronik_model::ErrorCode;
 use chronik_model::rights::Operation::Describe;
 use chronik_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
@@ -16,16 +15,15 @@ use chronik_protocol::messages::consumer_group_describe_response::{
 use chronik_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, TopicName, uuid,
 };
-use chronik_security::authorizer::Resource;
 
-use super::groups::{ask_each, named, once, operations};
+use super::groups::{Refusal, ask_each, check_visible, flatten, named, once, operations};
 use super::support::{OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 /// What `member_type` is for versions that do not have it.
 const UNKNOWN_MEMBER_TYPE: i8 = -1;
 
-type Answer = Result<ConsumerDescription, (ErrorCode, String)>;
+type Answer = Result<ConsumerDescription, Refusal>;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -42,32 +40,23 @@ pub(super) fn handle(
         let describe = named(&group_id, describe);
         (group_id, describe)
     });
-    ask_each(
-        context,
-        Describe,
-        questions.collect(),
-        pick,
-        move |answers| {
-            let groups = answers.into_iter().map(|(group_id, answer)| {
-                let answer = answer.unwrap_or_else(|error| Err((error, String::new())));
-                let answer = answer.and_then(|group| visible(&permissions, group));
-                let operations = operations(&permissions, tells_operations, &group_id);
-                described(group_id, answer, operations, reply.version)
-            });
-            reply.encode(&ConsumerGroupDescribeResponse::default().with_groups(groups.collect()))
-        },
-    )
+    let questions = questions.collect();
+    ask_each(context, Describe, questions, pick, move |answers| {
+        let groups = answers.into_iter().map(|(group_id, answer)| {
+            let answer = flatten(answer).and_then(|group| visible(&permissions, group));
+            let operations = operations(&permissions, tells_operations, &group_id);
+            described(group_id, answer, operations, reply.version)
+        });
+        reply.encode(&ConsumerGroupDescribeResponse::default().with_groups(groups.collect()))
+    })
 }
 
 /// A group is described only to those who may describe all topics that its members have, or are to have.
 fn visible(permissions: &Permissions, group: ConsumerDescription) -> Answer {
     let members = group.members.iter();
-    let mut topics = members.flat_map(|it| it.assignment.iter().chain(&it.target_assignment));
-    if topics.all(|it| permissions.has(Describe, Resource::topic(&it.topic))) {
-        return Ok(group);
-    }
-    let message = "the group has topics that the client may not describe".to_owned();
-    Err((ErrorCode::TopicAuthorizationFailed, message))
+    let topics = members.flat_map(|it| it.assignment.iter().chain(&it.target_assignment));
+    check_visible(permissions, topics.map(|it| it.topic.as_str()))?;
+    Ok(group)
 }
 
 fn pick(response: GroupResponse) -> Option<Answer> {

@@ -16,14 +16,14 @@ use chronik_protocol::messages::{
 };
 use chronik_security::authorizer::Resource;
 
-use super::groups::{ask, client_of, owned};
+use super::groups::{Refusal, ask, client_of, flatten, owned};
 use super::support::{ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 /// The first version in which members make their ids.
 const OWN_MEMBER_ID: i16 = 1;
 
-type Answer = Result<ConsumerHeartbeatResponse, (ErrorCode, String)>;
+type Answer = Result<ConsumerHeartbeatResponse, Refusal>;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -44,8 +44,7 @@ pub(super) fn handle(
     let (client_id, client_host) = client_of(context, request.client_id);
     let beat = GroupRequest::ConsumerHeartbeat(heartbeat_of(body, client_id, client_host));
     ask(context, Read, (group_id, Ok(beat)), pick, move |answer| {
-        let answer = answer.unwrap_or_else(|error| Err((error, String::new())));
-        reply.encode(&response(answer))
+        reply.encode(&response(flatten(answer)))
     })
 }
 

@@ -12,8 +12,8 @@ use chronik_protocol::messages::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, TopicName, uuid,
 };
 
-use super::groups::ask;
-use super::share_groups::{Refusal, flatten, message, named_question, pick_changed};
+use super::groups::{Refusal, ask, flatten};
+use super::share_groups::{message, named_question, pick_changed};
 use super::support::{ReplyTo, decode};
 use super::{Context, HandlerError, Outcome, Request};
 

@@ -33,19 +33,14 @@ pub(super) fn handle(
         };
         (group_id, Ok(describe))
     });
-    ask_each(
-        context,
-        Describe,
-        questions.collect(),
-        pick,
-        move |answers| {
-            let groups = answers.into_iter().map(|(group_id, answer)| {
-                let operations = operations(&permissions, tells_operations, &group_id);
-                described(group_id, answer, operations, reply.version)
-            });
-            reply.encode(&DescribeGroupsResponse::default().with_groups(groups.collect()))
-        },
-    )
+    let questions = questions.collect();
+    ask_each(context, Describe, questions, pick, move |answers| {
+        let groups = answers.into_iter().map(|(group_id, answer)| {
+            let operations = operations(&permissions, tells_operations, &group_id);
+            described(group_id, answer, operations, reply.version)
+        });
+        reply.encode(&DescribeGroupsResponse::default().with_groups(groups.collect()))
+    })
 }
 
 fn pick(response: GroupResponse) -> Option<ClassicDescription> {

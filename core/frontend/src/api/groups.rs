@@ -36,6 +36,9 @@ pub(super) fn owner(view: &ClusterView, group_id: &str) -> Result<TopicPartition
 /// Takes the response that fits a request.
 pub(super) type Pick<T> = fn(GroupResponse) -> Option<T>;
 
+/// A code with its message, which may be empty.
+pub(super) type Refusal = (ErrorCode, String);
+
 /// A question about one group, or the code that refuses it.
 pub(super) type GroupQuestion = (GroupId, Result<GroupRequest, ErrorCode>);
 
@@ -166,6 +169,26 @@ pub(super) fn read<T>(
     pick(*response)
         .map(Ok)
         .ok_or(HandlerError::UnexpectedAnswer)
+}
+
+/// What the coordinator has said, or why it has said nothing.
+pub(super) fn flatten<T>(answer: Result<Result<T, Refusal>, ErrorCode>) -> Result<T, Refusal> {
+    answer.unwrap_or_else(|error| Err((error, String::new())))
+}
+
+/// A group is described only to those who may describe all of its topics.
+///
+/// # Errors
+/// TOPIC_AUTHORIZATION_FAILED.
+pub(super) fn check_visible<'a>(
+    permissions: &Permissions,
+    mut topics: impl Iterator<Item = &'a str>,
+) -> Result<(), Refusal> {
+    if topics.all(|topic| permissions.has(Operation::Describe, Resource::topic(topic))) {
+        return Ok(());
+    }
+    let message = "the group has topics that the client may not describe".to_owned();
+    Err((ErrorCode::TopicAuthorizationFailed, message))
 }
 
 /// `authorized_operations` of a group.

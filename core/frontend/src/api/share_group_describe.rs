@@ -7,7 +7,6 @@ use chronik_coordinator::{
     GroupResponse, ShareDescription, ShareGroupRequest, ShareGroupResponse, ShareMemberDescription,
 };
 use chronik_messages::Permissions;
-use chronik_model::ErrorCode;
 use chronik_model::rights::Operation::Describe;
 use chronik_protocol::messages::share_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
@@ -15,10 +14,9 @@ use chronik_protocol::messages::share_group_describe_response::{
 use chronik_protocol::messages::{
     GroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse, TopicName, uuid,
 };
-use chronik_security::authorizer::Resource;
 
-use super::groups::{ask_each, once, operations};
-use super::share_groups::{Refusal, flatten, message, named_question};
+use super::groups::{Refusal, ask_each, check_visible, flatten, once, operations};
+use super::share_groups::{message, named_question};
 use super::support::{OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 
@@ -52,12 +50,9 @@ fn pick(response: GroupResponse) -> Option<Answer> {
 }
 
 fn visible(permissions: &Permissions, group: ShareDescription) -> Answer {
-    let mut topics = group.members.iter().flat_map(|it| &it.assignment);
-    if topics.all(|it| permissions.has(Describe, Resource::topic(&it.topic))) {
-        return Ok(group);
-    }
-    let message = "the group has topics that the client may not describe".to_owned();
-    Err((ErrorCode::TopicAuthorizationFailed, message))
+    let topics = group.members.iter().flat_map(|it| &it.assignment);
+    check_visible(permissions, topics.map(|it| it.topic.as_str()))?;
+    Ok(group)
 }
 
 fn described(group_id: GroupId, answer: Answer, operations: i32) -> DescribedGroup {

@@ -13,8 +13,8 @@ use chronik_protocol::messages::share_group_heartbeat_response::{Assignment, Top
 use chronik_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, uuid};
 use chronik_security::authorizer::Resource;
 
-use super::groups::{ask_allowed, client_of, owned};
-use super::share_groups::{Refusal, flatten, message, question};
+use super::groups::{Refusal, ask_allowed, client_of, flatten, owned};
+use super::share_groups::{message, question};
 use super::support::{ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 

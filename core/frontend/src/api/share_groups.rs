@@ -6,11 +6,8 @@ use chronik_model::ErrorCode;
 use chronik_protocol::messages::{GroupId, StrBytes};
 
 use super::access::{NOT_ALLOWED, is_refusal};
-use super::groups::GroupQuestion;
+use super::groups::{GroupQuestion, Refusal};
 use super::support::text;
-
-/// A code with its message, which may be empty.
-pub(super) type Refusal = (ErrorCode, String);
 
 /// A question about one share group, or the code that refuses it.
 pub(super) fn question(
@@ -44,11 +41,6 @@ pub(super) fn pick_changed(response: GroupResponse) -> Option<Result<Vec<ErrorCo
     } else {
         None
     }
-}
-
-/// What the coordinator has said, or why it has said nothing.
-pub(super) fn flatten<T>(answer: Result<Result<T, Refusal>, ErrorCode>) -> Result<T, Refusal> {
-    answer.unwrap_or_else(|error| Err((error, String::new())))
 }
 
 /// The message of a refusal, as the generated structs hold it.

@@ -10,9 +10,8 @@ use chronik_model::rights::Operation::Describe;
 use chronik_model::streams::DescribedGroup;
 use chronik_protocol::messages::GroupId;
 use chronik_protocol::streams::{DescribeRequest, DescribeResponse, decode, encode};
-use chronik_security::authorizer::Resource;
 
-use super::groups::{ask_each, named, once, operations};
+use super::groups::{ask_each, check_visible, named, once, operations};
 use super::streams_group_heartbeat::{check_level, pick};
 use super::support::{ReplyTo, text};
 use super::{Context, HandlerError, Outcome, Request};
@@ -32,52 +31,44 @@ pub(super) fn handle(
         let describe = allowed.and_then(|()| named(&group_id, describe));
         (group_id, describe)
     });
-    ask_each(
-        context,
-        Describe,
-        questions.collect(),
-        pick,
-        move |answers| {
-            let mut response = DescribeResponse::default();
-            for (group_id, answer) in answers {
-                let refused =
-                    |error, message| DescribedGroup::bare(group_id.to_string(), error, message);
-                response.groups.push(match answer {
-                    Ok(StreamsResponse::Described(group)) if is_visible(&permissions, &group) => {
-                        DescribedGroup {
-                            authorized_operations: operations(
-                                &permissions,
-                                tells_operations,
-                                &group_id,
-                            ),
-                            ..*group
-                        }
-                    }
-                    Ok(StreamsResponse::Described(_)) => {
-                        let message = "the group has topics that the client may not describe";
-                        refused(
-                            ErrorCode::TopicAuthorizationFailed,
-                            Some(message.to_owned()),
-                        )
-                    }
-                    Ok(StreamsResponse::Refused(error, message)) => refused(error, Some(message)),
-                    Ok(StreamsResponse::Heartbeat(..)) => {
-                        return Err(HandlerError::UnexpectedAnswer);
-                    }
-                    Err(error) => refused(error, None),
-                });
-            }
-            reply_to.frame(&encode(&response))
-        },
-    )
+    let questions = questions.collect();
+    ask_each(context, Describe, questions, pick, move |answers| {
+        let mut response = DescribeResponse::default();
+        for (group_id, answer) in answers {
+            let operations = operations(&permissions, tells_operations, &group_id);
+            let group = described(&permissions, &group_id, answer, operations)?;
+            response.groups.push(group);
+        }
+        reply_to.frame(&encode(&response))
+    })
 }
 
-fn is_visible(permissions: &Permissions, group: &DescribedGroup) -> bool {
-    let mut parts = group.topology.iter().flat_map(|it| it.1.iter().flatten());
-    parts.all(|part| {
+fn described(
+    permissions: &Permissions,
+    group_id: &str,
+    answer: Result<StreamsResponse, ErrorCode>,
+    operations: i32,
+) -> Result<DescribedGroup, HandlerError> {
+    let refused = |error, message| DescribedGroup::bare(group_id.to_owned(), error, message);
+    Ok(match answer {
+        Ok(StreamsResponse::Described(group)) => match check_visible(permissions, topics(&group)) {
+            Ok(()) => DescribedGroup {
+                authorized_operations: operations,
+                ..*group
+            },
+            Err((error, message)) => refused(error, Some(message)),
+        },
+        Ok(StreamsResponse::Refused(error, message)) => refused(error, Some(message)),
+        Ok(StreamsResponse::Heartbeat(..)) => return Err(HandlerError::UnexpectedAnswer),
+        Err(error) => refused(error, None),
+    })
+}
+
+fn topics(group: &DescribedGroup) -> impl Iterator<Item = &str> {
+    let parts = group.topology.iter().flat_map(|it| it.1.iter().flatten());
+    parts.flat_map(|part| {
         let internal = part.changelogs.iter().chain(&part.repartition_sources);
         let named = part.sources.iter().chain(&part.repartition_sinks);
-        (named.chain(internal.map(|topic| &topic.name)))
-            .all(|name| permissions.has(Describe, Resource::topic(name)))
+        (named.chain(internal.map(|topic| &topic.name))).map(String::as_str)
     })
 }

@@ -17,14 +17,12 @@ use chronik_protocol::ApiKey;
 use chronik_protocol::streams::{HeartbeatResponse, decode, encode};
 use chronik_security::authorizer::Resource;
 
-use super::groups::{client_of, owner, read};
+use super::groups::{Refusal, client_of, owner, read};
 use super::support::{ReplyTo, results};
 use super::{Context, HandlerError, Next, Outcome, Request};
 
 /// The interval that a member is told when its internal topics have just been created, in ms.
 const QUICK_INTERVAL_MS: i32 = 100;
-
-type Refusal = (ErrorCode, String);
 
 pub(super) fn handle(
     context: &Context<'_>,
