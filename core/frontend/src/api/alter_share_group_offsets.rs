@@ -20,7 +20,7 @@ use chronik_share::state::decode_ranges;
 
 use super::groups::{ask, flatten};
 use super::partitions::{ByTopic, codes, existing};
-use super::share_groups::{explain, message, named_question, pick_changed};
+use super::share_groups::{PICK_CHANGED, explain, message, named_question};
 use super::support::{ReplyTo, decode, text, topic_id_of};
 use super::{Context, HandlerError, Outcome, Request};
 
@@ -70,7 +70,7 @@ pub(super) fn handle(
                 .with_error_message(message(refusal)),
         })
     };
-    ask(context, Read, (group_id, alter), pick_changed, finish)
+    ask(context, Read, (group_id, alter), PICK_CHANGED, finish)
 }
 
 /// The ranges are copied, so that the group does not keep the whole request in memory.

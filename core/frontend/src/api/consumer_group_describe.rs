@@ -17,7 +17,7 @@ use chronik_protocol::messages::{
 };
 
 use super::groups::{Refusal, ask_each, check_visible, flatten, named, once, operations};
-use super::support::{OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
+use super::support::{OPERATIONS_NOT_ASKED, ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 /// What `member_type` is for versions that do not have it.
@@ -41,6 +41,7 @@ pub(super) fn handle(
         (group_id, describe)
     });
     let questions = questions.collect();
+    let pick = pick!(GroupResponse::DescribeConsumer(answer) => answer);
     ask_each(context, Describe, questions, pick, move |answers| {
         let groups = answers.into_iter().map(|(group_id, answer)| {
             let answer = flatten(answer).and_then(|group| visible(&permissions, group));
@@ -57,14 +58,6 @@ fn visible(permissions: &Permissions, group: ConsumerDescription) -> Answer {
     let topics = members.flat_map(|it| it.assignment.iter().chain(&it.target_assignment));
     check_visible(permissions, topics.map(|it| it.topic.as_str()))?;
     Ok(group)
-}
-
-fn pick(response: GroupResponse) -> Option<Answer> {
-    if let GroupResponse::DescribeConsumer(answer) = response {
-        Some(answer)
-    } else {
-        None
-    }
 }
 
 fn described(group_id: GroupId, answer: Answer, operations: i32, version: i16) -> DescribedGroup {

@@ -17,7 +17,7 @@ use chronik_protocol::messages::{
 use chronik_security::authorizer::Resource;
 
 use super::groups::{Refusal, ask, client_of, flatten, owned};
-use super::support::{ReplyTo, decode, text};
+use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 /// The first version in which members make their ids.
@@ -43,17 +43,10 @@ pub(super) fn handle(
     let group_id = body.group_id.clone();
     let (client_id, client_host) = client_of(context, request.client_id);
     let beat = GroupRequest::ConsumerHeartbeat(heartbeat_of(body, client_id, client_host));
+    let pick = pick!(GroupResponse::ConsumerHeartbeat(answer) => answer);
     ask(context, Read, (group_id, Ok(beat)), pick, move |answer| {
         reply.encode(&response(flatten(answer)))
     })
-}
-
-fn pick(response: GroupResponse) -> Option<Answer> {
-    if let GroupResponse::ConsumerHeartbeat(answer) = response {
-        Some(answer)
-    } else {
-        None
-    }
 }
 
 /// Topics that a regular expression finds are checked when it is resolved.

@@ -4,13 +4,12 @@
 //! - A group that is named several times is deleted, and answered for, once.
 
 use chronik_coordinator::{GroupRequest, GroupResponse};
-use chronik_model::ErrorCode;
 use chronik_model::rights::Operation::Delete;
 use chronik_protocol::messages::delete_groups_response::DeletableGroupResult;
 use chronik_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 use super::groups::{ask_each, once};
-use super::support::{ReplyTo, decode};
+use super::support::{ReplyTo, decode, pick};
 use super::{Context, HandlerError, Outcome, Request};
 
 pub(super) fn handle(
@@ -25,6 +24,7 @@ pub(super) fn handle(
         };
         (group_id, Ok(delete))
     });
+    let pick = pick!(GroupResponse::Delete(error) => error);
     ask_each(context, Delete, questions.collect(), pick, move |answers| {
         let results = answers.into_iter().map(|(group_id, answer)| {
             let error = match answer {
@@ -36,12 +36,4 @@ pub(super) fn handle(
         });
         reply.encode(&DeleteGroupsResponse::default().with_results(results.collect()))
     })
-}
-
-fn pick(response: GroupResponse) -> Option<ErrorCode> {
-    if let GroupResponse::Delete(error) = response {
-        Some(error)
-    } else {
-        None
-    }
 }

@@ -18,7 +18,7 @@ use chronik_protocol::messages::delete_records_response::{
 use chronik_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use super::partitions::{Answered, ByTopic, ask};
-use super::support::{ReplyTo, decode};
+use super::support::{ReplyTo, decode, pick};
 use super::{Context, HandlerError, Outcome, Request};
 
 const HIGH_WATERMARK: Offset = Offset(-1);
@@ -40,6 +40,7 @@ pub(super) fn handle(
     });
     let op = |topic: &TopicImage, before| operation(context, topic, before);
     let wanted = (Some(Delete), wanted.collect());
+    let pick = pick!(PartitionAnswer::LogStart(start) => start);
     ask(context, wanted, op, pick, move |answers| {
         let topics = answers.into_iter().map(topic_result);
         reply.encode(&DeleteRecordsResponse::default().with_topics(topics.collect()))
@@ -62,14 +63,6 @@ fn operation(
         return Err(ErrorCode::OffsetOutOfRange);
     }
     Ok(PartitionOp::DeleteRecords { before })
-}
-
-fn pick(answer: PartitionAnswer) -> Option<Offset> {
-    if let PartitionAnswer::LogStart(start) = answer {
-        Some(start)
-    } else {
-        None
-    }
 }
 
 fn topic_result(topic: ByTopic<Answered<Offset>>) -> DeleteRecordsTopicResult {

@@ -13,7 +13,7 @@ use chronik_protocol::messages::{
 };
 
 use super::groups::{Refusal, ask, flatten};
-use super::share_groups::{message, named_question, pick_changed};
+use super::share_groups::{PICK_CHANGED, message, named_question};
 use super::support::{ReplyTo, decode};
 use super::{Context, HandlerError, Outcome, Request};
 
@@ -32,7 +32,7 @@ pub(super) fn handle(
     }
     let delete = ShareGroupRequest::DeleteOffsets(asked.iter().map(|(_, id)| *id).collect());
     let question = named_question(context.view, body.group_id, delete);
-    ask(context, Delete, question, pick_changed, move |answer| {
+    ask(context, Delete, question, PICK_CHANGED, move |answer| {
         let response = DeleteShareGroupOffsetsResponse::default().with_error_message(None);
         reply.encode(&match flatten(answer) {
             Ok(codes) => {

@@ -13,7 +13,7 @@ use chronik_protocol::messages::describe_groups_response::{DescribedGroup, Descr
 use chronik_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 
 use super::groups::{ask_each, once, operations};
-use super::support::{OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
+use super::support::{OPERATIONS_NOT_ASKED, ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 /// The first version that says that a group does not exist.
@@ -34,6 +34,7 @@ pub(super) fn handle(
         (group_id, Ok(describe))
     });
     let questions = questions.collect();
+    let pick = pick!(GroupResponse::DescribeClassic(description) => description);
     ask_each(context, Describe, questions, pick, move |answers| {
         let groups = answers.into_iter().map(|(group_id, answer)| {
             let operations = operations(&permissions, tells_operations, &group_id);
@@ -41,14 +42,6 @@ pub(super) fn handle(
         });
         reply.encode(&DescribeGroupsResponse::default().with_groups(groups.collect()))
     })
-}
-
-fn pick(response: GroupResponse) -> Option<ClassicDescription> {
-    if let GroupResponse::DescribeClassic(description) = response {
-        Some(description)
-    } else {
-        None
-    }
 }
 
 /// Operations are told only of groups without an error.

@@ -23,7 +23,7 @@ use chronik_protocol::messages::{
 };
 
 use super::partitions::read;
-use super::support::{ReplyTo, decode, text};
+use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 const UNKNOWN_BYTES: i64 = -1;
@@ -59,7 +59,7 @@ pub(super) fn handle(
 }
 
 fn with_volume(directory: DescribeLogDirsResult, volume: PartitionAnswer) -> DescribeLogDirsResult {
-    let (total, usable) = match read(volume, pick_volume) {
+    let (total, usable) = match read(volume, pick!(PartitionAnswer::Volume(it) => it)) {
         Ok(VolumeBytes { total, usable }) => (
             i64::try_from(total).unwrap_or(i64::MAX),
             i64::try_from(usable).unwrap_or(i64::MAX),
@@ -125,22 +125,6 @@ pub(super) fn directory_of<'a>(context: &Context<'a>) -> &'a str {
     directory.map_or("", String::as_str)
 }
 
-fn pick_volume(answer: PartitionAnswer) -> Option<VolumeBytes> {
-    if let PartitionAnswer::Volume(volume) = answer {
-        Some(volume)
-    } else {
-        None
-    }
-}
-
-fn pick(answer: PartitionAnswer) -> Option<u64> {
-    if let PartitionAnswer::Size(bytes) = answer {
-        Some(bytes)
-    } else {
-        None
-    }
-}
-
 fn describe(
     directory: DescribeLogDirsResult,
     names: Vec<(StrBytes, PartitionIndex)>,
@@ -148,7 +132,7 @@ fn describe(
 ) -> DescribeLogDirsResult {
     let mut topics: BTreeMap<StrBytes, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for ((name, index), answer) in names.into_iter().zip(answers) {
-        match read(answer, pick) {
+        match read(answer, pick!(PartitionAnswer::Size(bytes) => bytes)) {
             Ok(bytes) => {
                 let described = DescribeLogDirsPartition::default()
                     .with_partition_index(index.0)

@@ -13,7 +13,7 @@ use chronik_protocol::messages::{DescribeProducersRequest, DescribeProducersResp
 use chronik_storage::log::producers::ProducerSummary;
 
 use super::partitions::{Answered, ByTopic, ask};
-use super::support::{ReplyTo, decode, text};
+use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 const NO_TRANSACTION: i64 = -1;
@@ -34,18 +34,11 @@ pub(super) fn handle(
     });
     let op = |_: &_, ()| Ok(PartitionOp::Producers);
     let wanted = (Some(Read), wanted.collect());
+    let pick = pick!(PartitionAnswer::Producers(producers) => producers);
     ask(context, wanted, op, pick, move |answers| {
         let topics = answers.into_iter().map(topic_response);
         reply.encode(&DescribeProducersResponse::default().with_topics(topics.collect()))
     })
-}
-
-fn pick(answer: PartitionAnswer) -> Option<Vec<ProducerSummary>> {
-    if let PartitionAnswer::Producers(producers) = answer {
-        Some(producers)
-    } else {
-        None
-    }
 }
 
 fn topic_response(topic: ByTopic<Answered<Vec<ProducerSummary>>>) -> TopicResponse {

@@ -22,7 +22,7 @@ use chronik_security::authorizer::Resource;
 
 use super::groups::ask_each;
 use super::share_groups::{explain, question};
-use super::support::{ReplyTo, decode, text};
+use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 type Positions = BTreeMap<TopicPartition, SharePosition>;
@@ -49,6 +49,7 @@ pub(super) fn handle(
         named.push(topics);
     }
     let (image, permissions) = (Arc::clone(&context.view.image), context.permissions());
+    let pick = pick!(GroupResponse::Share(ShareGroupResponse::Offsets(found)) => found);
     ask_each(context, Describe, questions, pick, move |answers| {
         let groups = answers.into_iter().zip(named);
         let groups = groups.map(|((group_id, answer), named)| {
@@ -69,14 +70,6 @@ pub(super) fn handle(
             groups: groups.collect(),
         })
     })
-}
-
-fn pick(response: GroupResponse) -> Option<Positions> {
-    if let GroupResponse::Share(ShareGroupResponse::Offsets(found)) = response {
-        Some(found)
-    } else {
-        None
-    }
 }
 
 /// As in Kafka, unknown topics follow the known ones, and refused ones come last.

@@ -23,7 +23,8 @@ use chronik_protocol::own::handover::{
 };
 use chronik_security::authorizer::Resource;
 
-use super::support::{ReplyTo, text};
+use super::groups::Pick;
+use super::support::{ReplyTo, pick, text};
 use super::{Context, HandlerError, Outcome, Request, groups, transactions};
 
 /// A longer note of a group is cut, in characters.
@@ -66,7 +67,7 @@ pub(super) fn handle(
 fn list(context: &Context<'_>, reply: ReplyTo, mirror: &str) -> Result<Outcome, HandlerError> {
     let mirror = mirror.into();
     let requests = groups::to_all(context.view, &GroupRequest::ListMirrored { mirror });
-    let finish = move |answers: Vec<PartitionAnswer>| match groups::merge(answers, pick)? {
+    let finish = move |answers: Vec<PartitionAnswer>| match groups::merge(answers, PICK)? {
         Ok(groups) => answer(reply, groups.into_iter().map(marked).collect()),
         Err(code) => refuse(reply, code),
     };
@@ -105,7 +106,7 @@ fn copy_groups(
         });
         (GroupId(text(copy.group_id)), Ok(request))
     });
-    groups::ask_allowed(context, questions.collect(), pick, move |answers| {
+    groups::ask_allowed(context, questions.collect(), PICK, move |answers| {
         let entries = answers.into_iter().map(|(group_id, answer)| {
             match answer.map(|mut marks| marks.pop()) {
                 Ok(Some(group)) => marked(group),
@@ -164,13 +165,7 @@ fn committed(context: &Context<'_>, copied: CopiedOffset) -> Option<CommittedPar
     })
 }
 
-fn pick(response: GroupResponse) -> Option<Vec<MirroredGroup>> {
-    if let GroupResponse::Mirrored(groups) = response {
-        Some(groups)
-    } else {
-        None
-    }
-}
+const PICK: Pick<Vec<MirroredGroup>> = pick!(GroupResponse::Mirrored(groups) => groups);
 
 fn marked(group: MirroredGroup) -> HandoverEntry {
     let standing = match group.stage {

@@ -10,7 +10,7 @@ use chronik_model::rights::Operation::Read;
 use chronik_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::groups::{ask, named, owned};
-use super::support::{ReplyTo, decode};
+use super::support::{ReplyTo, decode, pick};
 use super::{Context, HandlerError, Outcome, Request};
 
 pub(super) fn handle(
@@ -26,6 +26,7 @@ pub(super) fn handle(
         group_instance_id: owned(body.group_instance_id),
     });
     let beat = named(&body.group_id, beat);
+    let pick = pick!(GroupResponse::Heartbeat(error) => error);
     ask(context, Read, (body.group_id, beat), pick, move |answer| {
         let error = match answer {
             Ok(error) | Err(error) => error,
@@ -37,12 +38,4 @@ pub(super) fn handle(
         };
         reply.encode(&HeartbeatResponse::default().with_error_code(error.code()))
     })
-}
-
-fn pick(response: GroupResponse) -> Option<ErrorCode> {
-    if let GroupResponse::Heartbeat(error) = response {
-        Some(error)
-    } else {
-        None
-    }
 }

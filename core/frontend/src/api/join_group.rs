@@ -13,7 +13,7 @@ use chronik_protocol::messages::join_group_response::JoinGroupResponseMember;
 use chronik_protocol::messages::{JoinGroupRequest, JoinGroupResponse, StrBytes};
 
 use super::groups::{ask, client_of, named, owned};
-use super::support::{ReplyTo, decode, text};
+use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 const NO_GENERATION: i32 = -1;
@@ -29,18 +29,11 @@ pub(super) fn handle(
     let (client_id, client_host) = client_of(context, request.client_id);
     let join = GroupRequest::Join(join_of(body, reply.version, client_id, client_host));
     let question = (group_id.clone(), named(&group_id, join));
+    let pick = pick!(GroupResponse::Join(joined) => joined);
     ask(context, Read, question, pick, move |answer| {
         let joined = answer.unwrap_or_else(|error| refused(error, member_id));
         reply.encode(&response(joined, reply.version))
     })
-}
-
-fn pick(response: GroupResponse) -> Option<JoinResponse> {
-    if let GroupResponse::Join(joined) = response {
-        Some(joined)
-    } else {
-        None
-    }
 }
 
 fn join_of(

@@ -10,7 +10,7 @@ use chronik_protocol::messages::leave_group_response::MemberResponse;
 use chronik_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 use super::groups::{ask, named, owned};
-use super::support::{ReplyTo, decode, text};
+use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 /// The first version with a list of members.
@@ -27,18 +27,11 @@ pub(super) fn handle(
         &group_id,
         GroupRequest::Leave(leave_of(body, reply.version)),
     );
+    let pick = pick!(GroupResponse::Leave(error, members) => (error, members));
     ask(context, Read, (group_id, leave), pick, move |answer| {
         let (error, members) = answer.unwrap_or_else(|error| (error, Vec::new()));
         reply.encode(&response(error, members, reply.version))
     })
-}
-
-fn pick(response: GroupResponse) -> Option<(ErrorCode, Vec<LeftMember>)> {
-    if let GroupResponse::Leave(error, members) = response {
-        Some((error, members))
-    } else {
-        None
-    }
 }
 
 fn leave_of(body: LeaveGroupRequest, version: i16) -> LeaveGroup {

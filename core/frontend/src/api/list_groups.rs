@@ -13,7 +13,7 @@ use chronik_protocol::messages::{
 use chronik_security::authorizer::Resource;
 
 use super::groups::{merge, to_all};
-use super::support::{ReplyTo, decode, text};
+use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 pub(super) fn handle(
@@ -33,6 +33,7 @@ pub(super) fn handle(
             reply.encode(&ListGroupsResponse::default())?,
         ));
     }
+    let pick = pick!(GroupResponse::List(groups) => groups);
     let after = move |context: &Context<'_>, answers| {
         let response = match merge(answers, pick)? {
             Ok(mut groups) => {
@@ -46,14 +47,6 @@ pub(super) fn handle(
         reply.encode(&response)
     };
     Ok(Outcome::Groups(requests, Box::new(after)))
-}
-
-fn pick(response: GroupResponse) -> Option<Vec<ListedGroup>> {
-    if let GroupResponse::List(groups) = response {
-        Some(groups)
-    } else {
-        None
-    }
 }
 
 fn listed(groups: Vec<ListedGroup>, version: i16) -> ListGroupsResponse {

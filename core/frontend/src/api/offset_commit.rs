@@ -23,9 +23,9 @@ use chronik_protocol::offsets::{
 };
 use chronik_security::authorizer::Resource;
 
-use super::groups::{ask, owned};
+use super::groups::{Pick, ask, owned};
 use super::partitions::{ByTopic, Naming, codes, existing};
-use super::support::{ReplyTo, decode, text};
+use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 pub(super) fn handle(
@@ -151,19 +151,13 @@ fn keep<N: Naming + Send + 'static>(
     }
     let group_id = GroupId(text(commit.group_id.as_str()));
     let commit = GroupRequest::CommitOffsets(commit);
-    ask(context, Read, (group_id, Ok(commit)), pick, move |answer| {
+    ask(context, Read, (group_id, Ok(commit)), PICK, move |answer| {
         let answers = answer.unwrap_or_else(|error| vec![error; asked]);
         finish(codes(slots, answers)?)
     })
 }
 
-pub(super) fn pick(response: GroupResponse) -> Option<Vec<ErrorCode>> {
-    if let GroupResponse::CommitOffsets(codes) = response {
-        Some(codes)
-    } else {
-        None
-    }
-}
+pub(super) const PICK: Pick<Vec<ErrorCode>> = pick!(GroupResponse::CommitOffsets(codes) => codes);
 
 fn response(committed: Vec<ByTopic<ErrorCode>>) -> OffsetCommitResponse {
     let topics = committed.into_iter().map(|topic| {

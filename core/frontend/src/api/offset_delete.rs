@@ -15,7 +15,7 @@ use chronik_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::groups::{ask, named};
 use super::partitions::{ByTopic, Slot, codes, existing};
-use super::support::{ReplyTo, decode};
+use super::support::{ReplyTo, decode, pick};
 use super::{Context, HandlerError, Outcome, Request};
 
 /// Topics and their partitions, as the coordinator takes them.
@@ -33,6 +33,7 @@ pub(super) fn handle(
         topics,
     });
     let delete = named(&body.group_id, delete);
+    let pick = pick!(GroupResponse::DeleteOffsets(error, codes) => (error, codes));
     ask(
         context,
         Delete,
@@ -48,14 +49,6 @@ pub(super) fn handle(
             reply.encode(&response)
         },
     )
-}
-
-fn pick(response: GroupResponse) -> Option<(ErrorCode, Vec<ErrorCode>)> {
-    if let GroupResponse::DeleteOffsets(error, codes) = response {
-        Some((error, codes))
-    } else {
-        None
-    }
 }
 
 /// The places of the answers, and what there is to delete.

@@ -27,8 +27,8 @@ use chronik_protocol::messages::offset_fetch_response::{
 use chronik_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 use chronik_protocol::offsets::BY_ID_VERSION;
 
-use super::groups::{GroupQuestion, ask, ask_each, owned};
-use super::support::{ReplyTo, decode, text};
+use super::groups::{GroupQuestion, Pick, ask, ask_each, owned};
+use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 use sight::Sight;
 
@@ -86,7 +86,7 @@ fn single(
     });
     let question = (body.group_id, Ok(fetch));
     let sight = Sight::of(context, &context.permissions(), &question);
-    ask(context, Describe, question, pick, move |answer| {
+    ask(context, Describe, question, PICK, move |answer| {
         let found = sight.found(answer);
         let (error, topics) = match asked {
             Some(asked) if !found.0.is_none() => (ErrorCode::None, failed(asked, found.0)),
@@ -115,7 +115,7 @@ fn many(
         .map(|group| question(group, require_stable, reply.version));
     let questions: Vec<GroupQuestion> = questions.collect();
     let sights = Sight::of_each(context, &questions);
-    ask_each(context, Describe, questions, pick, move |answers| {
+    ask_each(context, Describe, questions, PICK, move |answers| {
         let groups = answers.into_iter().zip(sights);
         let groups =
             groups.map(|((group_id, answer), sight)| group_of_many(group_id, sight.found(answer)));
@@ -154,13 +154,7 @@ fn fence(member_id: Option<String>, member_epoch: i32) -> Option<OffsetsFence> {
     })
 }
 
-fn pick(response: GroupResponse) -> Option<Found> {
-    if let GroupResponse::FetchOffsets(error, topics) = response {
-        Some((error, topics))
-    } else {
-        None
-    }
-}
+const PICK: Pick<Found> = pick!(GroupResponse::FetchOffsets(error, topics) => (error, topics));
 
 fn found(answer: Result<Found, ErrorCode>) -> Found {
     match answer {

@@ -18,7 +18,7 @@ use chronik_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpo
 use chronik_security::authorizer::Resource;
 
 use super::partitions::{Answered, ByTopic, ask};
-use super::support::{ReplyTo, decode};
+use super::support::{ReplyTo, decode, pick};
 use super::{Context, HandlerError, Outcome, Request};
 
 const NO_EPOCH: i32 = -1;
@@ -45,6 +45,7 @@ pub(super) fn handle(
         })
     };
     let needed = (!context.has(ClusterAction, Resource::CLUSTER)).then_some(Describe);
+    let pick = pick!(PartitionAnswer::EpochEnd(found) => found);
     ask(
         context,
         (needed, wanted.collect()),
@@ -59,14 +60,6 @@ pub(super) fn handle(
 
 /// The epoch and its end, if there is one.
 type Found = Option<(LeaderEpoch, Offset)>;
-
-fn pick(answer: PartitionAnswer) -> Option<Found> {
-    if let PartitionAnswer::EpochEnd(found) = answer {
-        Some(found)
-    } else {
-        None
-    }
-}
 
 fn topic_result(topic: ByTopic<Answered<Found>>) -> OffsetForLeaderTopicResult {
     let partitions = topic.partitions.into_iter().map(|(index, answer)| {

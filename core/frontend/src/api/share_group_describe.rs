@@ -17,7 +17,7 @@ use chronik_protocol::messages::{
 
 use super::groups::{Refusal, ask_each, check_visible, flatten, once, operations};
 use super::share_groups::{message, named_question};
-use super::support::{OPERATIONS_NOT_ASKED, ReplyTo, decode, text};
+use super::support::{OPERATIONS_NOT_ASKED, ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 type Answer = Result<ShareDescription, Refusal>;
@@ -31,6 +31,7 @@ pub(super) fn handle(
     let (permissions, is_asked) = (context.permissions(), body.include_authorized_operations);
     let ask = |group_id| named_question(context.view, group_id, ShareGroupRequest::Describe);
     let questions = once(body.group_ids).map(ask).collect();
+    let pick = pick!(GroupResponse::Share(ShareGroupResponse::Describe(answer)) => answer);
     ask_each(context, Describe, questions, pick, move |answers| {
         let groups = answers.into_iter().map(|(group_id, answer)| {
             let answer = flatten(answer).and_then(|group| visible(&permissions, group));
@@ -39,14 +40,6 @@ pub(super) fn handle(
         });
         reply.encode(&ShareGroupDescribeResponse::default().with_groups(groups.collect()))
     })
-}
-
-fn pick(response: GroupResponse) -> Option<Answer> {
-    if let GroupResponse::Share(ShareGroupResponse::Describe(answer)) = response {
-        Some(answer)
-    } else {
-        None
-    }
 }
 
 fn visible(permissions: &Permissions, group: ShareDescription) -> Answer {

@@ -15,7 +15,7 @@ use chronik_security::authorizer::Resource;
 
 use super::groups::{Refusal, ask_allowed, client_of, flatten, owned};
 use super::share_groups::{message, question};
-use super::support::{ReplyTo, decode, text};
+use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 /// Longest member id, in units of UTF-16.
@@ -41,18 +41,11 @@ pub(super) fn handle(
         client_host,
     });
     let question = question(context.view, body.group_id, checked.and(Ok(beat)));
+    let pick = pick!(GroupResponse::Share(ShareGroupResponse::Heartbeat(answer)) => answer);
     ask_allowed(context, vec![question], pick, move |mut answers| {
         let (_, answer) = answers.pop().ok_or(HandlerError::UnexpectedAnswer)?;
         reply.encode(&response(flatten(answer)))
     })
-}
-
-fn pick(response: GroupResponse) -> Option<Answer> {
-    if let GroupResponse::Share(ShareGroupResponse::Heartbeat(answer)) = response {
-        Some(answer)
-    } else {
-        None
-    }
 }
 
 fn check(context: &Context<'_>, body: &ShareGroupHeartbeatRequest) -> Result<(), ErrorCode> {

@@ -6,8 +6,8 @@ use chronik_model::ErrorCode;
 use chronik_protocol::messages::{GroupId, StrBytes};
 
 use super::access::{NOT_ALLOWED, is_refusal};
-use super::groups::{GroupQuestion, Refusal};
-use super::support::text;
+use super::groups::{GroupQuestion, Pick, Refusal};
+use super::support::{pick, text};
 
 /// A question about one share group, or the code that refuses it.
 pub(super) fn question(
@@ -35,13 +35,8 @@ pub(super) fn named_question(
 }
 
 /// The answer to altering or deleting offsets.
-pub(super) fn pick_changed(response: GroupResponse) -> Option<Result<Vec<ErrorCode>, Refusal>> {
-    if let GroupResponse::Share(ShareGroupResponse::Changed(answer)) = response {
-        Some(answer)
-    } else {
-        None
-    }
-}
+pub(super) const PICK_CHANGED: Pick<Result<Vec<ErrorCode>, Refusal>> =
+    pick!(GroupResponse::Share(ShareGroupResponse::Changed(answer)) => answer);
 
 /// The message of a refusal, as the generated structs hold it.
 pub(super) fn message((error, message): Refusal) -> Option<StrBytes> {

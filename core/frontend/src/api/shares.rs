@@ -16,7 +16,7 @@ use chronik_security::authorizer::Resource;
 use chronik_share::partition::{self as leader, RangeView};
 
 use super::partitions::{ByTopic, ask};
-use super::support::{ReplyTo, text};
+use super::support::{ReplyTo, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 /// Ranges in one answer.
@@ -48,6 +48,7 @@ pub(super) fn handle(
     let group = Arc::<str>::from(body.group);
     let op = |_: &_, start| Ok(PartitionOp::DescribeShare(Arc::clone(&group), start));
     let max_ranges = (body.max_ranges as usize).min(MAX_RANGES / body.partitions.len().max(1));
+    let pick = pick!(PartitionAnswer::DescribedShare(described) => *described);
     ask(
         context,
         (Some(Describe), wanted.collect()),
@@ -59,14 +60,6 @@ pub(super) fn handle(
             reply.frame(&SharesResponse::Ok(told.collect()).encode())
         },
     )
-}
-
-fn pick(answer: PartitionAnswer) -> Option<DescribedShare> {
-    if let PartitionAnswer::DescribedShare(described) = answer {
-        Some(*described)
-    } else {
-        None
-    }
 }
 
 fn told(described: DescribedShare, max_ranges: usize) -> SharedPartition {

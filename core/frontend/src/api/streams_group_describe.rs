@@ -12,7 +12,7 @@ use chronik_protocol::messages::GroupId;
 use chronik_protocol::streams::{DescribeRequest, DescribeResponse, decode, encode};
 
 use super::groups::{ask_each, check_visible, named, once, operations};
-use super::streams_group_heartbeat::{check_level, pick};
+use super::streams_group_heartbeat::{PICK, check_level};
 use super::support::{ReplyTo, text};
 use super::{Context, HandlerError, Outcome, Request};
 
@@ -32,7 +32,7 @@ pub(super) fn handle(
         (group_id, describe)
     });
     let questions = questions.collect();
-    ask_each(context, Describe, questions, pick, move |answers| {
+    ask_each(context, Describe, questions, PICK, move |answers| {
         let mut response = DescribeResponse::default();
         for (group_id, answer) in answers {
             let operations = operations(&permissions, tells_operations, &group_id);

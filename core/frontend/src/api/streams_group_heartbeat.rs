@@ -17,8 +17,8 @@ use chronik_protocol::ApiKey;
 use chronik_protocol::streams::{HeartbeatResponse, decode, encode};
 use chronik_security::authorizer::Resource;
 
-use super::groups::{Refusal, client_of, owner, read};
-use super::support::{ReplyTo, results};
+use super::groups::{Pick, Refusal, client_of, owner, read};
+use super::support::{ReplyTo, pick, results};
 use super::{Context, HandlerError, Next, Outcome, Request};
 
 /// The interval that a member is told when its internal topics have just been created, in ms.
@@ -56,13 +56,7 @@ pub(super) fn check_level(view: &ClusterView) -> Result<(), Refusal> {
     allowed.map_err(|message| (ErrorCode::UnsupportedVersion, message))
 }
 
-pub(super) fn pick(response: GroupResponse) -> Option<StreamsResponse> {
-    if let GroupResponse::Streams(response) = response {
-        Some(response)
-    } else {
-        None
-    }
-}
+pub(super) const PICK: Pick<StreamsResponse> = pick!(GroupResponse::Streams(response) => response);
 
 fn check(context: &Context<'_>, said: &Heartbeat) -> Result<(), Refusal> {
     check_level(context.view)?;
@@ -85,7 +79,7 @@ fn answered(
     answer: PartitionAnswer,
 ) -> Result<Next, HandlerError> {
     let refused = |refusal| frame(reply_to, Err(refusal)).map(Next::Reply);
-    let (mut reply, missing) = match read(Some(answer), pick)? {
+    let (mut reply, missing) = match read(Some(answer), PICK)? {
         Ok(StreamsResponse::Heartbeat(reply, missing)) => (*reply, missing),
         Ok(StreamsResponse::Refused(error, message)) => return refused((error, message)),
         Ok(StreamsResponse::Described(_)) => return Err(HandlerError::UnexpectedAnswer),

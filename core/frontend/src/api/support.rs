@@ -25,6 +25,20 @@ pub(super) const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 pub(super) const NO_AUTHORIZER: &str =
     "there is no authorizer, so there are no access rules: set authorizer.class.name";
 
+/// A function that takes the expected variant out of an answer, and gives `None` for any other.
+macro_rules! pick {
+    ($variant:pat => $value:expr) => {
+        |answer| {
+            if let $variant = answer {
+                Some($value)
+            } else {
+                None
+            }
+        }
+    };
+}
+pub(super) use pick;
+
 /// `cluster_authorized_operations`. Whoever may not describe the cluster is told of none.
 pub(super) fn cluster_operations(context: &Context<'_>, is_asked: bool) -> i32 {
     if !is_asked {

@@ -10,7 +10,7 @@ use chronik_model::rights::Operation::Read;
 use chronik_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::groups::{ask, named, owned};
-use super::support::{ReplyTo, decode, text};
+use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 pub(super) fn handle(
@@ -26,17 +26,10 @@ pub(super) fn handle(
     } else {
         named(&group_id, GroupRequest::Sync(sync_of(body)))
     };
+    let pick = pick!(GroupResponse::Sync(synced) => synced);
     ask(context, Read, (group_id, sync), pick, move |answer| {
         reply.encode(&response(answer, reply.version))
     })
-}
-
-fn pick(response: GroupResponse) -> Option<SyncResponse> {
-    if let GroupResponse::Sync(synced) = response {
-        Some(synced)
-    } else {
-        None
-    }
 }
 
 fn sync_of(body: SyncGroupRequest) -> SyncGroup {

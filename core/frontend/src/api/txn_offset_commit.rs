@@ -17,7 +17,7 @@ use chronik_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse
 use chronik_security::authorizer::Resource;
 
 use super::groups::{ask, named, owned};
-use super::offset_commit::pick;
+use super::offset_commit::PICK;
 use super::partitions::{ByTopic, codes, existing};
 use super::support::{ReplyTo, decode};
 use super::{Context, HandlerError, Outcome, Request};
@@ -74,7 +74,7 @@ pub(super) fn handle(
         context,
         Read,
         (body.group_id, commit),
-        pick,
+        PICK,
         move |answer| finish(answer.unwrap_or_else(|error| vec![error; asked])),
     )
 }

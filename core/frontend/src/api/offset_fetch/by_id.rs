@@ -11,7 +11,7 @@ use chronik_protocol::offsets::{
     ById, FetchGroup, FetchRequest, FetchedGroup, FetchedPartition, encode_fetch_response,
 };
 
-use super::{NO_EPOCH, NO_OFFSET, Sight, Wanted, fence, pick};
+use super::{NO_EPOCH, NO_OFFSET, PICK, Sight, Wanted, fence};
 use crate::api::groups::{GroupQuestion, ask_each};
 use crate::api::support::{ReplyTo, find_topic, text};
 use crate::api::{Context, HandlerError, Outcome, Request};
@@ -34,7 +34,7 @@ pub(super) fn many(context: &Context<'_>, request: &Request<'_>) -> Result<Outco
         .map(|group| question(context, group, require_stable, reply.version))
         .unzip();
     let sights = Sight::of_each(context, &questions);
-    ask_each(context, Describe, questions, pick, move |answers| {
+    ask_each(context, Describe, questions, PICK, move |answers| {
         let groups = answers.into_iter().zip(asked).zip(sights);
         let groups = groups.map(|(((group_id, answer), asked), sight)| {
             let (error, found) = sight.found(answer);
