@@ -99,15 +99,14 @@ impl Connections {
         }
     }
 
-    /// Takes the next slot of a connection.
-    pub(crate) fn push(&mut self, id: ConnectionId, slot: Slot) -> Option<Ticket> {
+    /// Takes the next slot of a connection, for the request that is being read.
+    pub(crate) fn push(&mut self, id: ConnectionId, slot: Slot) -> Ticket {
         // Only a finished reply or a new fetch can have work to do in this step.
         if matches!(slot, Slot::Ready(_) | Slot::Fetch(_)) {
             self.look_at(id);
         }
-        let connection = self.get(id)?;
-        let request = connection.push(slot);
-        Some(self.ticket(id, request))
+        let request = self.of_request(id).push(slot);
+        self.ticket(id, request)
     }
 
     /// Takes the next slot of a connection for a reply that is there at once.

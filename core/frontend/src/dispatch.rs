@@ -43,11 +43,8 @@ impl Frontend {
             }
             return;
         }
-        if forwards
-            && self
-                .forwarding
-                .hold_produce(&self.env.view, &mut self.connections, id, &frame)
-        {
+        let (view, connections) = (&self.env.view, &mut self.connections);
+        if forwards && self.forwarding.hold_produce(view, connections, id, &frame) {
             return;
         }
         if self.throttles.is_on && !has_waited {
@@ -121,23 +118,27 @@ impl Frontend {
             }),
             Way::Handler(handler) => {
                 let call = self.note_call(id, &header);
-                let Connection { hints, client, .. } = self.connections.of_request(id);
-                let context = Context {
-                    refusals: hints.refusals(now, &self.env.view),
-                    departed: hints.departed(now),
-                    ..self.env.context(now, client, Some(row.key))
-                };
-                serve(row, handler, &context, &request).map(|outcome| {
-                    self.start(now, id, outcome, out);
-                    if let Some(Slot::Partitions(slot)) =
-                        call.and_then(|it| self.connections.slot(it))
-                    {
-                        slot.overtakes = true;
-                    }
-                })
+                let context = self.hinted_context(now, id, row.key);
+                let outcome = serve(row, handler, &context, &request).map_err(failed)?;
+                self.start(now, id, outcome, out);
+                let slot = call.and_then(|it| self.connections.slot(it));
+                if let Some(Slot::Partitions(slot)) = slot {
+                    slot.overtakes = true;
+                }
+                Ok(())
             }
         };
         handled.map_err(failed)
+    }
+
+    /// The context of a new request, with what its connection is told of leaders.
+    fn hinted_context(&mut self, now: Now, id: ConnectionId, api: ApiKey) -> Context<'_> {
+        let Connection { hints, client, .. } = self.connections.of_request(id);
+        Context {
+            refusals: hints.refusals(now, &self.env.view),
+            departed: hints.departed(now),
+            ..self.env.context(now, client, Some(api))
+        }
     }
 
     /// Returns whether a request that asks who leads gets its answer later or from another node.
@@ -198,9 +199,7 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) {
         match outcome {
-            Outcome::Reply(frame) => {
-                self.connections.reply(id, frame);
-            }
+            Outcome::Reply(frame) => self.connections.reply(id, frame),
             Outcome::Loggers(changes, then) => {
                 out.push(FrontendOutput::Loggers(changes));
                 self.start(now, id, *then, out);
@@ -211,19 +210,17 @@ impl Frontend {
                     .telemetry
                     .context(now, &self.env.view, connection, random);
                 let reply = answer(context);
-                if let Some(ticket) = self.connections.push(id, Slot::Busy) {
-                    self.connections.fill(ticket, reply.map(Pieces::One), out);
-                }
+                let ticket = self.connections.push(id, Slot::Busy);
+                self.connections.fill(ticket, reply.map(Pieces::One), out);
             }
             Outcome::Random(then) => {
                 let random = self.logins.random();
                 self.start(now, id, then(random), out);
             }
             Outcome::Controller(request, finish) => {
-                if let Some(ticket) = self.connections.push(id, Slot::Controller(finish)) {
-                    self.connections.of_request(id).raise_barrier();
-                    self.ask_controller(now, ticket, request, out);
-                }
+                let ticket = self.connections.push(id, Slot::Controller(finish));
+                self.connections.of_request(id).raise_barrier();
+                self.ask_controller(now, ticket, request, out);
             }
             Outcome::Partitions(operations, finish) => {
                 self.start_partitions(now, id, operations, finish, out);
@@ -262,10 +259,9 @@ impl Frontend {
                 self.start_partitions(now, id, requests, finish, out);
             }
             Outcome::ProducerId(finish) => {
-                if let Some(ticket) = self.connections.push(id, Slot::ProducerId(finish)) {
-                    self.producer_ids
-                        .request(&self.env.config, &mut self.connections, ticket, out);
-                }
+                let ticket = self.connections.push(id, Slot::ProducerId(finish));
+                self.producer_ids
+                    .request(&self.env.config, &mut self.connections, ticket, out);
             }
         }
     }

@@ -174,10 +174,7 @@ impl Forwarding {
                 .extend(reason.map(|reason| FrontendOutput::Close(id, reason)));
             return;
         }
-        let ticket = cx
-            .connections
-            .push(id, Slot::Forwarded)
-            .expect("a request has a connection");
+        let ticket = cx.connections.push(id, Slot::Forwarded);
         self.forward_in(cx, ticket, correlation_id, plan);
     }
 

@@ -387,7 +387,7 @@ impl Frontend {
         self.sessions.set_slots(session_slots(&view));
         self.throttles.apply_view(&view, &mut self.connections);
         self.producer_ids.apply_view(&self.env.view, &view);
-        // The calls above compare with the old view. Those below may serve requests, which need the new one.
+        // Some calls above compare with the old view. Those below may serve requests, which need the new one.
         self.env.view = view;
         self.familiar = None;
         self.forwarding.apply_view(now, &self.env.view);

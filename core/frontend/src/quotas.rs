@@ -35,7 +35,7 @@ pub(super) struct Throttles {
     /// Whether the view has any quota.
     pub(super) is_on: bool,
     quotas: Arc<Quotas>,
-    /// The windows of all quotas but the next.
+    /// The windows of all quotas but `controller_mutation_rate`.
     windows: Windows,
     /// The windows of `controller_mutation_rate`.
     mutation_windows: Windows,

@@ -257,8 +257,7 @@ impl Frontend {
             finish,
             overtakes: false,
         };
-        let ticket = self.connections.push(id, Slot::Partitions(Box::new(slot)));
-        ticket.expect("the request came on this connection in this step")
+        self.connections.push(id, Slot::Partitions(Box::new(slot)))
     }
 
     fn ask_partitions(

@@ -76,7 +76,7 @@ impl ShareRequests {
         let may_forward = connection.forwards && !asked.is_forwarded;
         connection.barrier = may_forward;
         connection.lent.get_or_insert_default().take_back(&asked);
-        let ticket = cx.connections.push(id, Slot::Share).expect("it is open");
+        let ticket = cx.connections.push(id, Slot::Share);
         let pending = Box::new(Pending {
             ticket,
             asked,

@@ -136,12 +136,8 @@ pub(crate) fn disconnects_at_metadata(
     let is_java = connection.hints.is_java;
     let may_close = is_java && connection.is_idle();
     let may_get_lost = connection.lent.is_some() && !is_java && !connection.forwards;
-    let Some(refusals) = connection
-        .hints
-        .refusals
-        .as_mut()
-        .filter(|it| it.count(now))
-    else {
+    let refusals = connection.hints.refusals.as_mut();
+    let Some(refusals) = refusals.filter(|it| it.count(now)) else {
         return false;
     };
     let was_told = std::mem::replace(&mut refusals.is_told, true);
