@@ -5,10 +5,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from clients import harness, skips
-from clients.harness import Broker
-from clients.serving import RUNNING, BrokerFactory, scratch, serve
-from clients.tools import require_tool
+from clients import skips
+from support import harness
+from support.harness import Broker
+from support.serving import RUNNING, BrokerFactory, scratch, serve
+from support.tools import require_tool
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

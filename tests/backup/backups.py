@@ -8,15 +8,15 @@ import subprocess
 from pathlib import Path
 from typing import NamedTuple
 
-from clusters import partitions_of
 from confluent_kafka import ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import ConfigResource, ConfigSource
-from nodes import BATCH_PREFIX, PATIENCE_S
 
-from clients import raw, wire
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker, die_with_parent, server_binary
-from clients.reading import admin, assert_same
+from support import raw, wire
+from support.clusters import partitions_of
+from support.deadline import Deadline, wait_until
+from support.harness import Broker, die_with_parent, server_binary
+from support.nodes import BATCH_PREFIX, PATIENCE_S
+from support.reading import admin, assert_same
 
 # A small journal is quick to prepare.
 SMALL = {"chronik.journal.bytes": str(32 << 20), "offsets.topic.num.partitions": "3"}

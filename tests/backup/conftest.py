@@ -3,9 +3,9 @@
 from collections.abc import Callable
 
 import pytest
-from backups import SMALL
 
-from clients.harness import Broker
+from backup.backups import SMALL
+from support.harness import Broker
 
 
 @pytest.fixture

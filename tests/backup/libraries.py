@@ -2,11 +2,11 @@
 
 import kafka
 from confluent_kafka import Consumer
-from nodes import PATIENCE_S
 
-from clients import kafka_tools
-from clients.deadline import Deadline
-from clients.reading import learn_topics
+from support import kafka_tools
+from support.deadline import Deadline
+from support.nodes import PATIENCE_S
+from support.reading import learn_topics
 
 # Partition and offset.
 Place = tuple[int, int]

@@ -4,10 +4,9 @@ import json
 import subprocess
 from pathlib import Path
 
-from nodes import PATIENCE_S
-
-from clients.deadline import wait_until
-from clients.harness import REPOSITORY, die_with_parent, free_port
+from support.deadline import wait_until
+from support.harness import REPOSITORY, die_with_parent, free_port
+from support.nodes import PATIENCE_S
 
 PROGRAM = REPOSITORY / "target/s3/bin/weed"
 KEY_ID, SECRET = "chronik", "a secret/of+the tests"

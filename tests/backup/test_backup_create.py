@@ -8,7 +8,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from backups import (
+from confluent_kafka import TopicPartition
+
+from backup.backups import (
     assert_equal,
     backup,
     begin,
@@ -22,15 +24,13 @@ from backups import (
     wait_for_threads,
     write_snapshot,
 )
-from confluent_kafka import TopicPartition
-from disks import make_disk
-from nodes import PATIENCE_S
-
-from clients import kafka_tools
-from clients.deadline import wait_until
-from clients.harness import free_port, server_binary
-from clients.reading import admin, create_topic, delete_topic, read_partitions
-from clients.tools import require_tool
+from support import kafka_tools
+from support.deadline import wait_until
+from support.disks import make_disk
+from support.harness import free_port, server_binary
+from support.nodes import PATIENCE_S
+from support.reading import admin, create_topic, delete_topic, read_partitions
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

@@ -6,7 +6,9 @@ import time
 import uuid
 
 import pytest
-from backups import (
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+from backup.backups import (
     CODECS,
     assert_equal,
     backup,
@@ -23,14 +25,12 @@ from backups import (
     segment_bytes,
     write_snapshot,
 )
-from clusters import partitions_of
-from confluent_kafka import Consumer, Producer, TopicPartition
-from nodes import PATIENCE_S
-
-from clients import raw, wire
-from clients.deadline import wait_until
-from clients.harness import Broker, server_binary
-from clients.reading import admin, create_topic, read_partitions
+from support import raw, wire
+from support.clusters import partitions_of
+from support.deadline import wait_until
+from support.harness import Broker, server_binary
+from support.nodes import PATIENCE_S
+from support.reading import admin, create_topic, read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

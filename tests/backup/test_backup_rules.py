@@ -4,13 +4,13 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from backups import backup, orders, produce
 
-from clients.harness import Broker
-from clients.reading import create_topic
-from differential.exchange import Peer
+from backup.backups import backup, orders, produce
 from security.acls import AUTHORIZER, EVERY_ACL, PREFIXED, Acl, grant
 from security.quotas import alter, described
+from support.exchange import Peer
+from support.harness import Broker
+from support.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools, pytest.mark.gate]
 

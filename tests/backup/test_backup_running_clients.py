@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from backups import backup, commit, produce
 from confluent_kafka import TopicPartition
-from nodes import PATIENCE_S
 
-from clients import kafka_tools
-from clients.deadline import wait_until
-from clients.harness import die_with_parent
-from clients.reading import admin, create_topic
+from backup.backups import backup, commit, produce
+from support import kafka_tools
+from support.deadline import wait_until
+from support.harness import die_with_parent
+from support.nodes import PATIENCE_S
+from support.reading import admin, create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 

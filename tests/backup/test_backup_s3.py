@@ -5,16 +5,16 @@ import signal
 from collections.abc import Iterator
 
 import pytest
-import seaweed
-from backups import assert_equal, backup, begin, logs_of, orders, produce, refusal, wait_for_threads
-from nodes import PATIENCE_S
-from seaweed import Seaweed
 
-from clients import raw, wire
-from clients.harness import free_port
-from clients.reading import create_topic
-from clients.serving import scratch
-from clients.tools import require_tool
+from backup import seaweed
+from backup.backups import assert_equal, backup, begin, logs_of, orders, produce, refusal, wait_for_threads
+from backup.seaweed import Seaweed
+from support import raw, wire
+from support.harness import free_port
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
+from support.serving import scratch
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

@@ -10,11 +10,11 @@ from typing import NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from backups import backup, begin, orders, produce, refusal
-from nodes import PATIENCE_S
 
-from clients.deadline import wait_until
-from clients.reading import create_topic
+from backup.backups import backup, begin, orders, produce, refusal
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -3,11 +3,11 @@
 import subprocess
 
 import pytest
-from backups import backup, command, read_snapshot, refusal, snapshot_path, write_snapshot
-from nodes import PATIENCE_S
 
-from clients.harness import server_binary
-from clients.reading import create_topic
+from backup.backups import backup, command, read_snapshot, refusal, snapshot_path, write_snapshot
+from support.harness import server_binary
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

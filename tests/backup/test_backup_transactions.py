@@ -4,15 +4,15 @@ import json
 import subprocess
 
 import pytest
-from backups import backup, committed, read_snapshot, refusal
 from confluent_kafka import Consumer, Producer, TopicPartition
-from nodes import PATIENCE_S
-from searching import search
 
-from clients.deadline import wait_until
-from clients.harness import Broker, KafkaBroker, server_binary
-from clients.reading import create_topic
-from clients.tools import require_tool
+from backup.backups import backup, committed, read_snapshot, refusal
+from search.searching import search
+from support.deadline import wait_until
+from support.harness import Broker, KafkaBroker, server_binary
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from clients.deadline import wait_until
-from clients.harness import die_with_parent, program
+from support.deadline import wait_until
+from support.harness import die_with_parent, program
 
 OK, FAILED, USAGE, BOUND_MISSED, UNREACHABLE = range(5)
 # Far above what any run here takes on a busy machine: for those that hang.

@@ -3,13 +3,13 @@
 import csv
 
 import pytest
-from benching import FAILED, OK, USAGE, Bench, bench, measured, wait_for_records
 from confluent_kafka import TopicPartition
 
-from clients.deadline import wait_until
-from clients.harness import Broker
-from clients.metrics import scrape
-from clients.reading import ADMIN_DEADLINE_S, admin, create_topic
+from bench_tool.benching import FAILED, OK, USAGE, Bench, bench, measured, wait_for_records
+from support.deadline import wait_until
+from support.harness import Broker
+from support.metrics import scrape
+from support.reading import ADMIN_DEADLINE_S, admin, create_topic
 
 
 @pytest.mark.chronik_only

@@ -6,11 +6,11 @@ import signal
 import time
 
 import pytest
-from benching import BOUND_MISSED, OK, Bench, bench, measured, wait_for_records
 
-from clients.deadline import wait_until
-from clients.harness import Broker
-from clients.reading import admin, create_topic
+from bench_tool.benching import BOUND_MISSED, OK, Bench, bench, measured, wait_for_records
+from support.deadline import wait_until
+from support.harness import Broker
+from support.reading import admin, create_topic
 
 DRIVERS = ["librdkafka", "native"]
 RECORDS = 5_000

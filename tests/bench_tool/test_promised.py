@@ -3,9 +3,9 @@
 import re
 
 import pytest
-from benching import BOUND_MISSED, OK, Bench, bench, wait_for_records
 
-from clients.harness import Broker, ChronikBroker, free_port
+from bench_tool.benching import BOUND_MISSED, OK, Bench, bench, wait_for_records
+from support.harness import Broker, ChronikBroker, free_port
 
 
 @pytest.fixture

@@ -3,9 +3,8 @@
 import csv
 import json
 
-from benching import FAILED, OK, USAGE, bench, histogram_count
-
-from clients.harness import Broker
+from bench_tool.benching import FAILED, OK, USAGE, bench, histogram_count
+from support.harness import Broker
 
 
 def test_documents_agree_with_each_other(broker: Broker, topic: str, tmp_path):

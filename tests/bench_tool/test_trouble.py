@@ -5,10 +5,20 @@ import signal
 import socket
 
 import pytest
-from benching import BOUND_MISSED, FAILED, OK, UNREACHABLE, USAGE, Bench, bench, wait_for_records, wait_for_silence
 
-from clients.harness import Broker, ChronikBroker, free_port
-from clients.reading import ADMIN_DEADLINE_S, admin, create_topic
+from bench_tool.benching import (
+    BOUND_MISSED,
+    FAILED,
+    OK,
+    UNREACHABLE,
+    USAGE,
+    Bench,
+    bench,
+    wait_for_records,
+    wait_for_silence,
+)
+from support.harness import Broker, ChronikBroker, free_port
+from support.reading import ADMIN_DEADLINE_S, admin, create_topic
 
 DRIVERS = ["librdkafka", "native"]
 TIMEOUT_S = 3

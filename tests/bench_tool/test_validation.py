@@ -3,11 +3,11 @@
 import re
 
 import pytest
-from benching import FAILED, OK, Bench, bench, wait_for_records
 from confluent_kafka import TopicPartition
 
-from clients.harness import Broker
-from clients.reading import ADMIN_DEADLINE_S, admin, create_topic
+from bench_tool.benching import FAILED, OK, Bench, bench, wait_for_records
+from support.harness import Broker
+from support.reading import ADMIN_DEADLINE_S, admin, create_topic
 
 DRIVERS = ["librdkafka", "native"]
 

@@ -14,10 +14,9 @@ import sys
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parents[1]
-FOLDERS = (".", "cluster", "crash", "backup", "remote", "schemas", "security", "transactions")
 
 if os.geteuid() != 0:
     sys.exit("tests/chaos makes network namespaces and mounts disks: run it as root")
-os.environ["PYTHONPATH"] = os.pathsep.join(str(TESTS / folder) for folder in FOLDERS)
+os.environ["PYTHONPATH"] = str(TESTS)
 MAIN = "from chaos.campaign import main; main()"
 os.execvp("unshare", ["unshare", "--net", "--mount", sys.executable, "-c", MAIN, *sys.argv[1:]])

@@ -14,9 +14,6 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
-from clusters import Cluster
-from nodes import Node
-
 from chaos.faults import FAULTS, Strike
 from chaos.features import FEATURES
 from chaos.features.feature import Feature, Verdict
@@ -24,8 +21,10 @@ from chaos.load import COMMANDS, PARTITIONS, TOPIC, Load
 from chaos.machines import make_machines
 from chaos.report import Outcome, table
 from chaos.stage import Stage
-from clients import deadline
-from clients.metrics import scrape
+from support import deadline
+from support.clusters import Cluster
+from support.metrics import scrape
+from support.nodes import Node
 
 SHORT = ["kill", "cut-from-peers", "cut-one-link", "failing-disk", "power-cut-of-all", "corrupt-segment"]
 # How long a fault lasts, in seconds. A session of a broker is 3.

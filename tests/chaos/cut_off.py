@@ -18,16 +18,16 @@ from collections import defaultdict
 from contextlib import ExitStack
 from pathlib import Path
 
-from benching import Bench, wait_for_records
-from clusters import Cluster
 from confluent_kafka.admin import NewTopic
-from nodes import PATIENCE_S
 
+from bench_tool.benching import Bench, wait_for_records
 from chaos.load import JAVA
 from chaos.machines import Machine, dropping, make_machines
-from clients.deadline import wait_until
-from clients.harness import die_with_parent
-from clients.reading import admin
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import die_with_parent
+from support.nodes import PATIENCE_S
+from support.reading import admin
 
 TOPIC = "cut"
 OFFSETS = "__consumer_offsets"

@@ -9,16 +9,16 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from clusters import Cluster
 from confluent_kafka import TopicPartition
-from disks import stand_still, write_back_some
-from injecting import SYNCS, WRITES, FailingCalls, SlowCalls
-from nodes import BATCH_PREFIX, PATIENCE_S
 
 from chaos.load import TOPIC, Load
 from chaos.machines import Machine, dropping, narrowed
-from clients.deadline import wait_until
-from clients.reading import messages
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.disks import stand_still, write_back_some
+from support.injecting import SYNCS, WRITES, FailingCalls, SlowCalls
+from support.nodes import BATCH_PREFIX, PATIENCE_S
+from support.reading import messages
 
 # Less than a server keeps in reserve.
 LEFT_BYTES = 40 << 20

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from clients.reading import Entry
+from support.reading import Entry
 
 # A key is CLIENT-NUMBER. Its value is the key, so many times.
 REPEATS = 16

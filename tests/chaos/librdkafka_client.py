@@ -9,7 +9,7 @@ import time
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer
 
-from clients.producing import DURABLE
+from support.producing import DURABLE
 
 TIMEOUTS = {"socket.timeout.ms": 5_000, "socket.connection.setup.timeout.ms": 3_000, "reconnect.backoff.max.ms": 200}
 GROUP = {"group.protocol": "consumer", "auto.offset.reset": "earliest", "check.crcs": True}

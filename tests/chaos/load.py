@@ -11,11 +11,10 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from nodes import PATIENCE_S
-
 from chaos.ledger import REPEATS, Ledger
-from clients.deadline import wait_until
-from clients.harness import KAFKA_LIB, REPOSITORY, die_with_parent
+from support.deadline import wait_until
+from support.harness import KAFKA_LIB, REPOSITORY, die_with_parent
+from support.nodes import PATIENCE_S
 
 TOPIC = "chaos"
 PARTITIONS = 6

@@ -5,10 +5,9 @@ import subprocess
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from disks import HARSH, LoopDisk
-from nodes import Node
-
-from clients.harness import die_with_parent
+from support.disks import HARSH, LoopDisk
+from support.harness import die_with_parent
+from support.nodes import Node
 
 DISK_BYTES = 2 << 30
 PROPERTIES = {

@@ -7,17 +7,17 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from acls import REFUSALS, Acl
-from clusters import Cluster, partitions_of
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, Message, TopicPartition
-from copying import Working
-from nodes import PATIENCE_S
-from remotes import watch
-from statuses import command
 
 from chaos.librdkafka_client import TIMEOUTS
-from clients.deadline import Deadline
-from clients.reading import Entry, assert_same, messages
+from remote.remotes import watch
+from security.acls import REFUSALS, Acl
+from support.clusters import Cluster, partitions_of
+from support.deadline import Deadline
+from support.nodes import PATIENCE_S
+from support.reading import Entry, assert_same, messages
+from support.statuses import command
+from transactions.copying import Working
 
 # Of each topic that a feature creates: every node leads one.
 LANES = range(3)

@@ -5,12 +5,12 @@ import sys
 from pathlib import Path
 
 import pytest
-from disks import make_disk
 
 from chaos.ledger import REPEATS, Ledger
-from clients.harness import die_with_parent
-from clients.reading import Entry
-from clients.tools import require_tool
+from support.disks import make_disk
+from support.harness import die_with_parent
+from support.reading import Entry
+from support.tools import require_tool
 
 DEADLINE_S = 900
 ALL_FEATURES = ("--features=all", "--faults=kill,cut-from-peers,wiped-disk,power-cut-of-all")

@@ -5,8 +5,6 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from acls import TOPIC_REFUSED
-from logins import FAILED
 
 from chaos.campaign import wait_for_features
 from chaos.features.mirror import Logs, judge_copy
@@ -15,7 +13,9 @@ from chaos.features.security import FORBIDDEN, STRANGER, Caller, Visits
 from chaos.features.tiering import Tiers
 from chaos.features.transactions import Copies, Copy
 from chaos.features.validation import Notes
-from clients.reading import Entry
+from security.acls import TOPIC_REFUSED
+from security.logins import FAILED
+from support.reading import Entry
 
 NOT_LEADER = 6
 FIRST, SECOND = Entry(0, b"a", b"1"), Entry(1, b"b", b"2")
@@ -42,7 +42,7 @@ def test_a_login_that_times_out_is_no_answer_to_the_stranger(monkeypatch: pytest
     def time_out(*_: object) -> None:
         raise TimeoutError
 
-    monkeypatch.setattr("clients.wire.api_versions", lambda *_: {})
+    monkeypatch.setattr("support.wire.api_versions", lambda *_: {})
     caller = Caller(SimpleNamespace(connect=time_out), SimpleNamespace(port=0, host="", node_id=1), STRANGER, 1.0)
     with pytest.raises(ConnectionError, match="has not answered Produce"):
         caller.ask("Produce", **FORBIDDEN["Produce"])

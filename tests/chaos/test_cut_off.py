@@ -7,11 +7,11 @@ import sys
 from pathlib import Path
 
 import pytest
-from benching import bench_binary
-from disks import make_disk
 
-from clients.harness import REPOSITORY, die_with_parent, server_binary
-from clients.tools import require_tool
+from bench_tool.benching import bench_binary
+from support.disks import make_disk
+from support.harness import REPOSITORY, die_with_parent, server_binary
+from support.tools import require_tool
 
 pytestmark = [pytest.mark.alone, pytest.mark.root, pytest.mark.kafka_tools, pytest.mark.chronik_only]
 
@@ -27,10 +27,9 @@ def run_case(folder: Path, case: str) -> dict[str, dict[str, float]]:
     probe = "ip link add name one type veth peer name two && ip rule add from 10.77.1.2 blackhole"
     if subprocess.run(["unshare", "--net", "--mount", "sh", "-c", probe]).returncode:
         pytest.skip("NOT TESTED: chaos needs network namespaces with veth and routing rules")
-    path = os.pathsep.join(str(REPOSITORY / "tests" / name) for name in (".", "bench_tool", "cluster", "crash"))
     command = ["unshare", "--net", "--mount", sys.executable, "-m", "chaos.cut_off", str(folder), case]
     programs = {"CHRONIK_SERVER": str(server_binary()), "CHRONIK_BENCH": str(bench_binary())}
-    env = os.environ | programs | {"PYTHONPATH": path}
+    env = os.environ | programs | {"PYTHONPATH": str(REPOSITORY / "tests")}
     done = subprocess.run(
         command, capture_output=True, text=True, env=env, timeout=DEADLINE_S, preexec_fn=die_with_parent
     )

@@ -1,1 +1,1 @@
-"""What the suites share: broker processes, wire probes, client helpers and real input."""
+"""The client suites: the same checks in the language of each client."""

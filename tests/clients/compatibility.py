@@ -9,8 +9,8 @@ import sys
 from collections.abc import Iterable
 
 from clients import rolling_page, suites
-from clients.harness import REPOSITORY
 from clients.suites import CHECKS, FAIL, IN_DEPTH, PASS, SKIP, SUITES_IN_DEPTH, Outcome
+from support.harness import REPOSITORY
 
 PAGE = REPOSITORY / "docs/reference/compatibility.md"
 MARKS = {PASS: "yes", FAIL: "**no**", SKIP: "-"}

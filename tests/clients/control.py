@@ -4,7 +4,7 @@ import traceback
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
-from clients.harness import Broker
+from support.harness import Broker
 
 # A connection that sends nothing is given up, as the server answers one at a time.
 REQUEST_DEADLINE_S = 10.0

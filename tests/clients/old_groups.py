@@ -3,8 +3,8 @@
 import struct
 from typing import NamedTuple
 
-from clients import wire
-from clients.wire import Connection, array, decode, nullable_bytes, string
+from support import wire
+from support.wire import Connection, array, decode, nullable_bytes, string
 
 SESSION_TIMEOUT_MS = 10_000
 NO_RETENTION = -1

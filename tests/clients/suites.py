@@ -46,8 +46,8 @@ import pytest
 
 from clients import skips
 from clients.control import ControlServer
-from clients.deadline import Deadline
-from clients.harness import PEER, REPOSITORY, Broker, die_with_parent
+from support.deadline import Deadline
+from support.harness import PEER, REPOSITORY, Broker, die_with_parent
 
 SUITES_FOLDER = REPOSITORY / "tests/clients"
 RESULTS_FOLDER = REPOSITORY / "target/compatibility"

@@ -10,15 +10,15 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from acls import AUTHORIZER
-from certificates import Authority
 from confluent_kafka import admin as kafka_admin
-from logins import ALLOWED_URLS, BEARER, MECHANISMS, PLAIN, SHA_256, SHA_512, Issuer, Login, jaas, plain_users
 
 from clients import suites
-from clients.harness import PEER, free_port, make_broker
-from clients.serving import scratch, serve
 from clients.suites import Security
+from security.acls import AUTHORIZER
+from security.certificates import Authority
+from security.logins import ALLOWED_URLS, BEARER, MECHANISMS, PLAIN, SHA_256, SHA_512, Issuer, Login, jaas, plain_users
+from support.harness import PEER, free_port, make_broker
+from support.serving import scratch, serve
 
 SUITES = ("java_4_3", "confluent_kafka_python", "franz_go", "sarama", "kafka_python", "kafkajs")
 MTLS = "mTLS"

@@ -3,7 +3,7 @@
 import pytest
 
 from clients import suites
-from clients.serving import BrokerFactory
+from support.serving import BrokerFactory
 from tiers.gate import CLIENT_SUITES
 
 SUITES = [pytest.param(name, marks=[pytest.mark.gate] * (name in CLIENT_SUITES)) for name in suites.names()]

@@ -6,12 +6,12 @@ import zlib
 
 import pytest
 
-from clients import wire
-from clients.deadline import Deadline
-from clients.harness import Broker
 from clients.old_groups import OldMember, Versions
-from clients.reading import create_topic
-from clients.wire import Connection, array, decode, nullable_bytes, string
+from support import wire
+from support.deadline import Deadline
+from support.harness import Broker
+from support.reading import create_topic
+from support.wire import Connection, array, decode, nullable_bytes, string
 
 pytestmark = pytest.mark.gate
 

@@ -4,11 +4,11 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 
 import pytest
-from clusters import Cluster
-from disks import HARSH, LoopDisk, make_disk
-from nodes import Node, make_nodes
 
-from clients.serving import RUNNING, scratch
+from support.clusters import Cluster
+from support.disks import HARSH, LoopDisk, make_disk
+from support.nodes import Node, make_nodes
+from support.serving import RUNNING, scratch
 
 # A small journal is quick to prepare, and has checkpoints within a test.
 PROPERTIES = {"chronik.journal.bytes": str(32 << 20)}

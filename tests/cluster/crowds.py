@@ -7,15 +7,15 @@ from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from itertools import count
 
-import protocol
-from clusters import Cluster
-from fleet import allow_files
 from kafka.record.memory_records import MemoryRecordsBuilder
-from nodes import Node
 
-from clients import wire
-from clients.deadline import Deadline
-from clients.wire import array, nullable_bytes, string
+from groups import protocol
+from groups.fleet import allow_files
+from support import wire
+from support.clusters import Cluster
+from support.deadline import Deadline
+from support.nodes import Node
+from support.wire import array, nullable_bytes, string
 
 CREATE_TOPICS = 19
 # Version 4: throttle, brokers, cluster id, controller, topics with their partitions.

@@ -9,12 +9,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from benching import bench_binary, wait_for_records
-from clusters import Cluster
-from nodes import PATIENCE_S
-
-from clients.harness import die_with_parent
-from clients.metrics import scrape
+from bench_tool.benching import bench_binary, wait_for_records
+from support.clusters import Cluster
+from support.harness import die_with_parent
+from support.metrics import scrape
+from support.nodes import PATIENCE_S
 
 # The topic that chronik-bench takes unless it is told another.
 TOPIC = "chronik-bench"

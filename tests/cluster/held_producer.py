@@ -8,9 +8,9 @@ import threading
 from ctypes import c_char_p, c_int, c_size_t, c_void_p
 
 from confluent_kafka import cimpl
-from nodes import PATIENCE_S
 
-from clients.deadline import wait_until
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
 
 LIBRARY = ctypes.CDLL(cimpl.__file__)
 LOGGER = ctypes.CFUNCTYPE(None, c_void_p, c_int, c_char_p, c_char_p)

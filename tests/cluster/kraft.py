@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from clusters import METADATA
-from nodes import HOST, PATIENCE_S
 
-from clients import harness, kafka_tools, wire
-from clients.harness import Broker, free_port, server_binary
-from clients.serving import RUNNING, scratch
+from support import harness, kafka_tools, wire
+from support.clusters import METADATA
+from support.harness import Broker, free_port, server_binary
+from support.nodes import HOST, PATIENCE_S
+from support.serving import RUNNING, scratch
 
 BOTH, BROKER, CONTROLLER = "broker,controller", "broker", "controller"
 VOTERS, BOOTSTRAP = "controller.quorum.voters", "controller.quorum.bootstrap.servers"

@@ -12,11 +12,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from nodes import HOST, PATIENCE_S, Node
-
-from clients.deadline import Deadline, wait_until
-from clients.harness import REPOSITORY, die_with_parent, free_port
-from clients.tools import require_tool
+from support.deadline import Deadline, wait_until
+from support.harness import REPOSITORY, die_with_parent, free_port
+from support.nodes import HOST, PATIENCE_S, Node
+from support.tools import require_tool
 
 MONITORING = REPOSITORY / "deploy/monitoring"
 INTERVAL_S = 2

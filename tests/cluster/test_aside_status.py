@@ -3,11 +3,12 @@
 import re
 
 import pytest
-from clusters import Cluster
-from injecting import SYNCS, WRITES, SlowCalls
-from prometheus import scraping
-from statuses import NO, WAIT, ask, command, reasons, row, wait_status
-from writer import Writer
+
+from cluster.prometheus import scraping
+from support.clusters import Cluster
+from support.injecting import SYNCS, WRITES, SlowCalls
+from support.statuses import NO, WAIT, ask, command, reasons, row, wait_status
+from support.writer import Writer
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 

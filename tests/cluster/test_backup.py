@@ -7,7 +7,10 @@ from contextlib import contextmanager
 from itertools import count, takewhile
 
 import pytest
-from backups import (
+from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import NewTopic
+
+from backup.backups import (
     CODECS,
     SMALL,
     Log,
@@ -23,18 +26,15 @@ from backups import (
     refusal,
     segment_bytes,
 )
-from clusters import Cluster
-from confluent_kafka import Producer, TopicPartition
-from confluent_kafka.admin import NewTopic
-from libraries import LIBRARIES, assert_all_go_on, read_first
-from nodes import PATIENCE_S, make_nodes
-from writer import Writer
-
-from clients.deadline import wait_until
-from clients.harness import KafkaBroker
-from clients.reading import admin, create_topic, messages, read_partitions
-from clients.serving import RUNNING, scratch
-from clients.tools import require_tool
+from backup.libraries import LIBRARIES, assert_all_go_on, read_first
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import KafkaBroker
+from support.nodes import PATIENCE_S, make_nodes
+from support.reading import admin, create_topic, messages, read_partitions
+from support.serving import RUNNING, scratch
+from support.tools import require_tool
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

@@ -10,14 +10,14 @@ import time
 from contextlib import ExitStack
 
 import pytest
-from clusters import Cluster
-from endurance import TOPIC, endure, median, retention
-from nodes import PATIENCE_S
-from writer import Writer
 
-from clients.deadline import wait_until
-from clients.harness import die_with_parent
-from clients.metrics import scrape
+from cluster.endurance import TOPIC, endure, median, retention
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import die_with_parent
+from support.metrics import scrape
+from support.nodes import PATIENCE_S
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

@@ -4,15 +4,15 @@ import struct
 from contextlib import closing
 
 import pytest
-from clusters import Cluster
-from nodes import PATIENCE_S
-from routes import CALM, add_forwarding_listener
 
-from clients import raw, wire
-from clients.deadline import wait_until
-from clients.metrics import scrape
-from differential.exchange import Peer
 from security.quotas import alter, described
+from support import raw, wire
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.exchange import Peer
+from support.metrics import scrape
+from support.nodes import PATIENCE_S
+from support.routes import CALM, add_forwarding_listener
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 

@@ -9,16 +9,17 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from benching import BOUND_MISSED, OK, Bench, bench, wait_for_records
-from clusters import Cluster, partitions_of
 from kafka import KafkaConsumer, KafkaProducer
-from nodes import HOST, PATIENCE_S, Node, make_nodes
 
-from clients import kafka_tools, suites
-from clients.deadline import Deadline
-from clients.reading import learn_topics
-from clients.serving import RUNNING, scratch
-from clients.tools import require_tool
+from bench_tool.benching import BOUND_MISSED, OK, Bench, bench, wait_for_records
+from clients import suites
+from support import kafka_tools
+from support.clusters import Cluster, partitions_of
+from support.deadline import Deadline
+from support.nodes import HOST, PATIENCE_S, Node, make_nodes
+from support.reading import learn_topics
+from support.serving import RUNNING, scratch
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

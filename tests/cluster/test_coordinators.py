@@ -3,16 +3,16 @@
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 
-import protocol
 import pytest
-from clusters import Cluster
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
-from crowds import call, connect
-from nodes import PATIENCE_S, Node
-from writer import UNHEARD
 
-from clients import wire
-from clients.deadline import wait_until
+from cluster.crowds import call, connect
+from groups import protocol
+from support import wire
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S, Node
+from support.writer import UNHEARD
 
 pytestmark = pytest.mark.chronik_only
 

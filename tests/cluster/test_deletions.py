@@ -4,14 +4,14 @@ import os
 import shutil
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
-from disks import fill_up
-from nodes import PATIENCE_S, Node
 
-from clients.deadline import wait_until
-from clients.reading import admin, delete_topic
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.disks import fill_up
+from support.nodes import PATIENCE_S, Node
+from support.reading import admin, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -9,10 +9,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from nodes import PATIENCE_S
 
-from clients.deadline import wait_until
-from clients.harness import die_with_parent, server_binary
+from support.deadline import wait_until
+from support.harness import die_with_parent, server_binary
+from support.nodes import PATIENCE_S
 
 pytestmark = pytest.mark.chronik_only
 

@@ -6,11 +6,11 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from clusters import METADATA, Cluster
-from nodes import PATIENCE_S, Node
 
-from clients import wire
-from clients.deadline import wait_until
+from support import wire
+from support.clusters import METADATA, Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S, Node
 
 pytestmark = pytest.mark.chronik_only
 

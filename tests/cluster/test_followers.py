@@ -3,16 +3,16 @@
 import signal
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import KafkaError
-from injecting import WRITES, HangingCalls
-from nodes import PATIENCE_S, Node
-from writer import Writer
 
-from clients import raw, wire
-from clients.deadline import Deadline, wait_until
-from clients.metrics import scrape
-from clients.producing import RecordingProducer
+from support import raw, wire
+from support.clusters import Cluster
+from support.deadline import Deadline, wait_until
+from support.injecting import WRITES, HangingCalls
+from support.metrics import scrape
+from support.nodes import PATIENCE_S, Node
+from support.producing import RecordingProducer
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

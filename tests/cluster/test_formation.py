@@ -5,14 +5,14 @@ import shutil
 import time
 
 import pytest
-from clusters import Cluster
-from members import IMPATIENT, cluster_id, configure_as_kafka, wait_for_quorum
-from nodes import PATIENCE_S, Node
-from statuses import reasons, row, wait_status
-from writer import Writer
 
-from clients import wire
-from clients.deadline import wait_until
+from cluster.members import IMPATIENT, cluster_id, configure_as_kafka, wait_for_quorum
+from support import wire
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S, Node
+from support.statuses import reasons, row, wait_status
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

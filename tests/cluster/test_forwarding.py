@@ -4,22 +4,22 @@ import signal
 from dataclasses import replace
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import NewTopic
-from disks import stand_still
 from kafka import KafkaConsumer
-from nodes import HOST, PATIENCE_S
-from routes import CALM, add_forwarding_listener, call, move_lead, partitions
-from writer import Writer
 
-from clients import raw, wire
-from clients.deadline import Deadline, wait_until
-from clients.metrics import scrape
-from clients.reading import admin
-from differential.batches import Batch
-from differential.exchange import error_codes
-from differential.scenarios.writing import ask, create, fetch, produce, topic
+from support import raw, wire
+from support.batches import Batch
+from support.clusters import Cluster
+from support.deadline import Deadline, wait_until
+from support.disks import stand_still
+from support.exchange import error_codes
+from support.metrics import scrape
+from support.nodes import HOST, PATIENCE_S
+from support.reading import admin
+from support.requests import ask, create, fetch, produce, topic
+from support.routes import CALM, add_forwarding_listener, call, move_lead, partitions
+from support.writer import Writer
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 

@@ -5,12 +5,12 @@ import shutil
 import signal
 
 import pytest
-from clusters import Cluster
-from members import IMPATIENT
-from nodes import PATIENCE_S, Node
-from statuses import command
 
-from clients.deadline import wait_until
+from cluster.members import IMPATIENT
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S, Node
+from support.statuses import command
 
 pytestmark = pytest.mark.chronik_only
 

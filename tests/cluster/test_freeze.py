@@ -9,14 +9,14 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
-from clusters import Cluster
-from nodes import PATIENCE_S
-from statuses import WAIT, ask, command, get, reasons, row, wait_status
-from writer import Writer
 
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker
-from clients.metrics import scrape
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import ChronikBroker
+from support.metrics import scrape
+from support.nodes import PATIENCE_S
+from support.statuses import WAIT, ask, command, get, reasons, row, wait_status
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

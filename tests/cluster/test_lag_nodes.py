@@ -5,14 +5,14 @@ import time
 from pathlib import Path
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Producer
 from confluent_kafka.admin import NewTopic
-from nodes import PATIENCE_S, Node
-from remotes import watch
-from statuses import get
 
-from clients.metrics import scrape
+from remote.remotes import watch
+from support.clusters import Cluster
+from support.metrics import scrape
+from support.nodes import PATIENCE_S, Node
+from support.statuses import get
 
 pytestmark = pytest.mark.chronik_only
 

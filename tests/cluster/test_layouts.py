@@ -5,7 +5,8 @@ import socket
 from collections.abc import Iterator
 
 import pytest
-from kraft import (
+
+from cluster.kraft import (
     BOOTSTRAP,
     BOTH,
     BROKER,
@@ -19,11 +20,10 @@ from kraft import (
     MakeNodes,
     laid_out,
 )
-from nodes import PATIENCE_S
-from statuses import command
-
-from clients import kafka_tools, wire
-from clients.deadline import wait_until
+from support import kafka_tools, wire
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
+from support.statuses import command
 
 ONLY_VOTER = Layout([BOTH, BROKER, BROKER], VOTERS, [1])
 FIRST_LISTED = Layout([BOTH] * 3, BOOTSTRAP, [1], [STANDALONE, LATER, LATER])

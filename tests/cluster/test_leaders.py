@@ -10,19 +10,19 @@ from contextlib import closing
 from functools import partial
 
 import pytest
-from benching import OK, Bench, wait_for_records
-from clusters import Cluster
 from confluent_kafka import KafkaException, TopicPartition
-from nodes import PATIENCE_S
-from writer import Writer
 
-from clients import raw, wire
-from clients.deadline import Deadline, wait_until
-from clients.harness import server_binary
-from clients.metrics import scrape
-from clients.packages import assert_whole, read_index
-from clients.producing import RecordingProducer
-from clients.reading import consumer
+from bench_tool.benching import OK, Bench, wait_for_records
+from support import raw, wire
+from support.clusters import Cluster
+from support.deadline import Deadline, wait_until
+from support.harness import server_binary
+from support.metrics import scrape
+from support.nodes import PATIENCE_S
+from support.packages import assert_whole, read_index
+from support.producing import RecordingProducer
+from support.reading import consumer
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

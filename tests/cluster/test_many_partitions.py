@@ -3,8 +3,9 @@
 import os
 
 import pytest
-from clusters import Cluster
-from crowds import connect, create_topics, wait_in_sync, write_to_all
+
+from cluster.crowds import connect, create_topics, wait_in_sync, write_to_all
+from support.clusters import Cluster
 
 pytestmark = pytest.mark.chronik_only
 

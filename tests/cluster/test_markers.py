@@ -1,13 +1,13 @@
 """Questions and markers of transactions find their way between nodes."""
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from nodes import HOST, PATIENCE_S, Node
-from routes import add_forwarding_listener, call, partitions
 
-from clients.deadline import Deadline, wait_until
-from differential.scenarios.writing import ask
+from support.clusters import Cluster
+from support.deadline import Deadline, wait_until
+from support.nodes import HOST, PATIENCE_S, Node
+from support.requests import ask
+from support.routes import add_forwarding_listener, call, partitions
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools, pytest.mark.gate]
 

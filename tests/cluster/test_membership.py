@@ -9,11 +9,10 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-import stock
-from clusters import Cluster
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import NewTopic
-from members import (
+
+from cluster.members import (
     IMPATIENT,
     INVALID_REQUEST,
     NOT_REGISTERED,
@@ -24,11 +23,12 @@ from members import (
     wait_for_quorum,
     wait_retired,
 )
-from nodes import PATIENCE_S, Node
-from reader import Reader
-from writer import Writer
-
-from clients.deadline import wait_until
+from stored import stock
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S, Node
+from support.reader import Reader
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

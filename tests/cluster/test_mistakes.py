@@ -9,16 +9,16 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import NewTopic
-from members import IMPATIENT
-from nodes import HOST, PATIENCE_S, Node
-from writer import Writer
 
-from clients import raw, wire
-from clients.harness import free_port
-from clients.tools import require_tool
+from cluster.members import IMPATIENT
+from support import raw, wire
+from support.clusters import Cluster
+from support.harness import free_port
+from support.nodes import HOST, PATIENCE_S, Node
+from support.tools import require_tool
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

@@ -5,17 +5,17 @@ import re
 import signal
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import NewTopic
-from disks import stand_still
-from nodes import PATIENCE_S, Node
-from prometheus import MONITORING, Prometheus, scraping
-from writer import Writer
 
-from clients.deadline import wait_until
-from clients.metrics import scrape
-from clients.reading import consumer
+from cluster.prometheus import MONITORING, Prometheus, scraping
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.disks import stand_still
+from support.metrics import scrape
+from support.nodes import PATIENCE_S, Node
+from support.reading import consumer
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

@@ -10,12 +10,13 @@ import signal
 import time
 
 import pytest
-from clusters import Cluster
 from confluent_kafka.admin import NewTopic
-from disks import stand_still, write_back_some
-from injecting import WRITES, FailingCalls
-from nodes import PATIENCE_S
-from writer import Writer
+
+from support.clusters import Cluster
+from support.disks import stand_still, write_back_some
+from support.injecting import WRITES, FailingCalls
+from support.nodes import PATIENCE_S
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

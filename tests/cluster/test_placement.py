@@ -9,18 +9,18 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from clusters import Cluster, partitions_of
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import NewTopic
-from members import recover, start_standalone, wait_for_quorum, wait_retired
-from nodes import PATIENCE_S, Node
-from writer import Writer
 
-from clients import kafka_tools
-from clients.deadline import wait_until
-from clients.harness import server_binary
-from clients.metrics import scrape
-from clients.reading import admin
+from cluster.members import recover, start_standalone, wait_for_quorum, wait_retired
+from support import kafka_tools
+from support.clusters import Cluster, partitions_of
+from support.deadline import wait_until
+from support.harness import server_binary
+from support.metrics import scrape
+from support.nodes import PATIENCE_S, Node
+from support.reading import admin
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

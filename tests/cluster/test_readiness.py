@@ -4,16 +4,16 @@ import shutil
 import socket
 
 import pytest
-from clusters import Cluster
 from confluent_kafka.admin import NewTopic
-from members import wait_for_quorum
-from nodes import HOST, PATIENCE_S, Node
-from statuses import get, reasons, row, wait_status
-from turns import wait_turn
 
-from clients.deadline import wait_until
-from clients.harness import free_port
-from clients.metrics import scrape
+from cluster.members import wait_for_quorum
+from cluster.turns import wait_turn
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import free_port
+from support.metrics import scrape
+from support.nodes import HOST, PATIENCE_S, Node
+from support.statuses import get, reasons, row, wait_status
 
 pytestmark = pytest.mark.chronik_only
 

@@ -12,14 +12,14 @@ from http.client import HTTPException
 from itertools import count
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.serialization import MessageField, SerializationContext
-from nodes import PATIENCE_S
-from registries import Registry, avro, fixed, json_schema, protobuf
 
-from clients.deadline import wait_until
+from schemas.registries import Registry, avro, fixed, json_schema, protobuf
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
 
 pytestmark = pytest.mark.chronik_only
 

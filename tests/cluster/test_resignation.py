@@ -5,14 +5,14 @@ import struct
 from contextlib import closing
 
 import pytest
-from clusters import Cluster, partitions_of
 from confluent_kafka.admin import NewTopic
-from disks import stand_still
-from nodes import PATIENCE_S, Node
-from writer import Writer
 
-from clients import raw, wire
-from clients.reading import read_partitions
+from support import raw, wire
+from support.clusters import Cluster, partitions_of
+from support.disks import stand_still
+from support.nodes import PATIENCE_S, Node
+from support.reading import read_partitions
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

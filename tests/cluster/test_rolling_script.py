@@ -9,15 +9,15 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import KafkaError, Message
-from nodes import PATIENCE_S
-from reader import Reader
-from turns import wait_holder, wait_turn
-from writer import Writer
 
-from clients.deadline import wait_until
-from clients.harness import REPOSITORY, server_binary
+from cluster.turns import wait_holder, wait_turn
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import REPOSITORY, server_binary
+from support.nodes import PATIENCE_S
+from support.reader import Reader
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

@@ -6,11 +6,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from clusters import METADATA, Cluster
-from nodes import PATIENCE_S, Node
 
-from clients import rolling_page, suites, unretried, wire
-from clients.deadline import Deadline, wait_until
+from clients import rolling_page, suites, unretried
+from support import wire
+from support.clusters import METADATA, Cluster
+from support.deadline import Deadline, wait_until
+from support.nodes import PATIENCE_S, Node
 
 pytestmark = pytest.mark.chronik_only
 

@@ -4,17 +4,17 @@ import struct
 import time
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Consumer, TopicPartition
-from nodes import PATIENCE_S, Node
-from routes import CALM, call, partitions
 
-from clients import wire
-from clients.deadline import wait_until
-from clients.metrics import scrape
-from differential.batches import Batch
-from differential.exchange import Request, error_codes
-from differential.scenarios.writing import ask, create, delete, fetch, produce, topic
+from support import wire
+from support.batches import Batch
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.exchange import Request, error_codes
+from support.metrics import scrape
+from support.nodes import PATIENCE_S, Node
+from support.requests import ask, create, delete, fetch, produce, topic
+from support.routes import CALM, call, partitions
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools, pytest.mark.gate]
 

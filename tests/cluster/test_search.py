@@ -8,13 +8,13 @@ from itertools import cycle, islice
 import elasticsearch.helpers
 import opensearchpy
 import pytest
-from clusters import Cluster
 from confluent_kafka.admin import NewTopic
-from nodes import PATIENCE_S
-from searching import Port, place, search
 
-from clients.deadline import wait_until
-from clients.tools import require_tool
+from search.searching import Port, place, search
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

@@ -1,15 +1,26 @@
 """Any node finds the fields of records with a schema, and every replica indexes them."""
 
 import pytest
-from clusters import Cluster
 from confluent_kafka.admin import NewTopic
-from indexing import INDEXED, set_config, wait_indexed
-from nodes import PATIENCE_S
-from orders import FORMATS, LITTLE_BYTES, ORDER, ORDERS, assert_indexed, body, found, send, serialize, write_orders
-from registries import Registry, as_dict
-from searching import Port, search
 
-from clients.deadline import wait_until
+from schemas.registries import Registry, as_dict
+from search.indexing import INDEXED, set_config, wait_indexed
+from search.orders import (
+    FORMATS,
+    LITTLE_BYTES,
+    ORDER,
+    ORDERS,
+    assert_indexed,
+    body,
+    found,
+    send,
+    serialize,
+    write_orders,
+)
+from search.searching import Port, search
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
 
 pytestmark = pytest.mark.chronik_only
 

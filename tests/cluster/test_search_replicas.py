@@ -1,12 +1,12 @@
 """Every replica has a search index of its own, and none outlives the records that it was made of."""
 
 import pytest
-from clusters import Cluster
 from confluent_kafka.admin import NewTopic
-from indexing import INDEXED, LITTLE_BYTES, assert_looked_up, find, slices, wait_indexed, write
-from nodes import PATIENCE_S, Node
 
-from clients.deadline import wait_until
+from search.indexing import INDEXED, LITTLE_BYTES, assert_looked_up, find, slices, wait_indexed, write
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S, Node
 
 pytestmark = pytest.mark.chronik_only
 

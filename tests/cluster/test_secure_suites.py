@@ -8,16 +8,16 @@ CHRONIK_CHECKS  names of checks with spaces between, to make only these
 import os
 from pathlib import Path
 
-import logins
 import pytest
-from acls import AUTHORIZER
-from certificates import Authority
-from clusters import Cluster
 from confluent_kafka.admin import AdminClient
-from nodes import PATIENCE_S, Node
 
 from clients import suites
-from clients.deadline import wait_until
+from security import logins
+from security.acls import AUTHORIZER
+from security.certificates import Authority
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S, Node
 
 pytestmark = pytest.mark.chronik_only
 

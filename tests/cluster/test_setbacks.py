@@ -5,16 +5,16 @@ import signal
 from contextlib import ExitStack, closing
 
 import pytest
-from clusters import Cluster
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
-from held_producer import HeldProducer
-from nodes import PATIENCE_S
-from routes import CALM, move_lead
-from writer import Writer
 
-from clients import raw, wire
-from clients.deadline import wait_until
-from clients.reading import admin
+from cluster.held_producer import HeldProducer
+from support import raw, wire
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
+from support.reading import admin
+from support.routes import CALM, move_lead
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

@@ -9,15 +9,15 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Consumer, KafkaError, Message, TopicPartition
 from confluent_kafka.admin import NewTopic
-from disks import LoopDisk
-from injecting import SYNCS, WRITES, SlowCalls
-from nodes import PATIENCE_S, Node
-from writer import Writer
 
-from clients.deadline import wait_until
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.disks import LoopDisk
+from support.injecting import SYNCS, WRITES, SlowCalls
+from support.nodes import PATIENCE_S, Node
+from support.writer import Writer
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 

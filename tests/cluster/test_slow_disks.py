@@ -4,13 +4,13 @@ import time
 from contextlib import ExitStack
 
 import pytest
-from clusters import Cluster
-from injecting import SYNCS, WRITES, SlowCalls
-from nodes import PATIENCE_S
-from writer import Writer
 
-from clients.deadline import wait_until
-from clients.metrics import scrape
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.injecting import SYNCS, WRITES, SlowCalls
+from support.metrics import scrape
+from support.nodes import PATIENCE_S
+from support.writer import Writer
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 

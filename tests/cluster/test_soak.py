@@ -6,8 +6,9 @@ CHRONIK_SOAK_SECONDS  how long; 7200 for a release
 import os
 
 import pytest
-from clusters import Cluster
-from endurance import STRETCHES, endure, median, retention
+
+from cluster.endurance import STRETCHES, endure, median, retention
+from support.clusters import Cluster
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 

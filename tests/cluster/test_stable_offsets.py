@@ -3,11 +3,11 @@
 from contextlib import closing
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Consumer, TopicPartition
-from nodes import PATIENCE_S
 
-from clients.deadline import wait_until
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
 
 pytestmark = pytest.mark.chronik_only
 

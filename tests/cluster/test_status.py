@@ -8,13 +8,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from clusters import Cluster
-from nodes import HOST, PATIENCE_S
-from statuses import NO, WAIT, ask, command, get, reasons, row, wait_status
 
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, free_port, server_binary
-from clients.metrics import scrape
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import ChronikBroker, free_port, server_binary
+from support.metrics import scrape
+from support.nodes import HOST, PATIENCE_S
+from support.statuses import NO, WAIT, ask, command, get, reasons, row, wait_status
 
 pytestmark = pytest.mark.chronik_only
 

@@ -7,17 +7,17 @@ import urllib.request
 from contextlib import ExitStack
 
 import pytest
-from clusters import Cluster
 from kafka import KafkaProducer
-from nodes import HOST, PATIENCE_S, toml_lines
-from writer import Writer
 
-from clients import wire
-from clients.deadline import Deadline, wait_until
-from clients.harness import server_binary
-from clients.metrics import scrape
-from clients.producing import RecordingProducer
-from clients.tools import require_tool
+from support import wire
+from support.clusters import Cluster
+from support.deadline import Deadline, wait_until
+from support.harness import server_binary
+from support.metrics import scrape
+from support.nodes import HOST, PATIENCE_S, toml_lines
+from support.producing import RecordingProducer
+from support.tools import require_tool
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

@@ -3,14 +3,14 @@
 from dataclasses import replace
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from nodes import HOST, PATIENCE_S
-from routes import CALM, add_forwarding_listener, call
 
-from clients import wire
-from clients.deadline import Deadline, wait_until
-from differential.scenarios.writing import ask, create, topic
+from support import wire
+from support.clusters import Cluster
+from support.deadline import Deadline, wait_until
+from support.nodes import HOST, PATIENCE_S
+from support.requests import ask, create, topic
+from support.routes import CALM, add_forwarding_listener, call
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 

@@ -3,15 +3,15 @@
 import signal
 
 import pytest
-from clusters import Cluster
 from confluent_kafka.admin import NewTopic
-from members import configure_as_kafka, wait_for_quorum
-from nodes import PATIENCE_S
-from statuses import NO, WAIT, ask, wait_status
-from turns import wait_holder, wait_turn, waits
-from writer import Writer
 
-from clients.deadline import wait_until
+from cluster.members import configure_as_kafka, wait_for_quorum
+from cluster.turns import wait_holder, wait_turn, waits
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
+from support.statuses import NO, WAIT, ask, wait_status
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

@@ -7,15 +7,15 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-import spoiled
-from clusters import Cluster
 from confluent_kafka.admin import NewTopic
-from nodes import PATIENCE_S
-from registries import Registry, fixed
-from validating import INVALID_RECORD, NOTE, REQUEST_TIMED_OUT, VALUES, framing, level, note, send, verdict
 
-from clients.deadline import wait_until
-from clients.metrics import scrape
+from schemas import spoiled
+from schemas.registries import Registry, fixed
+from schemas.validating import INVALID_RECORD, NOTE, REQUEST_TIMED_OUT, VALUES, framing, level, note, send, verdict
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.metrics import scrape
+from support.nodes import PATIENCE_S
 
 pytestmark = pytest.mark.chronik_only
 

@@ -6,11 +6,10 @@ from contextlib import contextmanager
 from tempfile import TemporaryFile
 from typing import IO
 
-from nodes import PATIENCE_S, Node
-from statuses import command, wait_status
-
-from clients.deadline import wait_until
-from clients.harness import server_binary
+from support.deadline import wait_until
+from support.harness import server_binary
+from support.nodes import PATIENCE_S, Node
+from support.statuses import command, wait_status
 
 
 class Wait:

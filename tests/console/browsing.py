@@ -5,10 +5,10 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from consoles import PATIENCE_S
 from playwright.sync_api import Browser, Locator, expect, sync_playwright
 
-from clients.harness import REPOSITORY, ChronikBroker
+from console.consoles import PATIENCE_S
+from support.harness import REPOSITORY, ChronikBroker
 
 AXE = REPOSITORY / "shell/console/web/node_modules/axe-core/axe.min.js"
 # Chromium asks no host of its maker.

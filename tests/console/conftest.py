@@ -3,13 +3,13 @@
 from collections.abc import Callable, Iterator
 
 import pytest
-from browsing import AXE, Person, chromium
-from consoles import SMALL_JOURNAL
 from playwright.sync_api import Browser
 
-from clients.harness import ChronikBroker
-from clients.serving import scratch, serve
-from clients.tools import require_tool
+from console.browsing import AXE, Person, chromium
+from console.consoles import SMALL_JOURNAL
+from support.harness import ChronikBroker
+from support.serving import scratch, serve
+from support.tools import require_tool
 
 
 @pytest.fixture(scope="module")

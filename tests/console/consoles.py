@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from clients.harness import ChronikBroker
+from support.harness import ChronikBroker
 
 PATIENCE_S = 60.0
 SMALL_JOURNAL = {"chronik.journal.bytes": str(32 << 20)}

@@ -9,9 +9,10 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from clusters import Cluster
 from confluent_kafka import Consumer, Producer
-from consoles import PATIENCE_S, commit
+
+from console.consoles import PATIENCE_S, commit
+from support.clusters import Cluster
 
 CITIES = ("Lisbon", "Osaka", "Lagos", "Quito", "Tallinn", "Perth")
 

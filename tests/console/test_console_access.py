@@ -7,12 +7,12 @@ from contextlib import closing
 from urllib.parse import urlencode
 
 import pytest
-from acls import AUTHORIZER, PREFIXED, Acl, grant
-from consoles import FROM_NETWORK, MARKUP, PATIENCE_S, SMALL_JOURNAL, Api, escaped
-from logins import ADMIN, FAILED, SHA_256, SHA_512, Login, Session, bootstrap, round_trip, sasl_listener
 from playwright.sync_api import expect
 
-from clients.harness import ChronikBroker, server_binary
+from console.consoles import FROM_NETWORK, MARKUP, PATIENCE_S, SMALL_JOURNAL, Api, escaped
+from security.acls import AUTHORIZER, PREFIXED, Acl, grant
+from security.logins import ADMIN, FAILED, SHA_256, SHA_512, Login, Session, bootstrap, round_trip, sasl_listener
+from support.harness import ChronikBroker, server_binary
 
 pytestmark = pytest.mark.chronik_only
 

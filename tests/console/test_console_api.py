@@ -9,13 +9,14 @@ import time
 from contextlib import ExitStack, closing
 
 import pytest
-from acls import AUTHORIZER, Acl, grant
-from certificates import Authority
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
-from consoles import FROM_NETWORK, PATIENCE_S, SMALL_JOURNAL, Api, commit, escaped, write
-from encrypted import add_listeners, logged
-from logins import (
+
+from console.consoles import FROM_NETWORK, PATIENCE_S, SMALL_JOURNAL, Api, commit, escaped, write
+from security.acls import AUTHORIZER, Acl, grant
+from security.certificates import Authority
+from security.encrypted import add_listeners, logged
+from security.logins import (
     ADMIN,
     BEARER,
     MECHANISMS,
@@ -28,11 +29,10 @@ from logins import (
     round_trip,
     sasl_listener,
 )
-
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, free_port, server_binary
-from clients.proc import of_threads
-from clients.reading import create_topic
+from support.deadline import wait_until
+from support.harness import ChronikBroker, free_port, server_binary
+from support.proc import of_threads
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

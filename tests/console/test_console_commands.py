@@ -3,11 +3,11 @@
 import subprocess
 
 import pytest
-from consoles import PATIENCE_S, Api, commit, escaped
 
-from clients.harness import ChronikBroker
-from clients.reading import create_topic
-from clients.tools import require_tool
+from console.consoles import PATIENCE_S, Api, commit, escaped
+from support.harness import ChronikBroker
+from support.reading import create_topic
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

@@ -15,23 +15,23 @@ from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 
 import pytest
-from acls import AUTHORIZER, Acl, grant
-from browsing import Person
-from clusters import Cluster
 from confluent_kafka import Consumer, Producer
-from consoles import FROM_NETWORK, MARKUP, PATIENCE_S, SMALL_JOURNAL, Api, commit, escaped, write
-from injecting import SYNCS, WRITES, SlowCalls
-from logins import ADMIN as ADMIN_LOGIN
-from logins import PLAIN, Session, bootstrap, plain_users, round_trip, sasl_listener
-from nodes import make_nodes
 from playwright.sync_api import expect
-from shop import Shop
-from writer import Writer
 
-from clients.deadline import wait_until
-from clients.harness import REPOSITORY, ChronikBroker, server_binary
-from clients.reading import create_topic, delete_topic
-from clients.serving import RUNNING, scratch
+from console.browsing import Person
+from console.consoles import FROM_NETWORK, MARKUP, PATIENCE_S, SMALL_JOURNAL, Api, commit, escaped, write
+from console.shop import Shop
+from security.acls import AUTHORIZER, Acl, grant
+from security.logins import ADMIN as ADMIN_LOGIN
+from security.logins import PLAIN, Session, bootstrap, plain_users, round_trip, sasl_listener
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import REPOSITORY, ChronikBroker, server_binary
+from support.injecting import SYNCS, WRITES, SlowCalls
+from support.nodes import make_nodes
+from support.reading import create_topic, delete_topic
+from support.serving import RUNNING, scratch
+from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 

@@ -3,14 +3,14 @@
 from contextlib import closing
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Producer
-from consoles import MARKUP, PATIENCE_S, Api, escaped
 from playwright.sync_api import expect
-from sharing import RELEASE, Line, Member, Queue
 
-from clients.deadline import wait_until
+from console.consoles import MARKUP, PATIENCE_S, Api, escaped
 from queues.conftest import servers
+from queues.sharing import RELEASE, Line, Member, Queue
+from support.clusters import Cluster
+from support.deadline import wait_until
 
 __all__ = ["servers"]
 

@@ -7,18 +7,18 @@ from contextlib import closing
 
 import fastavro
 import pytest
-from acls import AUTHORIZER, Acl, grant
-from browsing import Person
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.serialization import MessageField, SerializationContext
-from consoles import FROM_NETWORK, MARKUP, SMALL_JOURNAL, Api, escaped, write
-from logins import ADMIN, PLAIN, Session, bootstrap, plain_users, sasl_listener
 from playwright.sync_api import Locator, expect
-from registries import Registry, avro, basic, protobuf
 
-from clients.harness import ChronikBroker
-from clients.reading import create_topic
-from clients.serving import scratch, serve
+from console.browsing import Person
+from console.consoles import FROM_NETWORK, MARKUP, SMALL_JOURNAL, Api, escaped, write
+from schemas.registries import Registry, avro, basic, protobuf
+from security.acls import AUTHORIZER, Acl, grant
+from security.logins import ADMIN, PLAIN, Session, bootstrap, plain_users, sasl_listener
+from support.harness import ChronikBroker
+from support.reading import create_topic
+from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
 

@@ -1,5 +1,5 @@
 """Fixtures of the crash suites."""
 
-from filled import crossing, killed, killed_directory, stopped, stopped_directory
+from crash.filled import crossing, killed, killed_directory, stopped, stopped_directory
 
 __all__ = ["crossing", "killed", "killed_directory", "stopped", "stopped_directory"]

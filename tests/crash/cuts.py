@@ -5,7 +5,7 @@ import random
 from collections.abc import Callable
 from pathlib import Path
 
-from clients.journal import FRAME_ALIGNMENT, Chain, Directory, Frame, torn_frame
+from crash.journal import FRAME_ALIGNMENT, Chain, Directory, Frame, torn_frame
 
 # A cut touches at most this much behind the end.
 REACH_BYTES = 256 << 10

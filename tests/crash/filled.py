@@ -6,14 +6,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from killing import Assassin
 
-from clients.deadline import Deadline
-from clients.harness import Broker, ChronikBroker
-from clients.journal import Directory
-from clients.producing import QUEUE_RECORDS, RecordingProducer
-from clients.reading import create_topic, read_partitions
-from clients.serving import scratch
+from crash.journal import Directory
+from crash.killing import Assassin
+from support.deadline import Deadline
+from support.harness import Broker, ChronikBroker
+from support.producing import QUEUE_RECORDS, RecordingProducer
+from support.reading import create_topic, read_partitions
+from support.serving import scratch
 
 PROPERTIES = {"chronik.journal.bytes": str(32 << 20)}
 TOPIC = "filled"

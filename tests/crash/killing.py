@@ -1,11 +1,11 @@
-"""Starts the assassin of `clients/assassin.py` and reaps its victims."""
+"""Starts the assassin of `assassin.py` and reaps its victims."""
 
 import subprocess
 import sys
 from pathlib import Path
 
-from clients import assassin
-from clients.harness import Broker
+from crash import assassin
+from support.harness import Broker
 
 TIMEOUT_S = 20.0
 

@@ -15,16 +15,16 @@ import threading
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from committing import Group
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Message, TopicPartition
 from crc32c import crc32c
-from observing import Observer
-from senders import HEAVY_BYTES, IDEMPOTENT, KINDS, LIGHT_BYTES, PARTITIONS, SEGMENT_BYTES, Kind, Sender
 
-from clients import wire
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker
-from clients.reading import Entry, assert_same, consumer, create_topic, delete_topic, messages
+from crash.committing import Group
+from crash.senders import HEAVY_BYTES, IDEMPOTENT, KINDS, LIGHT_BYTES, PARTITIONS, SEGMENT_BYTES, Kind, Sender
+from groups.observing import Observer
+from support import wire
+from support.deadline import Deadline, wait_until
+from support.harness import Broker
+from support.reading import Entry, assert_same, consumer, create_topic, delete_topic, messages
 
 JOIN_DEADLINE_S = 60.0
 SETTLE_DEADLINE_S = 60.0

@@ -1,7 +1,7 @@
 """Servers that must not start."""
 
-from clients.deadline import wait_until
-from clients.harness import Broker
+from support.deadline import wait_until
+from support.harness import Broker
 
 DEADLINE_S = 30.0
 # EX_IOERR of sysexits: what is on the disk can not be served.

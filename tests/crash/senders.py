@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 from confluent_kafka import KafkaError, Message, Producer
 
-from clients.deadline import Deadline
-from clients.producing import DURABLE, Sent, assert_kept
-from clients.reading import Entry
+from support.deadline import Deadline
+from support.producing import DURABLE, Sent, assert_kept
+from support.reading import Entry
 
 # What one producer has under way at most, and how much it adds at a time.
 WINDOW = 300

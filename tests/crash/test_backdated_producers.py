@@ -4,12 +4,12 @@ import time
 
 import pytest
 
-from clients.deadline import wait_until
-from clients.harness import Broker
-from clients.reading import create_topic
-from differential.batches import Batch
-from differential.exchange import Peer
-from differential.scenarios.writing import offsets_at, produce
+from support.batches import Batch
+from support.deadline import wait_until
+from support.exchange import Peer
+from support.harness import Broker
+from support.reading import create_topic
+from support.requests import offsets_at, produce
 
 pytestmark = pytest.mark.chronik_only
 

@@ -12,14 +12,14 @@ import confluent_kafka
 import pytest
 from confluent_kafka import KafkaError, TopicPartition
 from confluent_kafka.admin import OffsetSpec
-from cuts import flip
-from filled import PARTITIONS, TOPIC, Filled
-from refusing import refusal, refusal_or_start
 
-from clients.deadline import Deadline
-from clients.harness import server_binary
-from clients.journal import CHECKPOINTS
-from clients.reading import Entry, admin, consumer
+from crash.cuts import flip
+from crash.filled import PARTITIONS, TOPIC, Filled
+from crash.journal import CHECKPOINTS
+from crash.refusing import refusal, refusal_or_start
+from support.deadline import Deadline
+from support.harness import server_binary
+from support.reading import Entry, admin, consumer
 
 pytestmark = pytest.mark.chronik_only
 

@@ -10,13 +10,13 @@ from pathlib import Path
 from statistics import median
 
 import pytest
-from disks import HARSH, broker_on, cut_power, make_disk
 
-from clients.deadline import Deadline
-from clients.harness import Broker
-from clients.metrics import scrape
-from clients.producing import RecordingProducer, assert_kept
-from clients.reading import create_topic, read_partitions
+from support.deadline import Deadline
+from support.disks import HARSH, broker_on, cut_power, make_disk
+from support.harness import Broker
+from support.metrics import scrape
+from support.producing import RecordingProducer, assert_kept
+from support.reading import create_topic, read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

@@ -11,11 +11,11 @@ from collections import Counter
 
 import pytest
 from confluent_kafka import Producer, TopicPartition
-from killing import Assassin
 
-from clients.deadline import Deadline, wait_until
-from clients.producing import DURABLE
-from clients.reading import create_topic, messages
+from crash.killing import Assassin
+from support.deadline import Deadline, wait_until
+from support.producing import DURABLE
+from support.reading import create_topic, messages
 
 pytestmark = pytest.mark.chronik_only
 

@@ -4,11 +4,11 @@ from collections.abc import Callable
 from types import SimpleNamespace
 
 import pytest
-from committing import Group, Member
-from load import Reader
 
-from clients.producing import Sent, assert_kept
-from clients.reading import Entry
+from crash.committing import Group, Member
+from crash.load import Reader
+from support.producing import Sent, assert_kept
+from support.reading import Entry
 
 pytestmark = pytest.mark.gate
 

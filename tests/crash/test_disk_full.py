@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import KafkaError, Message, Producer
-from disks import LoopDisk, broker_on, make_disk
-from filled import Filled, fill
-from load import PROPERTIES, Load
-from senders import LEADER
 
-from clients.deadline import Deadline
-from clients.harness import Broker
-from clients.reading import create_topic, delete_topic
+from crash.filled import Filled, fill
+from crash.load import PROPERTIES, Load
+from crash.senders import LEADER
+from support.deadline import Deadline
+from support.disks import LoopDisk, broker_on, make_disk
+from support.harness import Broker
+from support.reading import create_topic, delete_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 

@@ -12,12 +12,12 @@ from typing import NamedTuple
 
 import pytest
 from confluent_kafka import Producer
-from injecting import SYNCS, WRITES, FailingCalls, SlowCalls
-from load import PROPERTIES, Load, read_topics
-from test_journal_failure import ready
 
-from clients.deadline import Deadline, wait_until
-from clients.harness import STOP_DEADLINE_S, Broker
+from crash.load import PROPERTIES, Load, read_topics
+from crash.test_journal_failure import ready
+from support.deadline import Deadline, wait_until
+from support.harness import STOP_DEADLINE_S, Broker
+from support.injecting import SYNCS, WRITES, FailingCalls, SlowCalls
 
 pytestmark = pytest.mark.chronik_only
 

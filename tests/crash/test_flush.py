@@ -5,10 +5,10 @@ import time
 import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
-from injecting import SYNCS, Strace
 
-from clients.deadline import wait_until
-from clients.reading import ADMIN_DEADLINE_S, admin, create_topic
+from support.deadline import wait_until
+from support.injecting import SYNCS, Strace
+from support.reading import ADMIN_DEADLINE_S, admin, create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -3,11 +3,11 @@
 import random
 
 import pytest
-from cuts import CUTS, cut_last, flip, overwrite
-from filled import Filled
-from refusing import refusal
 
-from clients.journal import FRAME_ALIGNMENT, FRAME_HEADER_BYTES, Chain, Frame
+from crash.cuts import CUTS, cut_last, flip, overwrite
+from crash.filled import Filled
+from crash.journal import FRAME_ALIGNMENT, FRAME_HEADER_BYTES, Chain, Frame
+from crash.refusing import refusal
 
 pytestmark = pytest.mark.chronik_only
 

@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
-from filled import PARTITIONS, PROPERTIES, TOPIC
-from injecting import WRITES, FailingCalls, HangingCalls
 
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker
-from clients.metrics import scrape
-from clients.producing import Sent, assert_kept
-from clients.reading import admin, create_topic, read_partitions
+from crash.filled import PARTITIONS, PROPERTIES, TOPIC
+from support.deadline import Deadline, wait_until
+from support.harness import Broker
+from support.injecting import WRITES, FailingCalls, HangingCalls
+from support.metrics import scrape
+from support.producing import Sent, assert_kept
+from support.reading import admin, create_topic, read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

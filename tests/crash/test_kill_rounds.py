@@ -12,14 +12,14 @@ import random
 from collections import Counter
 
 import pytest
-from cuts import cut_at_random
-from killing import Assassin
 
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker
-from clients.journal import Directory, Frame
-from clients.producing import QUEUE_RECORDS, RecordingProducer
-from clients.reading import Entry, create_topic, read_partitions
+from crash.cuts import cut_at_random
+from crash.journal import Directory, Frame
+from crash.killing import Assassin
+from support.deadline import Deadline, wait_until
+from support.harness import Broker
+from support.producing import QUEUE_RECORDS, RecordingProducer
+from support.reading import Entry, create_topic, read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

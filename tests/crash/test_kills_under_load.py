@@ -10,12 +10,12 @@ import time
 from collections import Counter, deque
 
 import pytest
-from killing import Assassin
-from load import PROPERTIES, Load, fingerprint, read_topics
 
-from clients.deadline import Deadline
-from clients.harness import Broker
-from clients.reading import delete_topic
+from crash.killing import Assassin
+from crash.load import PROPERTIES, Load, fingerprint, read_topics
+from support.deadline import Deadline
+from support.harness import Broker
+from support.reading import delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

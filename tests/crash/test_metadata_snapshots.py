@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import NewTopic
-from killing import Assassin
-from refusing import refusal
 
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker
-from clients.reading import ADMIN_DEADLINE_S, admin, create_topic
+from crash.killing import Assassin
+from crash.refusing import refusal
+from support.deadline import Deadline, wait_until
+from support.harness import Broker
+from support.reading import ADMIN_DEADLINE_S, admin, create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -10,13 +10,13 @@ import signal
 import time
 
 import pytest
-from load import PROPERTIES, Load
 
-from clients import wire
-from clients.deadline import Deadline
-from clients.harness import Broker
-from clients.raw import PRODUCE_VERSION, produce_request, record_batch
-from clients.reading import create_topic, read_partitions
+from crash.load import PROPERTIES, Load
+from support import wire
+from support.deadline import Deadline
+from support.harness import Broker
+from support.raw import PRODUCE_VERSION, produce_request, record_batch
+from support.reading import create_topic, read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

@@ -16,15 +16,15 @@ from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
-from disks import HARSH, LoopDisk, broker_on, cut_power, make_disk, write_back_some
-from injecting import SYNCS, FailingCalls
-from load import PROPERTIES, Load, Reader, read_topics
-from senders import IDEMPOTENT, LAZY, LEADER, LIGHT_BYTES, PADDING, PARTITIONS, UNASKED, Sender
 
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker
-from clients.producing import RecordingProducer, assert_kept
-from clients.reading import create_topic
+from crash.load import PROPERTIES, Load, Reader, read_topics
+from crash.senders import IDEMPOTENT, LAZY, LEADER, LIGHT_BYTES, PADDING, PARTITIONS, UNASKED, Sender
+from support.deadline import Deadline, wait_until
+from support.disks import HARSH, LoopDisk, broker_on, cut_power, make_disk, write_back_some
+from support.harness import Broker
+from support.injecting import SYNCS, FailingCalls
+from support.producing import RecordingProducer, assert_kept
+from support.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 

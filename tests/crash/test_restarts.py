@@ -10,16 +10,16 @@ import time
 from pathlib import Path
 
 import pytest
-from asking import Asker, wait_for_coordinators
 from confluent_kafka import Producer
 from confluent_kafka.admin import NewTopic
-from load import PROPERTIES, Load
-from protocol import NONE, Identity
-from senders import IDEMPOTENT, UNASKED
 
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker
-from clients.reading import ADMIN_DEADLINE_S, admin, create_topic, delete_topic
+from crash.load import PROPERTIES, Load
+from crash.senders import IDEMPOTENT, UNASKED
+from groups.asking import Asker, wait_for_coordinators
+from groups.protocol import NONE, Identity
+from support.deadline import Deadline, wait_until
+from support.harness import Broker
+from support.reading import ADMIN_DEADLINE_S, admin, create_topic, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

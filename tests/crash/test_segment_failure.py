@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import KafkaError
-from filled import PARTITIONS, PROPERTIES, TOPIC
-from injecting import WRITES, FailingCalls
-from test_journal_failure import produce, ready
 
-from clients.deadline import wait_until
-from clients.harness import Broker
-from clients.producing import Sent, assert_kept
-from clients.reading import create_topic, read_partitions
+from crash.filled import PARTITIONS, PROPERTIES, TOPIC
+from crash.test_journal_failure import produce, ready
+from support.deadline import wait_until
+from support.harness import Broker
+from support.injecting import WRITES, FailingCalls
+from support.producing import Sent, assert_kept
+from support.reading import create_topic, read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

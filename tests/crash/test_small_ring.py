@@ -5,8 +5,8 @@ import os
 import pytest
 from confluent_kafka import Producer
 
-from clients.deadline import wait_until
-from clients.reading import create_topic
+from support.deadline import wait_until
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from disks import broker_on, fill_up, make_disk
-from filled import PROPERTIES, Filled, fill
-from refusing import refusal
-from test_disk_full import DISK_BYTES, FREED_BYTES, HEALING_DEADLINE_S, fill_with, produce_until
 
-from clients.harness import Broker
-from clients.reading import create_topic, delete_topic
+from crash.filled import PROPERTIES, Filled, fill
+from crash.refusing import refusal
+from crash.test_disk_full import DISK_BYTES, FREED_BYTES, HEALING_DEADLINE_S, fill_with, produce_until
+from support.disks import broker_on, fill_up, make_disk
+from support.harness import Broker
+from support.reading import create_topic, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

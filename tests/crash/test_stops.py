@@ -4,8 +4,8 @@ import contextlib
 
 import pytest
 
-from clients import wire
-from clients.deadline import Deadline
+from support import wire
+from support.deadline import Deadline
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

@@ -7,12 +7,12 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
-from installing import package
-from scratch_root import PATH, PATIENCE_S, ScratchRoot
 
-from clients.harness import REPOSITORY
-from clients.tools import require_tool
+from deploy.installing import package
+from deploy.scratch_root import PATH, PATIENCE_S, ScratchRoot
 from manual.terminal import ISOLATED, Terminal
+from support.harness import REPOSITORY
+from support.tools import require_tool
 
 
 @pytest.fixture

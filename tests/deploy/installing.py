@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from clients.harness import REPOSITORY
 from manual.page import Step, steps
 from manual.terminal import Terminal
+from support.harness import REPOSITORY
 
 PACKAGES = REPOSITORY / "target/packages"
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from clients.deadline import wait_until
-from clients.harness import die_with_parent
+from support.deadline import wait_until
+from support.harness import die_with_parent
 
 PATIENCE_S = 120.0
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"

@@ -8,12 +8,12 @@ import subprocess
 from signal import SIGTERM
 
 import pytest
-from installing import package, readme_example
-from scratch_root import PATIENCE_S, ScratchRoot
 
-from clients.harness import REPOSITORY, server_binary
-from clients.tools import require_tool
+from deploy.installing import package, readme_example
+from deploy.scratch_root import PATIENCE_S, ScratchRoot
 from manual.page import agrees
+from support.harness import REPOSITORY, server_binary
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

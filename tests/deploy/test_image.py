@@ -10,11 +10,11 @@ import shutil
 from signal import SIGKILL, SIGTERM
 
 import pytest
-from certificates import Authority
-from scratch_root import PATIENCE_S, ScratchRoot, connect
 
-from clients.deadline import wait_until
-from clients.harness import REPOSITORY, server_binary
+from deploy.scratch_root import PATIENCE_S, ScratchRoot, connect
+from security.certificates import Authority
+from support.deadline import wait_until
+from support.harness import REPOSITORY, server_binary
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.alone, pytest.mark.usefixtures("kcat")]
 

@@ -12,14 +12,14 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from installing import PACKAGES, do, follow_readme, package
 from packaging.metadata import Metadata
 from packaging.tags import parse_tag
 from packaging.utils import parse_wheel_filename
-from scratch_root import PATIENCE_S
 
-from clients.harness import REPOSITORY, program, server_binary
+from deploy.installing import PACKAGES, do, follow_readme, package
+from deploy.scratch_root import PATIENCE_S
 from manual.terminal import Terminal
+from support.harness import REPOSITORY, program, server_binary
 
 pytestmark = pytest.mark.chronik_only
 

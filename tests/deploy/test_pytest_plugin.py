@@ -5,10 +5,10 @@ from pathlib import Path
 from textwrap import dedent
 
 import pytest
-from installing import do, package
 
-from clients.harness import REPOSITORY
+from deploy.installing import do, package
 from manual.terminal import Terminal
+from support.harness import REPOSITORY
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 

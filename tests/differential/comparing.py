@@ -8,11 +8,11 @@ from typing import Any
 
 from kafka.errors import for_code
 
-from differential import batches
 from differential.differences import MEANT
-from differential.exchange import Peer
-from differential.messages import NO_ID, Uuid
 from differential.questions import Answers, Question
+from support import batches
+from support.exchange import Peer
+from support.messages import NO_ID, Uuid
 
 # Ids, addresses and sizes of this broker alone, and how a refusal is worded.
 OWN = {

@@ -3,8 +3,8 @@
 import re
 from dataclasses import dataclass
 
-from clients.harness import REPOSITORY
 from differential.page import Row, Subject, render
+from support.harness import REPOSITORY
 
 PAGE = REPOSITORY / "docs/reference/differences.md"
 # More would be another protocol.

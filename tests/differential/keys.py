@@ -3,9 +3,9 @@
 from collections.abc import Container
 from typing import Any
 
-from differential.exchange import Peer
 from differential.questions import Answers, Question
 from differential.scenarios.settings import BROKER, GROUP, SET, TOPIC, resource
+from support.exchange import Peer
 
 DEFAULT_SOURCE = 5
 # Values at the edges of rules, for every type that has some. Nothing is changed by them.

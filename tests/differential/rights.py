@@ -12,18 +12,18 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from typing import Any
 
-from clients.deadline import wait_until
-from clients.harness import Broker, KafkaBroker, free_port
-from differential.batches import Batch
 from differential.comparing import Line, differences, plain
-from differential.exchange import Peer, Request, TopicId
 from differential.questions import Answers, Question
 from differential.running import with_names
 from differential.scenarios import share_groups
 from differential.scenarios.groups import find
 from differential.scenarios.transacting import FIRST, UNKNOWN_PRODUCER, Writer
-from differential.scenarios.writing import NEVER_USED, ask, create, delete, fetch, offsets_at, produce, topic
 from security.acls import AUTHORIZER, CLUSTER, EVERY_ACL, LITERAL, PREFIXED, REFUSALS, Acl, User, grant, plain_users
+from support.batches import Batch
+from support.deadline import wait_until
+from support.exchange import Peer, Request, TopicId
+from support.harness import Broker, KafkaBroker, free_port
+from support.requests import NEVER_USED, ask, create, delete, fetch, offsets_at, produce, topic
 
 FULL = os.environ.get("CHRONIK_MATRIX") == "full"
 OPERATIONS = {

@@ -5,11 +5,11 @@ from collections.abc import Container, Iterator
 from dataclasses import replace
 from typing import Any
 
-from differential import messages
 from differential.comparing import plain
-from differential.exchange import AGES, OWN_MARK, AnswerOf, Peer, Step, TopicId
 from differential.questions import Answers, Question
 from differential.scenarios import SCENARIOS
+from support import messages
+from support.exchange import AGES, OWN_MARK, AnswerOf, Peer, Step, TopicId
 
 
 def common_versions(kafka: dict[str, range], chronik: dict[str, range]) -> dict[str, range]:

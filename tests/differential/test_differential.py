@@ -6,19 +6,20 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from clients import kafka_tools, skips
-from clients.harness import Broker, ChronikBroker, KafkaBroker
-from clients.serving import scratch, serve
-from clients.tools import require_tool
+from clients import skips
 from differential import differences, recorded, rights
 from differential.comparing import Line, compare
-from differential.exchange import Peer, error_codes
 from differential.keys import SUBJECTS, ask_for_keys
 from differential.questions import Answers
 from differential.recorded import Record
 from differential.running import ask_everything, common_versions
 from differential.scenarios import SCENARIOS, client_metrics, share_groups
 from security.acls import REFUSALS
+from support import kafka_tools
+from support.exchange import Peer, error_codes
+from support.harness import Broker, ChronikBroker, KafkaBroker
+from support.serving import scratch, serve
+from support.tools import require_tool
 
 pytestmark = pytest.mark.skipif(
     not kafka_tools.installed(), reason="requests are written by the definitions in Kafka's jars"

@@ -7,17 +7,17 @@ from typing import NamedTuple
 
 import pytest
 
-from clients import kafka_tools
-from clients.harness import KAFKA_LIB, QUICK_JVM, Broker, ChronikBroker, KafkaBroker
-from clients.serving import scratch, serve
-from clients.tools import require_tool
 from differential.comparing import ABSENT, Line, compare, plain
-from differential.exchange import AGES, Peer, Step
 from differential.questions import Answers
 from differential.running import ask_scenario, common_versions
 from differential.scenarios import tiers
 from differential.scenarios.tiers import SCENARIOS
 from differential.test_differential import FEATURES, PROPERTIES, expect_none
+from support import kafka_tools
+from support.exchange import AGES, Peer, Step
+from support.harness import KAFKA_LIB, QUICK_JVM, Broker, ChronikBroker, KafkaBroker
+from support.serving import scratch, serve
+from support.tools import require_tool
 
 pytestmark = [
     pytest.mark.kafka_tools,

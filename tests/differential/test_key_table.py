@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from clients.harness import REPOSITORY
-from clients.kafka_tools import run_tool
-from clients.tools import require_tool
+from support.harness import REPOSITORY
+from support.kafka_tools import run_tool
+from support.tools import require_tool
 
 TABLE = REPOSITORY / "core/model/testdata/kafka-4.3.1-keys.tsv"
 PROGRAM = Path(__file__).with_name("KeyTable.java")

@@ -1,6 +1,6 @@
 """Puts the scenarios to three nodes of Kafka and three of Chronik, and prints the answers that differ.
 
-    PYTHONPATH=tests:tests/cluster target/venv/bin/python -m differential.three_nodes
+    PYTHONPATH=tests target/venv/bin/python -m differential.three_nodes
 
 Node 1 leads all partitions and is every coordinator. Each scenario is asked there, and all but those of transactions
 at node 2, a follower. Records and groups are also asked at a forwarding listener of node 2, which must answer as the
@@ -19,18 +19,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from clusters import Cluster
-from nodes import make_nodes
-from routes import add_forwarding_listener
-
-from differential import messages
 from differential.comparing import Line, compare, plain
-from differential.exchange import AGES, TRANSIENT, Peer, Request, error_codes
-from differential.kafka_nodes import make_kafka_nodes
 from differential.questions import Answers
 from differential.running import ask_scenario
 from differential.scenarios import SCENARIOS
 from differential.test_differential import PROPERTIES
+from support import messages
+from support.clusters import Cluster
+from support.exchange import AGES, TRANSIENT, Peer, Request, error_codes
+from support.kafka_nodes import make_kafka_nodes
+from support.nodes import make_nodes
+from support.routes import add_forwarding_listener
 
 REPLICAS = [1, 2, 3]
 NOT_COORDINATOR = 16

@@ -8,9 +8,8 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from benching import OK, bench
-
-from clients.harness import ChronikBroker
+from bench_tool.benching import OK, bench
+from support.harness import ChronikBroker
 
 # How every allocation of a Rust program reaches the allocator.
 ALLOCATIONS = re.compile(r"mi_(malloc|zalloc|realloc)(_aligned)?$")

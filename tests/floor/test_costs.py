@@ -6,10 +6,10 @@ They stand some 20 % above what was counted when they were set: who makes the se
 from dataclasses import dataclass
 
 import pytest
-from counting import per_record
 
-from clients.harness import program
-from clients.tools import require_tool
+from floor.counting import per_record
+from support.harness import program
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from benching import measured
 from confluent_kafka import Producer
 
-from clients.deadline import wait_until
-from clients.harness import Broker, die_with_parent, program
-from clients.metrics import scrape
-from clients.reading import create_topic
+from bench_tool.benching import measured
+from support.deadline import wait_until
+from support.harness import Broker, die_with_parent, program
+from support.metrics import scrape
+from support.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 

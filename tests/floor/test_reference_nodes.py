@@ -6,9 +6,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from benching import OK, UNREACHABLE, bench
 
-from clients.harness import die_with_parent, program
+from bench_tool.benching import OK, UNREACHABLE, bench
+from support.harness import die_with_parent, program
 
 pytestmark = pytest.mark.chronik_only
 

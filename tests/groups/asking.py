@@ -1,11 +1,10 @@
 """One question after the other over one connection, as a member of a group or from outside."""
 
-import protocol
-from protocol import Identity, Joined
-
-from clients import wire
-from clients.deadline import wait_until
-from clients.wire import Connection
+from groups import protocol
+from groups.protocol import Identity, Joined
+from support import wire
+from support.deadline import wait_until
+from support.wire import Connection
 
 READY_DEADLINE_S = 30.0
 ANSWER_DEADLINE_S = 60.0

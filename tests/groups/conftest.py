@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from clients import harness
-from clients.harness import Broker
-from clients.serving import scratch, serve
+from support import harness
+from support.harness import Broker
+from support.serving import scratch, serve
 
 
 @pytest.fixture(scope="module")

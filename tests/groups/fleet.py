@@ -10,10 +10,9 @@ import struct
 import time
 from collections.abc import Iterable
 
-import protocol
-from protocol import Identity
-
-from clients import wire
+from groups import protocol
+from groups.protocol import Identity
+from support import wire
 
 # Short, because it is part of every member's id.
 CLIENT_ID = b"f"

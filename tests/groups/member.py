@@ -17,12 +17,13 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
-from asking import Asker
 from crc32c import crc32c
 from kafka import ConsumerRebalanceListener, KafkaConsumer, TopicPartition
 from kafka.errors import CommitFailedError, KafkaError
 from kafka.structs import OffsetAndMetadata
-from protocol import NONE
+
+from groups.asking import Asker
+from groups.protocol import NONE
 
 SESSION_TIMEOUT_MS = 6_000
 HEARTBEAT_INTERVAL_MS = 500
@@ -81,7 +82,7 @@ def main() -> None:
     notes = Notes(Path(notes_path))
     port = int(bootstrap.rpartition(":")[2])
     consumer.subscribe([topic], listener=Listener(port, group, topic, notes))
-    # See clients.reading.learn_topics.
+    # See support.reading.learn_topics.
     with contextlib.suppress(KafkaError):
         consumer.topics()
     while True:

@@ -4,8 +4,8 @@ import threading
 from pathlib import Path
 from typing import NamedTuple
 
-from asking import Asker
-from protocol import AWAY, NONE
+from groups.asking import Asker
+from groups.protocol import AWAY, NONE
 
 ASK_EVERY_S = 0.02
 ANSWER_DEADLINE_S = 5.0

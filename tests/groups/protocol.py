@@ -3,8 +3,8 @@
 import struct
 from typing import NamedTuple
 
-from clients import wire
-from clients.wire import array, nullable_bytes, string
+from support import wire
+from support.wire import array, nullable_bytes, string
 
 FIND_COORDINATOR_VERSION = 2
 JOIN_VERSION = 5

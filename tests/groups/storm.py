@@ -10,10 +10,9 @@ import struct
 import sys
 import threading
 
-import protocol
-from protocol import Identity
-
-from clients import wire
+from groups import protocol
+from groups.protocol import Identity
+from support import wire
 
 IN_FLIGHT = 64
 

@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import protocol
 import pytest
-from asking import Alone, Asker, wait_for_coordinators
-from protocol import Identity
 
-from clients.harness import Broker, die_with_parent
-from clients.reading import create_topic
+from groups import protocol
+from groups.asking import Alone, Asker, wait_for_coordinators
+from groups.protocol import Identity
+from support.harness import Broker, die_with_parent
+from support.reading import create_topic
 
 HERE = Path(__file__).parent
 BYSTANDERS = "bystanders"

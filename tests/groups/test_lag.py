@@ -2,16 +2,16 @@
 
 import time
 
-import protocol
 import pytest
-from asking import Alone, Asker, wait_for_coordinators
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from protocol import Identity
 
-from clients.harness import ChronikBroker
-from clients.metrics import scrape
-from clients.reading import create_topic
+from groups import protocol
+from groups.asking import Alone, Asker, wait_for_coordinators
+from groups.protocol import Identity
+from support.harness import ChronikBroker
+from support.metrics import scrape
+from support.reading import create_topic
 
 GROUP = "late"
 RECORDS = 10

@@ -10,15 +10,15 @@ import os
 import time
 from pathlib import Path
 
-import protocol
 import pytest
-from asking import Alone, Asker, wait_for_coordinators
-from fleet import Fleet
-from protocol import Identity
 
-from clients import wire
-from clients.harness import Broker
-from clients.reading import create_topic
+from groups import protocol
+from groups.asking import Alone, Asker, wait_for_coordinators
+from groups.fleet import Fleet
+from groups.protocol import Identity
+from support import wire
+from support.harness import Broker
+from support.reading import create_topic
 
 GROUPS = int(os.environ.get("CHRONIK_GROUPS", "200"))
 MEMBERS = int(os.environ.get("CHRONIK_MEMBERS", "1000"))

@@ -13,17 +13,17 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import observing
 from crc32c import crc32c
-from observing import Account, Observer
 
-from clients import packages
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker, die_with_parent
-from clients.packages import assert_whole
-from clients.producing import RecordingProducer
-from clients.reading import create_topic, read_partitions
-from clients.tools import require_tool
+from groups import observing
+from groups.observing import Account, Observer
+from support import packages
+from support.deadline import Deadline, wait_until
+from support.harness import Broker, die_with_parent
+from support.packages import assert_whole
+from support.producing import RecordingProducer
+from support.reading import create_topic, read_partitions
+from support.tools import require_tool
 
 PARTITIONS = 4
 GROUP = "index-readers"

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from clients.harness import program
+from support.harness import program
 
 
 @pytest.fixture(scope="session")

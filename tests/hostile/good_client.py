@@ -6,8 +6,8 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from clients import raw, wire
-from clients.deadline import wait_until
+from support import raw, wire
+from support.deadline import wait_until
 
 PATIENCE_S = 60.0
 PAUSE_S = 0.005

@@ -9,10 +9,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from good_client import good_client, quiet_p99_ms
-from watching import assert_patient, assert_unharmed
 
-from clients.reading import create_topic
+from hostile.good_client import good_client, quiet_p99_ms
+from hostile.watching import assert_patient, assert_unharmed
+from support.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 

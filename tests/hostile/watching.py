@@ -3,10 +3,9 @@
 import re
 from pathlib import Path
 
-from good_client import GoodClient, p99_ms
-
-from clients import wire
-from clients.harness import ChronikBroker
+from hostile.good_client import GoodClient, p99_ms
+from support import wire
+from support.harness import ChronikBroker
 
 # Others may be slower while the server is under fire, as they share its processors with the senders. The bound is far
 # above what is measured, so that a busy machine does not break it, and far below what a stuck event loop would show.

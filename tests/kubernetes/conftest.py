@@ -6,13 +6,13 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from control_plane import PATIENCE_S, Api, ControlPlane, own_network
-from helm import Helm
-from kubelet import Kubelet
-from release import Release
 
-from clients.deadline import wait_until
-from clients.tools import require_tool
+from kubernetes.control_plane import PATIENCE_S, Api, ControlPlane, own_network
+from kubernetes.helm import Helm
+from kubernetes.kubelet import Kubelet
+from kubernetes.release import Release
+from support.deadline import wait_until
+from support.tools import require_tool
 
 LOG_LINES = 25
 

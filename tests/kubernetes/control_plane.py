@@ -14,11 +14,11 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from certificates import RSA, Authority, make
-from helm import Object, tool
 
-from clients.deadline import wait_until
-from clients.harness import die_with_parent
+from kubernetes.helm import Object, tool
+from security.certificates import RSA, Authority, make
+from support.deadline import wait_until
+from support.harness import die_with_parent
 
 PATIENCE_S = 120.0
 CLONE_NEWNET = 0x40000000

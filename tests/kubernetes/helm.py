@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from clients.harness import REPOSITORY, die_with_parent
+from support.harness import REPOSITORY, die_with_parent
 
 CHART = REPOSITORY / "deploy/helm"
 EXAMPLES = sorted(CHART.glob("examples/*.yaml"))

@@ -16,9 +16,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
 
-from control_plane import MACHINE, Api, Refused
-from helm import Object
-from sandbox import Missing, Sandbox, content
+from kubernetes.control_plane import MACHINE, Api, Refused
+from kubernetes.helm import Object
+from kubernetes.sandbox import Missing, Sandbox, content
 
 TICK_S = 0.1
 # The kubelet waits from 10 s to 5 minutes.

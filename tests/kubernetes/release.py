@@ -11,14 +11,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar
 
-from control_plane import Api
-from helm import CHART, IMAGE, PATIENCE_S, Helm, Object
-from kubelet import TICK_S, Kubelet
-
 from chaos.load import PARTITIONS, TOPIC, Load
-from clients.deadline import wait_until
-from clients.harness import REPOSITORY
-from clients.reading import Entry
+from kubernetes.control_plane import Api
+from kubernetes.helm import CHART, IMAGE, PATIENCE_S, Helm, Object
+from kubernetes.kubelet import TICK_S, Kubelet
+from support.deadline import wait_until
+from support.harness import REPOSITORY
+from support.reading import Entry
 
 T = TypeVar("T")
 

@@ -11,10 +11,10 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from control_plane import BRIDGE, MACHINE_ADDRESS, Api, ip
-from helm import Object
-from scratch_root import ScratchRoot, child_of
-from test_image import build
+from deploy.scratch_root import ScratchRoot, child_of
+from deploy.test_image import build
+from kubernetes.control_plane import BRIDGE, MACHINE_ADDRESS, Api, ip
+from kubernetes.helm import Object
 
 # No address is given twice.
 ADDRESSES = iter([f"10.244.{high}.{low}" for high in range(1, 9) for low in range(1, 255)])

@@ -3,7 +3,8 @@
 import time
 
 import pytest
-from release import NAME, WAIT, Client, Release
+
+from kubernetes.release import NAME, WAIT, Client, Release
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.alone]
 

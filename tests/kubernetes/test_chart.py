@@ -4,10 +4,10 @@ import json
 import subprocess
 
 import pytest
-from helm import CHART, EXAMPLES, IMAGE, Helm
 
-from clients.harness import REPOSITORY
-from clients.tools import require_tool
+from kubernetes.helm import CHART, EXAMPLES, IMAGE, Helm
+from support.harness import REPOSITORY
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

@@ -6,12 +6,12 @@ import socket
 import ssl
 
 import pytest
-from certificates import Authority
-from control_plane import MACHINE_ADDRESS, Api, ControlPlane, Refused
-from helm import CHART, EXAMPLES, IMAGE, Helm
-from release import NAME, WAIT, Client, Release
 
 from chaos.load import TOPIC
+from kubernetes.control_plane import MACHINE_ADDRESS, Api, ControlPlane, Refused
+from kubernetes.helm import CHART, EXAMPLES, IMAGE, Helm
+from kubernetes.release import NAME, WAIT, Client, Release
+from security.certificates import Authority
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.alone]
 

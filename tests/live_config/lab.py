@@ -9,15 +9,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from clusters import Cluster, partitions_of
-from disks import stand_still
-from nodes import PATIENCE_S, Node
-
-from clients.deadline import Deadline, wait_until
-from clients.harness import ChronikBroker, server_binary
-from differential.batches import Batch
-from differential.exchange import CLOSED, Peer, Request
 from differential.scenarios.settings import BROKER, DELETE, change, resource
+from support.batches import Batch
+from support.clusters import Cluster, partitions_of
+from support.deadline import Deadline, wait_until
+from support.disks import stand_still
+from support.exchange import CLOSED, Peer, Request
+from support.harness import ChronikBroker, server_binary
+from support.nodes import PATIENCE_S, Node
 
 HOUR_MS = 3_600_000
 # What a change is to bring about would take far longer without it.

@@ -1,13 +1,11 @@
 """Replicas, sessions and elections. The nodes start with times so long that nothing here happens by itself."""
 
-from nodes import Node
-
-from clients import wire
-from clients.deadline import wait_until
-from differential import messages
 from live_config.lab import EFFECT_S, Lab, config, paused, unique
 from live_config.probes import THREE, probe, probe_each
 from live_config.probes_of_groups import commit_body
+from support import messages, wire
+from support.deadline import wait_until
+from support.nodes import Node
 
 OFFSETS = "__consumer_offsets"
 COORDINATOR_NOT_AVAILABLE, NOT_ENOUGH_REPLICAS = 15, 19

@@ -3,14 +3,13 @@
 import struct
 import time
 
-from sharing import REJECT, Member, Queue
-
-from clients import wire
-from clients.deadline import wait_until
 from differential.scenarios.settings import GROUP, change, resource
 from differential.scenarios.streams_groups import joins, part
 from live_config.lab import EFFECT_S, HOUR_MS, Lab, unique
 from live_config.probes import probe, probe_each
+from queues.sharing import REJECT, Member, Queue
+from support import wire
+from support.deadline import wait_until
 
 OFFSET_METADATA_TOO_LARGE, INVALID_SESSION_TIMEOUT, INVALID_CONFIG = 12, 26, 40
 GROUP_ID_NOT_FOUND, MEMBER_ID_REQUIRED, GROUP_MAX_SIZE_REACHED, UNSUPPORTED_ASSIGNOR = 69, 79, 81, 112

@@ -3,12 +3,11 @@
 import random
 import re
 
-from injecting import SYNCS, Strace
-
-from clients.deadline import wait_until
-from differential.batches import describe
 from live_config.lab import EFFECT_S, HOUR_MS, LAZY, Lab, unique
 from live_config.probes import probe, probe_each
+from support.batches import describe
+from support.deadline import wait_until
+from support.injecting import SYNCS, Strace
 
 MESSAGE_TOO_LARGE, INVALID_TIMESTAMP, INVALID_RECORD = 10, 32, 87
 CODEC_BITS, ZSTD, TRANSACTIONAL = 7, 4, 16

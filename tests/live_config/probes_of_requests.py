@@ -2,13 +2,12 @@
 
 import struct
 
-from registries import fixed, register
-
-from clients import wire
-from clients.deadline import wait_until
-from clients.metrics import scrape
 from live_config.lab import EFFECT_S, Lab, unique
 from live_config.probes import probe, probe_each
+from schemas.registries import fixed, register
+from support import wire
+from support.deadline import wait_until
+from support.metrics import scrape
 
 UNKNOWN_TOPIC_OR_PARTITION, POLICY_VIOLATION, TOPIC_DELETION_DISABLED = 3, 44, 73
 MIB = 1 << 20

@@ -3,13 +3,12 @@
 import time
 from pathlib import Path
 
-from injecting import SlowCalls
-
-from clients.deadline import wait_until
 from live_config.lab import EFFECT_S, HOUR_MS, Lab
 from live_config.probes import THREE, probe, probe_each
 from live_config.probes_of_clusters import reassign
 from live_config.probes_of_logs import QUICK_RETENTION
+from support.deadline import wait_until
+from support.injecting import SlowCalls
 
 EARLIEST_LOCAL, LATEST_TIERED = -4, -5
 REQUEST_TIMED_OUT = 7

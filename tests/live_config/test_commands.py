@@ -10,16 +10,16 @@ from collections.abc import Iterator
 from datetime import datetime
 
 import pytest
-from clusters import Cluster
-from nodes import PATIENCE_S, make_nodes
 
-from clients import kafka_tools
-from clients.deadline import Deadline, wait_until
-from clients.harness import ChronikBroker, server_binary
-from clients.serving import scratch, serve
-from clients.tools import require_tool
 from differential.scenarios.settings import TOPIC, change, resource
 from live_config.lab import EFFECT_S, HOUR_MS, Lab, config, now_ms, paused, run
+from support import kafka_tools
+from support.clusters import Cluster
+from support.deadline import Deadline, wait_until
+from support.harness import ChronikBroker, server_binary
+from support.nodes import PATIENCE_S, make_nodes
+from support.serving import scratch, serve
+from support.tools import require_tool
 
 pytestmark = [
     pytest.mark.chronik_only,

@@ -7,25 +7,19 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from clusters import Cluster
 from confluent_kafka.admin import NewTopic
-from nodes import make_nodes
-from writer import Writer
 
-from clients import kafka_tools, wire
-from clients.harness import REPOSITORY, ChronikBroker
-from clients.serving import RUNNING, scratch
 from differential.keys import TYPES
 from differential.scenarios.settings import BROKER, change, resource
-from live_config import (  # noqa: F401
-    probes_of_clusters,
-    probes_of_groups,
-    probes_of_logs,
-    probes_of_requests,
-    probes_of_tiers,
-)
+from live_config import probes_of_clusters, probes_of_groups, probes_of_logs, probes_of_requests, probes_of_tiers  # noqa: F401
 from live_config.lab import HOUR_MS, Lab, config, run
 from live_config.probes import ONE, PROBES, THREE, Probe
+from support import kafka_tools, wire
+from support.clusters import Cluster
+from support.harness import REPOSITORY, ChronikBroker
+from support.nodes import make_nodes
+from support.serving import RUNNING, scratch
+from support.writer import Writer
 
 pytestmark = [
     pytest.mark.chronik_only,

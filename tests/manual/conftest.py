@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from clients.harness import server_binary
-from clients.tools import require_tool
 from manual.terminal import ISOLATED, Terminal
+from support.harness import server_binary
+from support.tools import require_tool
 
 
 @pytest.fixture

@@ -14,8 +14,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from clients.deadline import wait_until
 from manual.page import VARYING, Step, agrees, steps
+from support.deadline import wait_until
 
 # For one command, and for all tries of one that is repeated.
 PATIENCE_S = 60.0

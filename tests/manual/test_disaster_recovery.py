@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from clients.harness import REPOSITORY
 from manual.page import Step, steps
 from manual.terminal import Terminal
+from support.harness import REPOSITORY
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 

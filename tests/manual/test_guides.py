@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from clients import kafka_tools
-from clients.harness import KAFKA_LIB, REPOSITORY, KafkaBroker
-from clients.tools import require_tool
 from manual.page import Step, steps
 from manual.terminal import Terminal
+from support import kafka_tools
+from support.harness import KAFKA_LIB, REPOSITORY, KafkaBroker
+from support.tools import require_tool
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from clients.harness import REPOSITORY
-from clients.tools import require_tool
 from manual.terminal import Terminal
+from support.harness import REPOSITORY
+from support.tools import require_tool
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 

@@ -13,16 +13,16 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Any, NamedTuple, Self
 
-from acls import EVERY_ACL
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, Message, Producer, TopicPartition
-from moves import run
-from nodes import PATIENCE_S
 
-from clients.deadline import wait_until
-from clients.harness import Broker, free_port
-from clients.producing import DURABLE
-from clients.reading import assert_same, consumer, messages
-from differential.exchange import Peer, error_codes
+from mirror.moves import run
+from security.acls import EVERY_ACL
+from support.deadline import wait_until
+from support.exchange import Peer, error_codes
+from support.harness import Broker, free_port
+from support.nodes import PATIENCE_S
+from support.producing import DURABLE
+from support.reading import assert_same, consumer, messages
 
 SMALL = {"chronik.journal.bytes": str(32 << 20), "offsets.topic.num.partitions": "3"} | {
     "transaction.state.log.num.partitions": "3"

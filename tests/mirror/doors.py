@@ -4,7 +4,7 @@ import socket
 import threading
 from contextlib import suppress
 
-from clients.harness import free_port
+from support.harness import free_port
 
 HOST = "127.0.0.1"
 

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from crc32c import crc32c
-from nodes import PATIENCE_S
 
-from clients import raw, wire
-from clients.deadline import wait_until
-from clients.harness import Broker
+from support import raw, wire
+from support.deadline import wait_until
+from support.harness import Broker
+from support.nodes import PATIENCE_S
 
 MIRROR = 10_008
 NAME = wire.string("by-hand")

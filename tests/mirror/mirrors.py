@@ -7,14 +7,14 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 import pytest
-from logins import PATIENCE_S
-from moves import run
 
-from clients.deadline import wait_until
-from clients.harness import Broker, ChronikBroker, KafkaBroker
-from clients.reading import assert_same
-from clients.serving import scratch, serve
-from differential.exchange import Peer, Request, error_codes
+from mirror.moves import run
+from security.logins import PATIENCE_S
+from support.deadline import wait_until
+from support.exchange import Peer, Request, error_codes
+from support.harness import Broker, ChronikBroker, KafkaBroker
+from support.reading import assert_same
+from support.serving import scratch, serve
 
 SMALL = {"chronik.journal.bytes": str(32 << 20), "offsets.topic.num.partitions": "3"}
 # A Kafka that starts quickly, and compacts as soon as it may.

@@ -5,9 +5,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, bootstrap, sasl_listener
-
-from clients.harness import Broker, ChronikBroker, server_binary
+from security.logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, bootstrap, sasl_listener
+from support.harness import Broker, ChronikBroker, server_binary
 
 Finding = dict[str, Any]
 

@@ -13,20 +13,20 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from acls import AUTHORIZER, Acl, grant
-from certificates import Authority
-from clusters import Cluster
 from confluent_kafka import OFFSET_BEGINNING, Message, Producer, TopicPartition
-from logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, Session, bootstrap, jaas, sasl_listener
-from mirrors import EARLIEST, LATEST, QUICK_KAFKA, SMALL, Logs, Mirror, kafka, target  # noqa: F401
-from moves import run
-from nodes import make_nodes
 
-from clients.deadline import wait_until
-from clients.harness import REPOSITORY, Broker, ChronikBroker, KafkaBroker, free_port
-from clients.metrics import scrape
-from clients.reading import assert_same, messages
-from clients.serving import scratch, serve
+from mirror.mirrors import EARLIEST, LATEST, QUICK_KAFKA, SMALL, Logs, Mirror, kafka, target  # noqa: F401
+from mirror.moves import run
+from security.acls import AUTHORIZER, Acl, grant
+from security.certificates import Authority
+from security.logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, Session, bootstrap, jaas, sasl_listener
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import REPOSITORY, Broker, ChronikBroker, KafkaBroker, free_port
+from support.metrics import scrape
+from support.nodes import make_nodes
+from support.reading import assert_same, messages
+from support.serving import scratch, serve
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 

@@ -17,16 +17,16 @@ from functools import partial
 from itertools import product
 
 import pytest
-from acls import AUTHORIZER, DENY, OPERATIONS, PREFIXED, Acl, grant, revoke
-from clusters import Cluster
 from confluent_kafka import Consumer
-from cutovers import SMALL, Forgetful, Sender, Side, assert_moved, becomes, harm
-from nodes import PATIENCE_S, Node, make_nodes
-from sharing import Member, Queue
 
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker, ChronikBroker, KafkaBroker, server_binary
-from clients.serving import scratch, serve
+from mirror.cutovers import SMALL, Forgetful, Sender, Side, assert_moved, becomes, harm
+from queues.sharing import Member, Queue
+from security.acls import AUTHORIZER, DENY, OPERATIONS, PREFIXED, Acl, grant, revoke
+from support.clusters import Cluster
+from support.deadline import Deadline, wait_until
+from support.harness import Broker, ChronikBroker, KafkaBroker, server_binary
+from support.nodes import PATIENCE_S, Node, make_nodes
+from support.serving import scratch, serve
 
 pytestmark = [pytest.mark.chronik_only]
 KAFKA = pytest.param(KafkaBroker, marks=pytest.mark.kafka_tools)

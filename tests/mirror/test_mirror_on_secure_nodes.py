@@ -3,14 +3,14 @@
 from collections.abc import Iterator
 
 import pytest
-from acls import AUTHORIZER
-from certificates import Authority
-from logins import ADMIN, PLAIN, SHA_256, bootstrap, plain_users
-from mirrors import SMALL
-from moves import run
-from nodes import Node, make_nodes
 
-from clients.serving import RUNNING, scratch
+from mirror.mirrors import SMALL
+from mirror.moves import run
+from security.acls import AUTHORIZER
+from security.certificates import Authority
+from security.logins import ADMIN, PLAIN, SHA_256, bootstrap, plain_users
+from support.nodes import Node, make_nodes
+from support.serving import RUNNING, scratch
 
 pytestmark = pytest.mark.chronik_only
 

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions
-from hand_copier import (
+
+from mirror.hand_copier import (
     APPEND,
     CHANGE,
     FENCE,
@@ -26,16 +26,16 @@ from hand_copier import (
     change,
     commit_marker,
 )
-from indexing import INDEXED, find, slices, wait_indexed
-from mirrors import Mirror
-from moves import run
-from nodes import PATIENCE_S, make_nodes
-
-from clients import raw, wire
-from clients.deadline import wait_until
-from clients.harness import Broker
-from clients.reading import admin, create_topic, delete_topic, messages
-from clients.serving import BrokerFactory, scratch
+from mirror.mirrors import Mirror
+from mirror.moves import run
+from search.indexing import INDEXED, find, slices, wait_indexed
+from support import raw, wire
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import Broker
+from support.nodes import PATIENCE_S, make_nodes
+from support.reading import admin, create_topic, delete_topic, messages
+from support.serving import BrokerFactory, scratch
 
 pytestmark = pytest.mark.chronik_only
 

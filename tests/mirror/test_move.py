@@ -14,17 +14,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from acls import AUTHORIZER, Acl, grant
 from confluent_kafka import Producer
-from logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, jaas, round_trip
-from moves import findings, imported, mechanisms, properties, run, secured, subjects
 
-from clients.deadline import wait_until
-from clients.harness import Broker, ChronikBroker, KafkaBroker, free_port
-from clients.kafka_tools import CONFIGS, DUMP_LOG, run_tool
-from clients.serving import scratch, serve
-from differential.batches import Batch
-from differential.exchange import Peer, Request, error_codes
+from mirror.moves import findings, imported, mechanisms, properties, run, secured, subjects
+from security.acls import AUTHORIZER, Acl, grant
+from security.logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, jaas, round_trip
+from support.batches import Batch
+from support.deadline import wait_until
+from support.exchange import Peer, Request, error_codes
+from support.harness import Broker, ChronikBroker, KafkaBroker, free_port
+from support.kafka_tools import CONFIGS, DUMP_LOG, run_tool
+from support.serving import scratch, serve
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 only_kafka = pytest.mark.parametrize("source", [KafkaBroker], indirect=True)

@@ -4,12 +4,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from clusters import Cluster, partitions_of
-from moves import findings, imported, run, subjects
-from nodes import PATIENCE_S, make_nodes
 
-from clients.deadline import wait_until
-from clients.serving import scratch
+from mirror.moves import findings, imported, run, subjects
+from support.clusters import Cluster, partitions_of
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S, make_nodes
+from support.serving import scratch
 
 pytestmark = pytest.mark.chronik_only
 

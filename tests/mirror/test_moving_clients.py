@@ -11,19 +11,19 @@ from itertools import islice
 from pathlib import Path
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Message, Producer, TopicPartition
-from copying import QUICK, Input, Working
-from doors import Door
-from jvm import Jvm
-from moves import run
-from nodes import PATIENCE_S, make_nodes
 
-from clients.deadline import wait_until
-from clients.harness import REPOSITORY, Broker, KafkaBroker, free_port
-from clients.kafka_tools import CONSUMER, DUMP_LOG, run_tool
-from clients.reading import assert_same, consumer, create_topic, messages
-from clients.serving import scratch, serve
+from mirror.doors import Door
+from mirror.moves import run
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import REPOSITORY, Broker, KafkaBroker, free_port
+from support.kafka_tools import CONSUMER, DUMP_LOG, run_tool
+from support.nodes import PATIENCE_S, make_nodes
+from support.reading import assert_same, consumer, create_topic, messages
+from support.serving import scratch, serve
+from transactions.copying import QUICK, Input, Working
+from transactions.jvm import Jvm
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 

@@ -6,12 +6,12 @@ from contextlib import closing
 
 import pytest
 from confluent_kafka import Consumer
-from cutovers import Side, becomes
-from mirrors import Logs, kafka, target  # noqa: F401
-from nodes import PATIENCE_S
 
-from clients.deadline import wait_until
-from clients.harness import Broker, free_port, server_binary
+from mirror.cutovers import Side, becomes
+from mirror.mirrors import Logs, kafka, target  # noqa: F401
+from support.deadline import wait_until
+from support.harness import Broker, free_port, server_binary
+from support.nodes import PATIENCE_S
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 

@@ -3,9 +3,10 @@
 from collections.abc import Callable, Iterator
 
 import pytest
-from cutovers import SMALL, Relay, Side
-from mirrors import target  # noqa: F401
-from registries import Registry
+
+from mirror.cutovers import SMALL, Relay, Side
+from mirror.mirrors import target  # noqa: F401
+from schemas.registries import Registry
 
 pytestmark = pytest.mark.chronik_only
 

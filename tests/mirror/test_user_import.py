@@ -11,11 +11,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from acls import AUTHORIZER
-from logins import ADMIN, SHA_256, SHA_512, Login
-from moves import imported, mechanisms, run, secured
 
-from clients.harness import ChronikBroker
+from mirror.moves import imported, mechanisms, run, secured
+from security.acls import AUTHORIZER
+from security.logins import ADMIN, SHA_256, SHA_512, Login
+from support.harness import ChronikBroker
 
 pytestmark = pytest.mark.chronik_only
 

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 from confluent_kafka import Producer
-from logins import PATIENCE_S
-from mirrors import LATEST, Logs, Mirror, kafka, target  # noqa: F401
-from moves import run
 
-from clients.deadline import wait_until
-from clients.harness import Broker, server_binary
+from mirror.mirrors import LATEST, Logs, Mirror, kafka, target  # noqa: F401
+from mirror.moves import run
+from security.logins import PATIENCE_S
+from support.deadline import wait_until
+from support.harness import Broker, server_binary
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 

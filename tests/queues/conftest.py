@@ -4,13 +4,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from clusters import Cluster
-from nodes import make_nodes
 
-from clients import harness
-from clients.serving import RUNNING, scratch
 from cluster.conftest import PROPERTIES, cluster
-from differential.kafka_nodes import make_kafka_nodes
+from support import harness
+from support.clusters import Cluster
+from support.kafka_nodes import make_kafka_nodes
+from support.nodes import make_nodes
+from support.serving import RUNNING, scratch
 
 __all__ = ["cluster"]
 

@@ -8,16 +8,15 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
-from clusters import Cluster
 from confluent_kafka import AcknowledgeType, Message, ShareConsumer
-from nodes import PATIENCE_S
 
-from clients import wire
-from clients.deadline import wait_until
-from clients.harness import Broker
-from differential import messages
-from differential.batches import Batch
-from differential.exchange import error_codes
+from support import messages, wire
+from support.batches import Batch
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.exchange import error_codes
+from support.harness import Broker
+from support.nodes import PATIENCE_S
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 BATCH_OPTIMIZED, RECORD_LIMIT = 0, 1

@@ -5,13 +5,13 @@ import time
 from typing import Any
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Consumer, Message, TopicPartition
-from nodes import PATIENCE_S
-from sharing import ACCEPT, REJECT, RELEASE, Member, Queue, kill_and_start
-from test_share_commands import run
 
-from clients.deadline import wait_until
+from queues.sharing import ACCEPT, REJECT, RELEASE, Member, Queue, kill_and_start
+from queues.test_share_commands import run
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
 
 pytestmark = pytest.mark.chronik_only
 

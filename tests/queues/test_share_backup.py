@@ -4,13 +4,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from backups import SMALL, backup, read_snapshot, refusal, write_snapshot
-from clusters import Cluster
-from sharing import ACCEPT, GROUP_RESOURCE, REJECT, RELEASE, Member, Queue
 
-from clients.harness import PEER, Broker, ChronikBroker
-from differential.exchange import Peer
+from backup.backups import SMALL, backup, read_snapshot, refusal, write_snapshot
+from queues.sharing import ACCEPT, GROUP_RESOURCE, REJECT, RELEASE, Member, Queue
 from security.acls import AUTHORIZER, Acl, grant
+from support.clusters import Cluster
+from support.exchange import Peer
+from support.harness import PEER, Broker, ChronikBroker
 
 OWN_VALUE = 8
 pytestmark = pytest.mark.kafka_tools

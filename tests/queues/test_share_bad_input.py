@@ -1,9 +1,8 @@
 """Members that stall, vanish or lie get Kafka's error codes, and hold up no other member."""
 
 import pytest
-from clusters import Cluster
-from nodes import PATIENCE_S
-from sharing import (
+
+from queues.sharing import (
     ACCEPT,
     INVALID_RECORD_STATE,
     INVALID_REQUEST,
@@ -17,8 +16,9 @@ from sharing import (
     Queue,
     acquired,
 )
-
-from clients.deadline import wait_until
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
 
 LONG_LOCKS = {"share.record.lock.duration.ms": 60_000}
 # Far below the time of a lock.

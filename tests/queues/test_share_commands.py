@@ -5,13 +5,13 @@ import subprocess
 from typing import Any
 
 import pytest
-from clusters import Cluster
-from nodes import PATIENCE_S
-from sharing import ACCEPT, REJECT, RELEASE, Member, Queue, kill_and_start
-from test_streams_groups import AT_ONCE, Thread
 
-from clients.deadline import wait_until
-from clients.harness import server_binary
+from queues.sharing import ACCEPT, REJECT, RELEASE, Member, Queue, kill_and_start
+from queues.test_streams_groups import AT_ONCE, Thread
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import server_binary
+from support.nodes import PATIENCE_S
 
 pytestmark = pytest.mark.chronik_only
 

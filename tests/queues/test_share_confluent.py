@@ -3,12 +3,12 @@
 import itertools
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import AcknowledgeType
-from nodes import PATIENCE_S
-from sharing import Member, Queue, commit, take
 
-from clients.deadline import Deadline, wait_until
+from queues.sharing import Member, Queue, commit, take
+from support.clusters import Cluster
+from support.deadline import Deadline, wait_until
+from support.nodes import PATIENCE_S
 
 
 @pytest.mark.parametrize("acknowledging", ["implicit", "explicit"])

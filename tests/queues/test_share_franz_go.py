@@ -6,10 +6,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from clusters import Cluster
 
-from clients.harness import REPOSITORY
-from clients.tools import require_tool
+from support.clusters import Cluster
+from support.harness import REPOSITORY
+from support.tools import require_tool
 
 TESTS = ["TestShareGroup", "TestShareGroupAckOnClose", "TestShareGroupOffsetsAdmin", "TestShareGroupETL"]
 # For TestShareGroupETL, whose own default is that of the full length.

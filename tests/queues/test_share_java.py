@@ -7,14 +7,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Producer
-from jvm import Jvm
-from nodes import PATIENCE_S
-from sharing import Member, Queue, kill_and_start
 
-from clients.deadline import Deadline, wait_until
 from mirror.hand_copier import Copy, batch
+from queues.sharing import Member, Queue, kill_and_start
+from support.clusters import Cluster
+from support.deadline import Deadline, wait_until
+from support.nodes import PATIENCE_S
+from transactions.jvm import Jvm
 
 LOCK_MS = 3_000
 

@@ -9,14 +9,14 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from clusters import Cluster
-from disks import HARSH, broker_on, cut_power, make_disk
-from nodes import PATIENCE_S
-from sharing import ACCEPT, RECORD_LIMIT, RELEASE, Member, Queue, acquired, commit, kill_and_start, take
 
-from clients.deadline import wait_until
 from cluster.conftest import DISK_BYTES, PROPERTIES
-from differential.exchange import error_codes
+from queues.sharing import ACCEPT, RECORD_LIMIT, RELEASE, Member, Queue, acquired, commit, kill_and_start, take
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.disks import HARSH, broker_on, cut_power, make_disk
+from support.exchange import error_codes
+from support.nodes import PATIENCE_S
 
 ROLES = ["leader", "coordinator", "state_coordinator"]
 RECORDS = 600

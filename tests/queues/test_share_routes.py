@@ -3,13 +3,13 @@
 import time
 
 import pytest
-from clusters import Cluster
-from nodes import HOST, PATIENCE_S
-from routes import CALM, add_forwarding_listener
-from sharing import ACCEPT, CLOSE, RECORD_LIMIT, RENEW, Line, Member, Queue, acquired, commit, take
 
-from clients.deadline import wait_until
 from queues.conftest import QUICK
+from queues.sharing import ACCEPT, CLOSE, RECORD_LIMIT, RENEW, Line, Member, Queue, acquired, commit, take
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import HOST, PATIENCE_S
+from support.routes import CALM, add_forwarding_listener
 
 pytestmark = pytest.mark.chronik_only
 

@@ -1,13 +1,13 @@
 """The topic that keeps the state of share groups: when it is made, its compaction, and deleted topics."""
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Consumer, TopicPartition
-from nodes import PATIENCE_S
-from sharing import ACCEPT, Member, Queue
 
-from clients.deadline import wait_until
 from cluster.conftest import PROPERTIES
+from queues.sharing import ACCEPT, Member, Queue
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
 
 STATE = "__share_group_state"
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]

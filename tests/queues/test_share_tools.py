@@ -3,13 +3,13 @@
 import json
 
 import pytest
-from clusters import Cluster
-from nodes import PATIENCE_S
-from sharing import ACCEPT, Member, Queue
 
-from clients import harness, kafka_tools
-from clients.deadline import wait_until
-from clients.kafka_tools import run_tool, try_tool
+from queues.sharing import ACCEPT, Member, Queue
+from support import harness, kafka_tools
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.kafka_tools import run_tool, try_tool
+from support.nodes import PATIENCE_S
 
 pytestmark = [
     pytest.mark.kafka_tools,

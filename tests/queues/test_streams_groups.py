@@ -7,17 +7,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from by_hand import SMALL
-from clusters import Cluster
-from jvm import Jvm
-from nodes import PATIENCE_S
-from sharing import Answer, Queue, kill_and_start
 
-from clients import kafka_tools
-from clients.deadline import wait_until
-from clients.harness import REPOSITORY
-from clients.kafka_tools import run_tool
 from differential.scenarios.streams_groups import part, running
+from queues.sharing import Answer, Queue, kill_and_start
+from support import kafka_tools
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import REPOSITORY
+from support.kafka_tools import run_tool
+from support.nodes import PATIENCE_S
+from transactions.by_hand import SMALL
+from transactions.jvm import Jvm
 
 MISSING_INTERNAL_TOPICS, GROUP_ID_NOT_FOUND = 3, 69
 AT_ONCE = {"streams.initial.rebalance.delay.ms": 0, "streams.assignment.interval.ms": 0}

@@ -15,10 +15,9 @@ from pathlib import Path
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 from xml.sax.saxutils import escape
 
-from nodes import PATIENCE_S
-
-from clients.deadline import wait_until
-from clients.harness import REPOSITORY, die_with_parent, free_port
+from support.deadline import wait_until
+from support.harness import REPOSITORY, die_with_parent, free_port
+from support.nodes import PATIENCE_S
 
 HOST = "127.0.0.1"
 BUCKET = "the-bucket"

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from fake_s3 import FakeS3
-from remotes import with_bucket
 
-from clients.harness import Broker
 from cluster.conftest import cluster
+from remote.fake_s3 import FakeS3
+from remote.remotes import with_bucket
+from support.harness import Broker
 
 __all__ = ["cluster"]
 

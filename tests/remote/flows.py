@@ -4,10 +4,10 @@ import random
 from collections.abc import Callable, Iterator, Sequence
 
 from confluent_kafka import KafkaException, Producer, TopicPartition
-from nodes import PATIENCE_S
 
-from clients.deadline import Deadline
-from clients.reading import consumer
+from support.deadline import Deadline
+from support.nodes import PATIENCE_S
+from support.reading import consumer
 
 # A prime, so that the values of a partition begin at all places.
 PLACES = 1_000_003

@@ -9,13 +9,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from backups import SMALL, fetch
-from nodes import PATIENCE_S
-from statuses import command
-
-from clients import wire
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker, server_binary
+from backup.backups import SMALL, fetch
+from support import wire
+from support.deadline import Deadline, wait_until
+from support.harness import Broker, server_binary
+from support.nodes import PATIENCE_S
+from support.statuses import command
 
 T = TypeVar("T")
 

@@ -4,13 +4,12 @@ import re
 import shutil
 from pathlib import Path
 
-from backups import assert_equal, logs_of, orders, produce
-from cutovers import Side
-from mirrors import Mirror
-from moves import run
-from remotes import remote, wait_uploaded, watch
-
-from clients.harness import Broker
+from backup.backups import assert_equal, logs_of, orders, produce
+from mirror.cutovers import Side
+from mirror.mirrors import Mirror
+from mirror.moves import run
+from remote.remotes import remote, wait_uploaded, watch
+from support.harness import Broker
 
 # The name of the mirror, and of its first topic.
 NAME = "orders"

@@ -6,20 +6,30 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-import searching
-from backups import SMALL, assert_equal, commit, committed, logs_of, orders, produce, segment_bytes
-from clusters import Cluster
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions, OffsetSpec
-from fake_s3 import URL, away, error, sound
-from nodes import PATIENCE_S, make_nodes
-from registries import Registry
-from remotes import TIERED, attempt, configure, refusal, remote, wait_no_trouble, wait_trouble, wait_uploaded, watch
-from statuses import command
 
-from clients.deadline import wait_until
-from clients.harness import Broker
-from clients.reading import admin, create_topic, delete_topic, read_partitions
+from backup.backups import SMALL, assert_equal, commit, committed, logs_of, orders, produce, segment_bytes
+from remote.fake_s3 import URL, away, error, sound
+from remote.remotes import (
+    TIERED,
+    attempt,
+    configure,
+    refusal,
+    remote,
+    wait_no_trouble,
+    wait_trouble,
+    wait_uploaded,
+    watch,
+)
+from schemas.registries import Registry
+from search import searching
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import Broker
+from support.nodes import PATIENCE_S, make_nodes
+from support.reading import admin, create_topic, delete_topic, read_partitions
+from support.statuses import command
 
 pytestmark = pytest.mark.chronik_only
 

@@ -6,13 +6,12 @@ import threading
 from pathlib import Path
 
 import pytest
-from backups import commit, committed, fetch
 from confluent_kafka import TopicPartition
-from disks import HARSH, broker_on, cut_power, make_disk
-from fake_s3 import URL, Answer, FakeS3, Fault, Request, Serve, away, error, flipped, full, sound
-from flows import Flow
-from nodes import PATIENCE_S
-from remotes import (
+
+from backup.backups import commit, committed, fetch
+from remote.fake_s3 import URL, Answer, FakeS3, Fault, Request, Serve, away, error, flipped, full, sound
+from remote.flows import Flow
+from remote.remotes import (
     LOCAL_START,
     OUT_OF_RANGE,
     START,
@@ -30,11 +29,12 @@ from remotes import (
     watch,
     with_bucket,
 )
-
-from clients import raw, wire
-from clients.deadline import wait_until
-from clients.harness import Broker
-from clients.reading import admin, create_topic
+from support import raw, wire
+from support.deadline import wait_until
+from support.disks import HARSH, broker_on, cut_power, make_disk
+from support.harness import Broker
+from support.nodes import PATIENCE_S
+from support.reading import admin, create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -3,10 +3,10 @@
 import shutil
 
 import pytest
-from clusters import Cluster
-from fake_s3 import URL, FakeS3
-from flows import Flow
-from remotes import (
+
+from remote.fake_s3 import URL, FakeS3
+from remote.flows import Flow
+from remote.remotes import (
     TIERED,
     follow,
     refusal,
@@ -19,10 +19,10 @@ from remotes import (
     watch,
     with_bucket,
 )
-from statuses import command
-
-from clients.harness import Broker
-from clients.reading import create_topic
+from support.clusters import Cluster
+from support.harness import Broker
+from support.reading import create_topic
+from support.statuses import command
 
 pytestmark = pytest.mark.chronik_only
 

@@ -9,17 +9,17 @@ from collections.abc import Callable, Iterator
 from typing import ClassVar
 from urllib.parse import parse_qs
 
-import backups
-import clouds
 import pytest
-from backups import assert_equal, backup, logs_of, orders, produce
-from clouds import AIVEN, BUCKET, HOST, Azure, Google
-from nodes import PATIENCE_S
-from remotes import TIERED, refusal, remote, wait_uploaded, with_bucket
 
-from clients.deadline import wait_until
-from clients.reading import admin, create_topic, read_partitions
-from clients.tools import require_tool
+from backup import backups
+from backup.backups import assert_equal, backup, logs_of, orders, produce
+from remote import clouds
+from remote.clouds import AIVEN, BUCKET, HOST, Azure, Google
+from remote.remotes import TIERED, refusal, remote, wait_uploaded, with_bucket
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
+from support.reading import admin, create_topic, read_partitions
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

@@ -7,13 +7,12 @@ import time
 from pathlib import Path
 
 import pytest
-from backups import commit, produce
-from clusters import Cluster
 from confluent_kafka import TopicPartition
-from fake_s3 import URL, Answer, FakeS3, Request, Serve
-from flows import Flow
-from nodes import PATIENCE_S
-from remotes import (
+
+from backup.backups import commit, produce
+from remote.fake_s3 import URL, Answer, FakeS3, Request, Serve
+from remote.flows import Flow
+from remote.remotes import (
     LOCAL_START,
     TIERED,
     answer_at,
@@ -25,11 +24,12 @@ from remotes import (
     watch,
     with_bucket,
 )
-
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker
-from clients.metrics import scrape
-from clients.reading import assert_same, create_topic, read_partitions
+from support.clusters import Cluster
+from support.deadline import Deadline, wait_until
+from support.harness import Broker
+from support.metrics import scrape
+from support.nodes import PATIENCE_S
+from support.reading import assert_same, create_topic, read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

@@ -3,14 +3,14 @@
 import shutil
 
 import pytest
-from backups import assert_equal, commit, committed, logs_of, orders, own_settings, produce, segment_bytes
-from clusters import Cluster
 from confluent_kafka import TopicPartition
-from nodes import PATIENCE_S, make_nodes
-from remotes import TIERED, attempt, refusal, remote, wait_uploaded, with_bucket
 
-from clients.deadline import wait_until
-from clients.reading import create_topic, read_partitions
+from backup.backups import assert_equal, commit, committed, logs_of, orders, own_settings, produce, segment_bytes
+from remote.remotes import TIERED, attempt, refusal, remote, wait_uploaded, with_bucket
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S, make_nodes
+from support.reading import create_topic, read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

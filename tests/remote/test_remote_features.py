@@ -10,17 +10,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from backups import assert_equal, backup, logs_of, orders, produce, segment_bytes
-from clusters import Cluster
 from confluent_kafka import Producer
 from confluent_kafka.admin import NewTopic
-from disks import LoopDisk, broker_on, make_disk
-from fake_s3 import URL, away, sound
-from indexing import INDEXED, assert_looked_up, find, set_config, slices, wait_indexed, write
-from nodes import PATIENCE_S
-from prometheus import MONITORING, scraping
-from registries import Registry
-from remotes import (
+
+from backup.backups import assert_equal, backup, logs_of, orders, produce, segment_bytes
+from cluster.prometheus import MONITORING, scraping
+from remote.fake_s3 import URL, away, sound
+from remote.remotes import (
     TIERED,
     attempt,
     configure,
@@ -32,13 +28,17 @@ from remotes import (
     watch,
     with_bucket,
 )
-from searching import search
-from statuses import command
-from validating import INVALID_RECORD, NOTE, VALUES, note, verdict
-
-from clients.harness import Broker, ChronikBroker, free_port, server_binary
-from clients.metrics import scrape
-from clients.reading import create_topic, delete_topic
+from schemas.registries import Registry
+from schemas.validating import INVALID_RECORD, NOTE, VALUES, note, verdict
+from search.indexing import INDEXED, assert_looked_up, find, set_config, slices, wait_indexed, write
+from search.searching import search
+from support.clusters import Cluster
+from support.disks import LoopDisk, broker_on, make_disk
+from support.harness import Broker, ChronikBroker, free_port, server_binary
+from support.metrics import scrape
+from support.nodes import PATIENCE_S
+from support.reading import create_topic, delete_topic
+from support.statuses import command
 
 pytestmark = pytest.mark.chronik_only
 

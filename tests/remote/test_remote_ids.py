@@ -7,18 +7,28 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from backups import logs_of, orders, produce
-from clusters import Cluster
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewTopic
-from registries import call, fixed, register
-from remotes import LAST_UPLOADED, configure, edge, remote, status_of, wait_trouble, wait_uploaded, watch, with_bucket
-from statuses import command, output_of
-from test_remote_recover import KEPT, go_back, save, upload, wait_stopped
-from test_remote_transactions import TRANSACTIONS, Writer
 
-from clients.harness import Broker
-from clients.reading import create_topic, messages
+from backup.backups import logs_of, orders, produce
+from remote.remotes import (
+    LAST_UPLOADED,
+    configure,
+    edge,
+    remote,
+    status_of,
+    wait_trouble,
+    wait_uploaded,
+    watch,
+    with_bucket,
+)
+from remote.test_remote_recover import KEPT, go_back, save, upload, wait_stopped
+from remote.test_remote_transactions import TRANSACTIONS, Writer
+from schemas.registries import call, fixed, register
+from support.clusters import Cluster
+from support.harness import Broker
+from support.reading import create_topic, messages
+from support.statuses import command, output_of
 
 pytestmark = pytest.mark.chronik_only
 

@@ -4,13 +4,12 @@ import shutil
 from pathlib import Path
 
 import pytest
-from backups import backup, orders, produce
-from clusters import Cluster
 from confluent_kafka.admin import NewTopic
-from flows import Flow
-from members import unregister
-from registries import fixed, register
-from remotes import (
+
+from backup.backups import backup, orders, produce
+from cluster.members import unregister
+from remote.flows import Flow
+from remote.remotes import (
     START,
     STORAGE_ERROR,
     TIERED,
@@ -27,10 +26,11 @@ from remotes import (
     watch,
     with_bucket,
 )
-from statuses import command
-
-from clients.harness import Broker
-from clients.reading import create_topic, read_partitions
+from schemas.registries import fixed, register
+from support.clusters import Cluster
+from support.harness import Broker
+from support.reading import create_topic, read_partitions
+from support.statuses import command
 
 pytestmark = pytest.mark.chronik_only
 

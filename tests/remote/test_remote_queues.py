@@ -4,13 +4,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from nodes import PATIENCE_S
-from remotes import TIERED, remote, wait_uploaded
-from sharing import ACCEPT, RELEASE, Member, Queue
-from test_remote_attach import listing
 
-from clients.deadline import wait_until
-from clients.harness import Broker
+from queues.sharing import ACCEPT, RELEASE, Member, Queue
+from remote.remotes import TIERED, remote, wait_uploaded
+from remote.test_remote_attach import listing
+from support.deadline import wait_until
+from support.harness import Broker
+from support.nodes import PATIENCE_S
 
 pytestmark = pytest.mark.chronik_only
 

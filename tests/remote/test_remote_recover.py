@@ -6,14 +6,12 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from backups import assert_equal, commit, committed, logs_of, orders, own_settings, produce
-from clusters import Cluster
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewPartitions
-from members import recover
-from nodes import PATIENCE_S, make_nodes
-from registries import Registry
-from remotes import (
+
+from backup.backups import assert_equal, commit, committed, logs_of, orders, own_settings, produce
+from cluster.members import recover
+from remote.remotes import (
     TIERED,
     configure,
     refusal,
@@ -24,10 +22,12 @@ from remotes import (
     watch,
     with_bucket,
 )
-
-from clients.deadline import wait_until
-from clients.harness import Broker, server_binary
-from clients.reading import admin, create_topic, delete_topic
+from schemas.registries import Registry
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import Broker, server_binary
+from support.nodes import PATIENCE_S, make_nodes
+from support.reading import admin, create_topic, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

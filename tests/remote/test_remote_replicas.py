@@ -6,13 +6,12 @@ import struct
 from pathlib import Path
 
 import pytest
-from backups import orders, produce, segment_bytes
-from clusters import Cluster
 from confluent_kafka.admin import NewPartitions, NewTopic
-from fake_s3 import URL, FakeS3, away, error, flipped, sound
-from flows import Flow
-from nodes import PATIENCE_S, Node
-from remotes import (
+
+from backup.backups import orders, produce, segment_bytes
+from remote.fake_s3 import URL, FakeS3, away, error, flipped, sound
+from remote.flows import Flow
+from remote.remotes import (
     LOCAL_START,
     START,
     STORAGE_ERROR,
@@ -29,10 +28,11 @@ from remotes import (
     watch,
     with_bucket,
 )
-
-from clients import raw, wire
-from clients.deadline import wait_until
-from clients.reading import admin, delete_topic
+from support import raw, wire
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S, Node
+from support.reading import admin, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -4,11 +4,11 @@ import time
 
 import pytest
 from confluent_kafka import Producer
-from nodes import PATIENCE_S
-from remotes import LAST_UPLOADED, LOCAL_START, START, TIERED, configure, wait_edge
 
-from clients.harness import Broker
-from clients.reading import create_topic
+from remote.remotes import LAST_UPLOADED, LOCAL_START, START, TIERED, configure, wait_edge
+from support.harness import Broker
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

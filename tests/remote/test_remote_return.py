@@ -8,14 +8,12 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from backups import assert_equal, logs_of, own_settings, produce, segment_bytes
-from clusters import Cluster
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
-from disks import broker_on, make_disk
-from flows import Flow
-from nodes import PATIENCE_S, Node
-from remotes import (
+
+from backup.backups import assert_equal, logs_of, own_settings, produce, segment_bytes
+from remote.flows import Flow
+from remote.remotes import (
     LOCAL_START,
     START,
     TIERED,
@@ -30,12 +28,14 @@ from remotes import (
     watch,
     with_bucket,
 )
-from statuses import command
-
-from clients import wire
-from clients.deadline import wait_until
-from clients.harness import Broker, server_binary
-from clients.reading import create_topic, messages
+from support import wire
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.disks import broker_on, make_disk
+from support.harness import Broker, server_binary
+from support.nodes import PATIENCE_S, Node
+from support.reading import create_topic, messages
+from support.statuses import command
 
 pytestmark = pytest.mark.chronik_only
 

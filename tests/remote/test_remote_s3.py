@@ -7,15 +7,15 @@ from collections.abc import Iterator
 from typing import ClassVar
 
 import pytest
-import seaweed
-from backups import assert_equal, logs_of, orders, produce
-from nodes import PATIENCE_S
-from remotes import TIERED, refusal, remote, wait_uploaded, with_bucket
-from seaweed import Seaweed
 
-from clients.reading import create_topic, read_partitions
-from clients.serving import scratch
-from clients.tools import require_tool
+from backup import seaweed
+from backup.backups import assert_equal, logs_of, orders, produce
+from backup.seaweed import Seaweed
+from remote.remotes import TIERED, refusal, remote, wait_uploaded, with_bucket
+from support.nodes import PATIENCE_S
+from support.reading import create_topic, read_partitions
+from support.serving import scratch
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

@@ -11,18 +11,18 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
-import seaweed
-from backups import fetch, next_offset
-from flows import Flow
-from nodes import PATIENCE_S
-from remotes import LAST_UPLOADED, LOCAL_START, configure, edge
-from seaweed import HOST, Seaweed
 
-from clients import wire
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker
-from clients.reading import create_topic
-from clients.tools import require_tool
+from backup import seaweed
+from backup.backups import fetch, next_offset
+from backup.seaweed import HOST, Seaweed
+from remote.flows import Flow
+from remote.remotes import LAST_UPLOADED, LOCAL_START, configure, edge
+from support import wire
+from support.deadline import Deadline, wait_until
+from support.harness import Broker
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
+from support.tools import require_tool
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 

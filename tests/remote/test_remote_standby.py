@@ -3,13 +3,13 @@
 import shutil
 
 import pytest
-from backups import assert_equal, logs_of, orders, produce
-from cutovers import Side, becomes
-from mirrors import Logs, Mirror, target  # noqa: F401
-from remotes import START, TIERED, configure, remote, wait_edge
-from standbys import NAME, follow_advice, lose_disk_and_recover, set_aside, upload, wait_equal, wait_status
 
-from clients.reading import create_topic
+from backup.backups import assert_equal, logs_of, orders, produce
+from mirror.cutovers import Side, becomes
+from mirror.mirrors import Logs, Mirror, target  # noqa: F401
+from remote.remotes import START, TIERED, configure, remote, wait_edge
+from remote.standbys import NAME, follow_advice, lose_disk_and_recover, set_aside, upload, wait_equal, wait_status
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

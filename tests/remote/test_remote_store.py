@@ -3,15 +3,15 @@
 import time
 
 import pytest
-from fake_s3 import URL, Answer, FakeS3, Request, Serve
-from flows import Flow
-from nodes import PATIENCE_S
-from remotes import LOCAL_START, TIERED, answer_at, configure, refusal, troubles, wait_edge, watch
-from statuses import command
 
-from clients.deadline import wait_until
-from clients.harness import Broker
-from clients.reading import create_topic
+from remote.fake_s3 import URL, Answer, FakeS3, Request, Serve
+from remote.flows import Flow
+from remote.remotes import LOCAL_START, TIERED, answer_at, configure, refusal, troubles, wait_edge, watch
+from support.deadline import wait_until
+from support.harness import Broker
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
+from support.statuses import command
 
 pytestmark = pytest.mark.chronik_only
 

@@ -3,16 +3,16 @@
 import shutil
 
 import pytest
-from backups import assert_equal, logs_of, orders, own_settings, produce
-from clusters import Cluster
-from cutovers import Side, becomes
-from mirrors import Logs, Mirror
-from nodes import PATIENCE_S
-from remotes import START, TIERED, configure, remote, wait_edge, wait_uploaded, watch, with_bucket
-from standbys import NAME, follow_advice, lose_disk_and_recover, set_aside, upload, wait_equal, wait_status
 
-from clients.harness import Broker
-from clients.reading import create_topic
+from backup.backups import assert_equal, logs_of, orders, own_settings, produce
+from mirror.cutovers import Side, becomes
+from mirror.mirrors import Logs, Mirror
+from remote.remotes import START, TIERED, configure, remote, wait_edge, wait_uploaded, watch, with_bucket
+from remote.standbys import NAME, follow_advice, lose_disk_and_recover, set_aside, upload, wait_equal, wait_status
+from support.clusters import Cluster
+from support.harness import Broker
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -4,13 +4,12 @@ import random
 from pathlib import Path
 
 import pytest
-from backups import produce
-from clusters import Cluster
 from confluent_kafka import Producer, TopicPartition
-from fake_s3 import URL, FakeS3, full, sound
-from flows import Flow
-from nodes import PATIENCE_S
-from remotes import (
+
+from backup.backups import produce
+from remote.fake_s3 import URL, FakeS3, full, sound
+from remote.flows import Flow
+from remote.remotes import (
     LAST_UPLOADED,
     LOCAL_START,
     TIERED,
@@ -24,9 +23,10 @@ from remotes import (
     watch,
     with_bucket,
 )
-
-from clients.deadline import Deadline
-from clients.reading import consumer, create_topic
+from support.clusters import Cluster
+from support.deadline import Deadline
+from support.nodes import PATIENCE_S
+from support.reading import consumer, create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -17,17 +17,17 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-import seaweed
-from clusters import Cluster
-from disks import make_disk
-from flows import Flow
-from nodes import Node
-from remotes import configure, remote, troubles, wait_no_trouble, wait_uploaded
-from seaweed import Seaweed
 
-from clients.deadline import Deadline
-from clients.serving import scratch
-from clients.tools import require_tool
+from backup import seaweed
+from backup.seaweed import Seaweed
+from remote.flows import Flow
+from remote.remotes import configure, remote, troubles, wait_no_trouble, wait_uploaded
+from support.clusters import Cluster
+from support.deadline import Deadline
+from support.disks import make_disk
+from support.nodes import Node
+from support.serving import scratch
+from support.tools import require_tool
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 

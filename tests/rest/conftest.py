@@ -4,12 +4,12 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
-from proxies import SMALL, Proxy, open_port
-from registries import Registry
 
-from clients.harness import ChronikBroker
-from clients.serving import scratch, serve
 from cluster.conftest import cluster
+from rest.proxies import SMALL, Proxy, open_port
+from schemas.registries import Registry
+from support.harness import ChronikBroker
+from support.serving import scratch, serve
 
 __all__ = ["cluster"]
 

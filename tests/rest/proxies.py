@@ -8,11 +8,11 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from confluent_kafka import OFFSET_BEGINNING, Message, Producer, TopicPartition
-from nodes import Node
 
-from clients.deadline import Deadline
-from clients.harness import ChronikBroker, free_port
-from clients.reading import messages
+from support.deadline import Deadline
+from support.harness import ChronikBroker, free_port
+from support.nodes import Node
+from support.reading import messages
 
 PATIENCE_S = 60.0
 V2 = "application/vnd.kafka.v2+json"

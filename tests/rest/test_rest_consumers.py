@@ -10,11 +10,11 @@ from urllib.parse import urlsplit
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions
-from proxies import PATIENCE_S, SMALL, Instance, Proxy, b64, media, open_port, values, write
 
-from clients.deadline import wait_until
-from clients.metrics import scrape
-from clients.reading import admin, create_topic
+from rest.proxies import PATIENCE_S, SMALL, Instance, Proxy, b64, media, open_port, values, write
+from support.deadline import wait_until
+from support.metrics import scrape
+from support.reading import admin, create_topic
 
 pytestmark = pytest.mark.chronik_only
 

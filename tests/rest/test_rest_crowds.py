@@ -10,13 +10,13 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from proxies import PATIENCE_S, SMALL, Proxy, media, open_port, stored, write
-from quotas import limited
 
-from clients import raw, wire
-from clients.deadline import wait_until
-from clients.reading import create_topic, delete_topic
-from differential.exchange import Peer
+from rest.proxies import PATIENCE_S, SMALL, Proxy, media, open_port, stored, write
+from security.quotas import limited
+from support import raw, wire
+from support.deadline import wait_until
+from support.exchange import Peer
+from support.reading import create_topic, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

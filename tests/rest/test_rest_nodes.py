@@ -8,13 +8,13 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 
 import pytest
-from clusters import Cluster, partitions_of
 from confluent_kafka.admin import NewTopic
-from nodes import PATIENCE_S, Node
-from proxies import SMALL, Instance, Proxy, values
 
-from clients.deadline import wait_until
-from clients.harness import free_port
+from rest.proxies import SMALL, Instance, Proxy, values
+from support.clusters import Cluster, partitions_of
+from support.deadline import wait_until
+from support.harness import free_port
+from support.nodes import PATIENCE_S, Node
 
 pytestmark = pytest.mark.chronik_only
 

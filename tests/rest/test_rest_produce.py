@@ -7,10 +7,10 @@ from contextlib import closing
 
 import pytest
 from confluent_kafka.admin import NewPartitions
-from proxies import PATIENCE_S, SMALL, V2, Proxy, b64, media, open_port, records_path, stored, values, write
 
-from clients.metrics import scrape
-from clients.reading import admin, create_topic, delete_topic
+from rest.proxies import PATIENCE_S, SMALL, V2, Proxy, b64, media, open_port, records_path, stored, values, write
+from support.metrics import scrape
+from support.reading import admin, create_topic, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -7,17 +7,17 @@ from contextlib import closing
 from typing import NamedTuple
 
 import pytest
-from acls import AUTHORIZER, Acl, grant, revoke
-from certificates import Authority
-from encrypted import logged
-from logins import ADMIN, MECHANISMS, SHA_512, Issuer, Login, Session, bootstrap, plain_users, sasl_listener
-from proxies import PATIENCE_S, SMALL, Instance, Proxy, media, open_port, records_path, values
-from quotas import limited
-from registries import basic
 
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker
-from clients.serving import scratch, serve
+from rest.proxies import PATIENCE_S, SMALL, Instance, Proxy, media, open_port, records_path, values
+from schemas.registries import basic
+from security.acls import AUTHORIZER, Acl, grant, revoke
+from security.certificates import Authority
+from security.encrypted import logged
+from security.logins import ADMIN, MECHANISMS, SHA_512, Issuer, Login, Session, bootstrap, plain_users, sasl_listener
+from security.quotas import limited
+from support.deadline import wait_until
+from support.harness import ChronikBroker
+from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
 

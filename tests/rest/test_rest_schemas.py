@@ -8,10 +8,10 @@ import pytest
 from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory, text_format, timestamp_pb2
-from proxies import SMALL, Proxy, b64, media, open_port, stored, values, write
-from registries import as_dict, avro, json_schema, protobuf
 
-from clients.reading import create_topic
+from rest.proxies import SMALL, Proxy, b64, media, open_port, stored, values, write
+from schemas.registries import as_dict, avro, json_schema, protobuf
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -12,10 +12,10 @@ from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerialize
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format
-from nodes import Node
 
-from clients import wire
-from clients.harness import ChronikBroker, free_port
+from support import wire
+from support.harness import ChronikBroker, free_port
+from support.nodes import Node
 
 PATIENCE_S = 60.0
 REGISTRY_API = 10011

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from clients.harness import REPOSITORY
+from support.harness import REPOSITORY
 
 Case = dict[str, Any]
 DRIVER = REPOSITORY / "target/debug/examples/schema_driver"

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from registries import Registry
+from schemas.registries import Registry
 
 PATIENCE_S = 120.0
 

@@ -5,11 +5,11 @@ import subprocess
 from pathlib import Path
 
 from confluent_kafka import Producer
-from validating import framing, note
 
-from clients.kafka_tools import java_command
-from clients.reading import read_partitions
-from clients.tools import require_tool
+from schemas.validating import framing, note
+from support.kafka_tools import java_command
+from support.reading import read_partitions
+from support.tools import require_tool
 
 RECORDS, PARTITIONS = 4_000, 2
 DEADLINE_S = 240.0

@@ -12,11 +12,11 @@ from typing import Any
 
 import fastavro
 import pytest
-from avro_cases import Generator, changed, damaged
-from schema_driver import SEED, Case, ask
 
-from clients.harness import REPOSITORY
-from clients.tools import require_tool
+from schemas.avro_cases import Generator, changed, damaged
+from schemas.schema_driver import SEED, Case, ask
+from support.harness import REPOSITORY
+from support.tools import require_tool
 
 JARS = REPOSITORY / "target/avro/lib"
 Values = list[tuple[Case, list[Any]]]

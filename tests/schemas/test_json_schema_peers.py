@@ -7,7 +7,8 @@ from typing import Any
 
 import jsonschema
 import pytest
-from schema_driver import SEED, ask
+
+from schemas.schema_driver import SEED, ask
 
 DRAFTS = {
     4: "http://json-schema.org/draft-04/schema#",

@@ -12,20 +12,20 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from acls import AUTHORIZER, Acl, grant
-from certificates import Authority
 from confluent_kafka import KafkaError, Producer
-from indexing import INDEXED, slices, wait_indexed
-from logins import ADMIN, Session, bootstrap, plain_users, sasl_listener
-from orders import ORDERS, assert_indexed, found, send
-from registries import PATIENCE_S, Registry, basic, call, fixed
 
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, server_binary
-from clients.metrics import scrape
-from clients.reading import create_topic
-from clients.serving import BrokerFactory
 from console.consoles import Api
+from schemas.registries import PATIENCE_S, Registry, basic, call, fixed
+from search.indexing import INDEXED, slices, wait_indexed
+from search.orders import ORDERS, assert_indexed, found, send
+from security.acls import AUTHORIZER, Acl, grant
+from security.certificates import Authority
+from security.logins import ADMIN, Session, bootstrap, plain_users, sasl_listener
+from support.deadline import wait_until
+from support.harness import ChronikBroker, server_binary
+from support.metrics import scrape
+from support.reading import create_topic
+from support.serving import BrokerFactory
 
 pytestmark = pytest.mark.chronik_only
 

@@ -17,10 +17,10 @@ import pytest
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto, FileDescriptorSet
 from google.protobuf.message import DecodeError, Message
-from protobuf_cases import Generator, fill, form
-from schema_driver import SEED, Case, ask
 
-from clients.harness import REPOSITORY
+from schemas.protobuf_cases import Generator, fill, form
+from schemas.schema_driver import SEED, Case, ask
+from support.harness import REPOSITORY
 
 PACKAGES = Path(sysconfig.get_path("purelib"))
 BUILT_IN = REPOSITORY / "core/schema/src/protobuf/builtin.txt"

@@ -11,16 +11,16 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
-from backups import attempt, backup, produce
 from confluent_kafka import Consumer
-from registries import PATIENCE_S, Registry, call, call_frame, fixed, receive_call
 
-from clients import proc, wire
-from clients.deadline import wait_until
-from clients.harness import server_binary
-from clients.metrics import scrape
-from clients.reading import admin, create_topic
-from clients.serving import BrokerFactory
+from backup.backups import attempt, backup, produce
+from schemas.registries import PATIENCE_S, Registry, call, call_frame, fixed, receive_call
+from support import proc, wire
+from support.deadline import wait_until
+from support.harness import server_binary
+from support.metrics import scrape
+from support.reading import admin, create_topic
+from support.serving import BrokerFactory
 
 pytestmark = pytest.mark.chronik_only
 

@@ -19,11 +19,11 @@ from typing import Any
 
 import fastavro
 import pytest
-from certificates import Authority
 from confluent_kafka import Producer
 
-from clients import harness
-from clients.serving import BrokerFactory
+from security.certificates import Authority
+from support import harness
+from support.serving import BrokerFactory
 
 pytestmark = pytest.mark.chronik_only
 

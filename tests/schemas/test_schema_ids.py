@@ -4,16 +4,16 @@ import json
 from collections.abc import Callable
 
 import pytest
-from backups import SMALL, backup, commit, committed
 from confluent_kafka import KafkaException, TopicPartition
-from registries import PATIENCE_S, call, fixed, register
-from statuses import command, output_of
 
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker
-from clients.reading import admin, create_topic
-from differential.exchange import Peer
+from backup.backups import SMALL, backup, commit, committed
 from differential.scenarios.settings import BROKER, replace_all
+from schemas.registries import PATIENCE_S, call, fixed, register
+from support.deadline import wait_until
+from support.exchange import Peer
+from support.harness import ChronikBroker
+from support.reading import admin, create_topic
+from support.statuses import command, output_of
 
 pytestmark = pytest.mark.chronik_only
 

@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from schema_driver import DRIVER, Case
+
+from schemas.schema_driver import DRIVER, Case
 
 # Above that of the idle driver. It includes the driver's own copies of the case and of its answer.
 MOST_MB = 36

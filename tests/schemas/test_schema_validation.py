@@ -11,8 +11,6 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-import spoiled
-from backups import backup
 from confluent_kafka import KafkaError, KafkaException, Producer
 from confluent_kafka.schema_registry import (
     SchemaRegistryClient,
@@ -21,8 +19,11 @@ from confluent_kafka.schema_registry import (
     topic_record_subject_name_strategy,
 )
 from confluent_kafka.serialization import MessageField, SerializationContext
-from registries import Registry, avro, fixed, json_schema, protobuf
-from validating import (
+
+from backup.backups import backup
+from schemas import spoiled
+from schemas.registries import Registry, avro, fixed, json_schema, protobuf
+from schemas.validating import (
     INVALID_RECORD,
     NOTE,
     PATIENCE_S,
@@ -41,14 +42,13 @@ from validating import (
     send,
     verdict,
 )
-
-from clients import raw, wire
-from clients.deadline import wait_until
-from clients.harness import Broker
-from clients.metrics import scrape
-from clients.proc import of_threads
-from clients.reading import create_topic, read_partitions
-from clients.serving import BrokerFactory
+from support import raw, wire
+from support.deadline import wait_until
+from support.harness import Broker
+from support.metrics import scrape
+from support.proc import of_threads
+from support.reading import create_topic, read_partitions
+from support.serving import BrokerFactory
 
 pytestmark = pytest.mark.chronik_only
 

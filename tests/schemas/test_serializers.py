@@ -5,12 +5,12 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-import serializers
-from clusters import Cluster
-from registries import Registry
-from serializers import LIBRARIES, Library, Serializers, order, running
 
 from cluster.conftest import cluster
+from schemas import serializers
+from schemas.registries import Registry
+from schemas.serializers import LIBRARIES, Library, Serializers, order, running
+from support.clusters import Cluster
 
 __all__ = ["cluster"]
 

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from crc32c import crc32c
 
-from clients import raw, wire
-from clients.harness import Broker, server_binary
+from support import raw, wire
+from support.harness import Broker, server_binary
 
 PATIENCE_S = 60.0
 INVALID_RECORD, REQUEST_TIMED_OUT = 87, 7

@@ -6,13 +6,13 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
-from nodes import PATIENCE_S
-from searching import search
 
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker
-from clients.metrics import scrape
-from clients.reading import admin
+from search.searching import search
+from support.deadline import wait_until
+from support.harness import ChronikBroker
+from support.metrics import scrape
+from support.nodes import PATIENCE_S
+from support.reading import admin
 
 KEY = "chronik.search.enable"
 INDEXED = {KEY: "true"}

@@ -9,13 +9,13 @@ import fastavro
 from confluent_kafka import Producer
 from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.serialization import MessageField, SerializationContext
-from indexing import fetched_bytes
-from nodes import PATIENCE_S
-from registries import avro, json_schema, protobuf
-from searching import search
 
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker
+from schemas.registries import avro, json_schema, protobuf
+from search.indexing import fetched_bytes
+from search.searching import search
+from support.deadline import wait_until
+from support.harness import ChronikBroker
+from support.nodes import PATIENCE_S
 
 FORMATS = {"avro": avro, "protobuf": protobuf, "json": json_schema}
 FRAMINGS = {"prefix": {}, "header": {"schema.id.serializer": header_schema_id_serializer}}

@@ -6,9 +6,8 @@ from collections.abc import Iterator
 from http.client import HTTPConnection
 from typing import NamedTuple
 
-from nodes import PATIENCE_S, Node
-
-from clients.harness import ChronikBroker, free_port, server_binary
+from support.harness import ChronikBroker, free_port, server_binary
+from support.nodes import PATIENCE_S, Node
 
 
 class Found(NamedTuple):

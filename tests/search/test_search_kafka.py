@@ -2,13 +2,13 @@
 
 import pytest
 from confluent_kafka import Producer
-from nodes import PATIENCE_S
-from orders import send
-from searching import search
 
-from clients.deadline import wait_until
-from clients.harness import KafkaBroker
-from clients.tools import require_tool
+from search.orders import send
+from search.searching import search
+from support.deadline import wait_until
+from support.harness import KafkaBroker
+from support.nodes import PATIENCE_S
+from support.tools import require_tool
 
 pytestmark = pytest.mark.kafka_tools
 

@@ -9,14 +9,14 @@ from urllib.parse import quote
 import pytest
 from confluent_kafka import Producer
 from elasticsearch import Elasticsearch
-from indexing import INDEXED, LITTLE_BYTES, assert_looked_up, fetched_bytes, find, slices, wait_indexed
-from nodes import PATIENCE_S
-from searching import Port, run, search
 
-from clients.harness import ChronikBroker
-from clients.reading import create_topic
-from clients.serving import scratch, serve
 from console.consoles import SMALL_JOURNAL, Api
+from search.indexing import INDEXED, LITTLE_BYTES, assert_looked_up, fetched_bytes, find, slices, wait_indexed
+from search.searching import Port, run, search
+from support.harness import ChronikBroker
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
+from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
 

@@ -9,17 +9,17 @@ from collections.abc import Iterator
 import pytest
 from confluent_kafka import Producer
 from elasticsearch import BadRequestError, Elasticsearch, NotFoundError
-from indexing import KEY, fetched_bytes, set_config, wait_indexed
-from nodes import PATIENCE_S
-from searching import Port, place, run, search
 
-from clients import packages
-from clients.deadline import Deadline, wait_until
-from clients.harness import ChronikBroker, free_port
-from clients.producing import RecordingProducer
-from clients.reading import create_topic, delete_topic
-from clients.serving import scratch, serve
-from clients.tools import require_tool
+from search.indexing import KEY, fetched_bytes, set_config, wait_indexed
+from search.searching import Port, place, run, search
+from support import packages
+from support.deadline import Deadline, wait_until
+from support.harness import ChronikBroker, free_port
+from support.nodes import PATIENCE_S
+from support.producing import RecordingProducer
+from support.reading import create_topic, delete_topic
+from support.serving import scratch, serve
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

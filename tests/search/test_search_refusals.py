@@ -3,11 +3,11 @@
 from contextlib import closing
 
 import pytest
-from acls import AUTHORIZER, Acl, grant
-from logins import round_trip
-from searching import Port
 
-from differential.exchange import Peer
+from search.searching import Port
+from security.acls import AUTHORIZER, Acl, grant
+from security.logins import round_trip
+from support.exchange import Peer
 
 pytestmark = pytest.mark.chronik_only
 

@@ -10,12 +10,12 @@ import fastavro
 import pytest
 from confluent_kafka import Producer
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory, text_format
-from nodes import PATIENCE_S
-from orders import body
-from registries import Registry
-from searching import search
 
-from clients.reading import create_topic
+from schemas.registries import Registry
+from search.orders import body
+from search.searching import search
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 

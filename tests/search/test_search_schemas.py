@@ -7,9 +7,11 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 import pytest
-from indexing import INDEXED, set_config, slices
-from nodes import PATIENCE_S
-from orders import (
+
+from console.consoles import SMALL_JOURNAL, Api
+from schemas.registries import Registry, as_dict
+from search.indexing import INDEXED, set_config, slices
+from search.orders import (
     FORMATS,
     FRAMINGS,
     LITTLE_BYTES,
@@ -24,14 +26,12 @@ from orders import (
     serialize,
     write_orders,
 )
-from registries import Registry, as_dict
-from searching import Port, run, search
-
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, free_port, server_binary
-from clients.reading import create_topic
-from clients.serving import scratch, serve
-from console.consoles import SMALL_JOURNAL, Api
+from search.searching import Port, run, search
+from support.deadline import wait_until
+from support.harness import ChronikBroker, free_port, server_binary
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
+from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
 

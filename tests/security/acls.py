@@ -4,10 +4,10 @@ import struct
 from dataclasses import dataclass, replace
 from typing import Any
 
-from clients import wire
-from clients.harness import Broker
-from differential.exchange import Peer, Request, error_codes
-from differential.messages import Uuid
+from support import wire
+from support.exchange import Peer, Request, error_codes
+from support.harness import Broker
+from support.messages import Uuid
 
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 RESOURCES = {"Topic": 2, "Group": 3, "Cluster": 4, "TransactionalId": 5, "DelegationToken": 6, "User": 7}

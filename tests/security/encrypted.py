@@ -4,13 +4,13 @@ import socket
 import ssl
 from pathlib import Path
 
-from certificates import Authority, Certificate
 from confluent_kafka import OFFSET_BEGINNING, Producer, TopicPartition
 
-from clients import wire
-from clients.deadline import wait_until
-from clients.harness import Broker, ChronikBroker, free_port
-from clients.reading import messages
+from security.certificates import Authority, Certificate
+from support import wire
+from support.deadline import wait_until
+from support.harness import Broker, ChronikBroker, free_port
+from support.reading import messages
 
 PATIENCE_S = 60.0
 SMALL_JOURNAL = {"chronik.journal.bytes": str(32 << 20)}

@@ -2,12 +2,11 @@
 
 from pathlib import Path
 
-from certificates import Authority, Certificate
-from encrypted import PATIENCE_S, SMALL_JOURNAL, replace
-from nodes import Node, make_nodes
-
-from clients.deadline import wait_until
-from clients.harness import free_port
+from security.certificates import Authority, Certificate
+from security.encrypted import PATIENCE_S, SMALL_JOURNAL, replace
+from support.deadline import wait_until
+from support.harness import free_port
+from support.nodes import Node, make_nodes
 
 
 class EncryptedNode:

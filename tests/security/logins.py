@@ -22,10 +22,10 @@ from typing import Any, NamedTuple
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
-from clients import wire
-from clients.deadline import wait_until
-from clients.harness import Broker, ChronikBroker
-from differential.exchange import Peer
+from support import wire
+from support.deadline import wait_until
+from support.exchange import Peer
+from support.harness import Broker, ChronikBroker
 
 PLAIN, SHA_256, SHA_512, BEARER = MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
 SCRAM_CODES = {SHA_256: 1, SHA_512: 2}

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from differential.exchange import Peer, error_codes
+from support.exchange import Peer, error_codes
 
 # By entity type; `None` names the default.
 Entity = dict[str, str | None]

@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from acls import AUTHORIZER
-from logins import ADMIN, FAILED, PATIENCE_S, SHA_256, SHA_512, Login, bootstrap, round_trip, sasl_listener
 
-from clients.harness import ChronikBroker, server_binary
-from clients.kafka_tools import CONFIGS, run_tool
-from clients.serving import scratch, serve
-from clients.tools import require_tool
+from security.acls import AUTHORIZER
+from security.logins import ADMIN, FAILED, PATIENCE_S, SHA_256, SHA_512, Login, bootstrap, round_trip, sasl_listener
+from support.harness import ChronikBroker, server_binary
+from support.kafka_tools import CONFIGS, run_tool
+from support.serving import scratch, serve
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

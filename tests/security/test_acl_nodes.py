@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing
 
 import pytest
-from certificates import Authority, Certificate
 from confluent_kafka import Producer
 from confluent_kafka.admin import (
     AclBinding,
@@ -17,21 +16,8 @@ from confluent_kafka.admin import (
     ResourcePatternType,
     ResourceType,
 )
-from encrypted import connect, logged, round_trip
-from encrypted_nodes import make_encrypted_nodes
-from encrypted_nodes import start as start_encrypted
-from logins import plain_users as users_with_own
-from nodes import HOST, PATIENCE_S, Node, make_nodes
-from registries import Registry, basic, fixed
-from routes import CALM
 
-from clients.deadline import wait_until
-from clients.harness import free_port
-from clients.metrics import scrape
-from clients.serving import RUNNING, scratch
-from differential.batches import Batch
-from differential.exchange import Request
-from differential.scenarios.writing import ask, fetch, offsets_at, produce, topic
+from schemas.registries import Registry, basic, fixed
 from security.acls import (
     AUTHORIZER,
     CLUSTER_REFUSED,
@@ -46,6 +32,20 @@ from security.acls import (
     plain_users,
     revoke,
 )
+from security.certificates import Authority, Certificate
+from security.encrypted import connect, logged, round_trip
+from security.encrypted_nodes import make_encrypted_nodes
+from security.encrypted_nodes import start as start_encrypted
+from security.logins import plain_users as users_with_own
+from support.batches import Batch
+from support.deadline import wait_until
+from support.exchange import Request
+from support.harness import free_port
+from support.metrics import scrape
+from support.nodes import HOST, PATIENCE_S, Node, make_nodes
+from support.requests import ask, fetch, offsets_at, produce, topic
+from support.routes import CALM
+from support.serving import RUNNING, scratch
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 

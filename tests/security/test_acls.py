@@ -22,14 +22,6 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
-from clients import kafka_tools
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, free_port, server_binary
-from clients.serving import scratch, serve
-from differential.batches import Batch
-from differential.exchange import Peer, error_codes
-from differential.scenarios import writing
-from differential.scenarios.writing import ask, fetch, produce
 from security.acls import (
     AUTHORIZER,
     EVERY_ACL,
@@ -43,6 +35,13 @@ from security.acls import (
     plain_users,
     revoke,
 )
+from support import kafka_tools, requests
+from support.batches import Batch
+from support.deadline import wait_until
+from support.exchange import Peer, error_codes
+from support.harness import ChronikBroker, free_port, server_binary
+from support.requests import ask, fetch, produce
+from support.serving import scratch, serve
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 
@@ -77,7 +76,7 @@ def admin(server: ChronikBroker, topic: str) -> Iterator[Peer]:
     with closing(Peer(server)) as peer:
         peer.learn_versions()
         peer.ask("DeleteAcls", filters=[EVERY_ACL])
-        peer.ask("CreateTopics", topics=[writing.topic(topic)])
+        peer.ask("CreateTopics", topics=[requests.topic(topic)])
         yield peer
 
 
@@ -150,7 +149,7 @@ def test_a_fetch_session_ends_with_the_right_to_read(admin: Peer, ann: User, top
 
 def test_a_regular_expression_finds_only_topics_that_may_be_described(admin: Peer, ann: User, topic: str):
     hidden = f"{topic}-hidden"
-    admin.ask("CreateTopics", topics=[writing.topic(hidden)])
+    admin.ask("CreateTopics", topics=[requests.topic(hidden)])
     grant(admin, Acl("ann", "Read", "Group", topic), Acl("ann", "Read", "Topic", topic))
     ann.ask("FindCoordinator", coordinatorKeys=[topic])
     join = {"groupId": topic, "memberId": "one", "rebalanceTimeoutMs": 60_000, "topicPartitions": []}
@@ -192,7 +191,7 @@ def test_the_audit_log_names_the_rule_and_counts_a_burst(server: ChronikBroker, 
     grant(admin, replace(write, operation="All"), write.denied())
     for _ in range(200):
         assert ann.codes(produce("", topic, Batch())) == {TOPIC_REFUSED}
-    assert ann.codes(writing.delete("", topic)) == set()
+    assert ann.codes(requests.delete("", topic)) == set()
     refusals = lambda: audited(server, "refused", f"Write on Topic:{topic}")
     wait_until("all 200 in the log", PATIENCE_S, lambda: sum(one.get("repeats", 1) for one in refusals()) == 200)
     assert len(refusals()) < 30

@@ -8,8 +8,9 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from encrypted import logged
-from logins import (
+
+from security.encrypted import logged
+from security.logins import (
     BEARER,
     FAILED,
     PATIENCE_S,
@@ -22,11 +23,10 @@ from logins import (
     say,
     shake_hands,
 )
-
-from clients import wire
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker
-from clients.serving import scratch, serve
+from support import wire
+from support.deadline import wait_until
+from support.harness import ChronikBroker
+from support.serving import scratch, serve
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

@@ -6,11 +6,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
-from certificates import Authority, Certificate, run
-from encrypted import add_listeners, logged, shown
 
-from clients.harness import Broker, server_binary
-from clients.reading import create_topic
+from security.certificates import Authority, Certificate, run
+from security.encrypted import add_listeners, logged, shown
+from support.harness import Broker, server_binary
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

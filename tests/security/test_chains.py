@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from certificates import AUTHORITY, DEADLINE_S, RSA, Authority, Certificate, make, run
-from encrypted import add_listeners, logged, shown
 
-from clients.harness import QUICK_JVM
-from clients.tools import require_tool
+from security.certificates import AUTHORITY, DEADLINE_S, RSA, Authority, Certificate, make, run
+from security.encrypted import add_listeners, logged, shown
+from support.harness import QUICK_JVM
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

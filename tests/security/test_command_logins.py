@@ -14,20 +14,20 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from acls import AUTHORIZER, Acl, grant
-from benching import bench, measured
-from certificates import PASSWORD, Authority
 from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
-from encrypted import add_listeners, client_hello
-from logins import ALLOWED_URLS
-from quotas import limited
 
-from clients import harness, wire
-from clients.deadline import wait_until
-from clients.harness import Broker, server_binary
-from clients.reading import admin, create_topic
-from clients.serving import scratch, serve
-from differential.exchange import Peer
+from bench_tool.benching import bench, measured
+from security.acls import AUTHORIZER, Acl, grant
+from security.certificates import PASSWORD, Authority
+from security.encrypted import add_listeners, client_hello
+from security.logins import ALLOWED_URLS
+from security.quotas import limited
+from support import harness, wire
+from support.deadline import wait_until
+from support.exchange import Peer
+from support.harness import Broker, server_binary
+from support.reading import admin, create_topic
+from support.serving import scratch, serve
 
 pytestmark = pytest.mark.kafka_tools
 

@@ -7,15 +7,15 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from acls import AUTHORIZER, Acl, grant
-from encrypted import logged
-from logins import ADMIN, FAILED, PATIENCE_S, SHA_256, SHA_512, Login, Session, bootstrap, sasl_listener
 
-from clients import kafka_tools
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker
-from clients.serving import scratch, serve
-from differential.exchange import Request
+from security.acls import AUTHORIZER, Acl, grant
+from security.encrypted import logged
+from security.logins import ADMIN, FAILED, PATIENCE_S, SHA_256, SHA_512, Login, Session, bootstrap, sasl_listener
+from support import kafka_tools
+from support.deadline import wait_until
+from support.exchange import Request
+from support.harness import ChronikBroker
+from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
 

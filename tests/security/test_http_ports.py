@@ -9,14 +9,14 @@ import ssl
 from contextlib import ExitStack, closing
 
 import pytest
-from acls import AUTHORIZER, Acl, grant
-from certificates import Authority
-from encrypted import PATIENCE_S, SMALL_JOURNAL, logged, stalled
-from logins import PLAIN, plain_users
 
-from clients.harness import ChronikBroker, free_port
-from clients.reading import create_topic
-from differential.exchange import Peer
+from security.acls import AUTHORIZER, Acl, grant
+from security.certificates import Authority
+from security.encrypted import PATIENCE_S, SMALL_JOURNAL, logged, stalled
+from security.logins import PLAIN, plain_users
+from support.exchange import Peer
+from support.harness import ChronikBroker, free_port
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -10,12 +10,12 @@ from contextlib import contextmanager
 from urllib.parse import urlsplit
 
 import pytest
-from certificates import Authority
-from encrypted import logged
-from logins import BEARER, FAILED, PATIENCE_S, Issuer, refusal, sasl_listener
 
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, free_port
+from security.certificates import Authority
+from security.encrypted import logged
+from security.logins import BEARER, FAILED, PATIENCE_S, Issuer, refusal, sasl_listener
+from support.deadline import wait_until
+from support.harness import ChronikBroker, free_port
 
 pytestmark = pytest.mark.chronik_only
 

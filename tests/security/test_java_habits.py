@@ -4,13 +4,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from certificates import Authority
-from encrypted import add_listeners, logged
-from logins import FAILED, PATIENCE_S, PLAIN, Login, jaas, plain_users, sasl_listener
-from test_login_starts import start_with
 
-from clients import kafka_tools
-from clients.harness import Broker, ChronikBroker, server_binary
+from security.certificates import Authority
+from security.encrypted import add_listeners, logged
+from security.logins import FAILED, PATIENCE_S, PLAIN, Login, jaas, plain_users, sasl_listener
+from security.test_login_starts import start_with
+from support import kafka_tools
+from support.harness import Broker, ChronikBroker, server_binary
 
 JAAS_FILE = "-Djava.security.auth.login.config"
 WAY_IN = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"

@@ -4,9 +4,10 @@ import subprocess
 from dataclasses import replace
 
 import pytest
-from acls import AUTHORIZER, EVERY_ACL
-from encrypted import logged
-from logins import (
+
+from security.acls import AUTHORIZER, EVERY_ACL
+from security.encrypted import logged
+from security.logins import (
     ADMIN,
     ALLOWED_URLS,
     BEARER,
@@ -27,10 +28,9 @@ from logins import (
     say,
     shake_hands,
 )
-
-from clients import wire
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, die_with_parent
+from support import wire
+from support.deadline import wait_until
+from support.harness import ChronikBroker, die_with_parent
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

@@ -10,13 +10,14 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from acls import AUTHORIZER
-from certificates import Authority
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
-from encrypted import logged, stalled
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
-from logins import (
+
+from security.acls import AUTHORIZER
+from security.certificates import Authority
+from security.encrypted import logged, stalled
+from security.logins import (
     ADMIN,
     AUTHENTICATE,
     BEARER,
@@ -40,12 +41,11 @@ from logins import (
     say,
     shake_hands,
 )
-
-from clients import raw, wire
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, free_port
-from clients.metrics import scrape
-from clients.serving import scratch, serve
+from support import raw, wire
+from support.deadline import wait_until
+from support.harness import ChronikBroker, free_port
+from support.metrics import scrape
+from support.serving import scratch, serve
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

@@ -4,11 +4,12 @@ import socket
 from collections.abc import Iterator
 
 import pytest
-from acls import AUTHORIZER
-from certificates import Authority
 from confluent_kafka.admin import AdminClient, NewTopic
-from encrypted import SMALL_JOURNAL, logged
-from logins import (
+
+from security.acls import AUTHORIZER
+from security.certificates import Authority
+from security.encrypted import SMALL_JOURNAL, logged
+from security.logins import (
     ADMIN,
     FAILED,
     PATIENCE_S,
@@ -22,13 +23,12 @@ from logins import (
     refusal,
     round_trip,
 )
-from nodes import Node, make_nodes
-
-from clients import wire
-from clients.deadline import wait_until
-from clients.harness import free_port
-from clients.metrics import scrape
-from clients.serving import RUNNING, scratch
+from support import wire
+from support.deadline import wait_until
+from support.harness import free_port
+from support.metrics import scrape
+from support.nodes import Node, make_nodes
+from support.serving import RUNNING, scratch
 
 pytestmark = pytest.mark.chronik_only
 

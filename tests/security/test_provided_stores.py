@@ -7,13 +7,13 @@ import ssl
 from pathlib import Path
 
 import pytest
-from certificates import Authority, Certificate
-from encrypted import PATIENCE_S, SMALL_JOURNAL, add_listeners, der, logged, replace, shown
 
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker
-from clients.metrics import scrape
-from clients.reading import create_topic
+from security.certificates import Authority, Certificate
+from security.encrypted import PATIENCE_S, SMALL_JOURNAL, add_listeners, der, logged, replace, shown
+from support.deadline import wait_until
+from support.harness import ChronikBroker
+from support.metrics import scrape
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -8,15 +8,15 @@ from contextlib import closing
 
 import pytest
 from confluent_kafka import Producer, TopicPartition
-from quotas import THROTTLED, alter, described, entry, limited
 
-from clients import harness, kafka_tools, raw, wire
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker
-from clients.metrics import scrape
-from clients.reading import consumer, create_topic
-from clients.serving import scratch, serve
-from differential.exchange import Peer, Request, error_codes
+from security.quotas import THROTTLED, alter, described, entry, limited
+from support import harness, kafka_tools, raw, wire
+from support.deadline import Deadline, wait_until
+from support.exchange import Peer, Request, error_codes
+from support.harness import Broker
+from support.metrics import scrape
+from support.reading import consumer, create_topic
+from support.serving import scratch, serve
 
 pytestmark = pytest.mark.kafka_tools
 

@@ -3,13 +3,13 @@
 from contextlib import closing
 
 import pytest
-from acls import AUTHORIZER, Acl, grant, revoke
-from encrypted import logged
-from logins import ADMIN, MECHANISMS, SHA_512, Issuer, Login, Session, bootstrap, plain_users, sasl_listener
-from registries import Registry, basic, fixed
 
-from clients.harness import ChronikBroker
-from clients.serving import scratch, serve
+from schemas.registries import Registry, basic, fixed
+from security.acls import AUTHORIZER, Acl, grant, revoke
+from security.encrypted import logged
+from security.logins import ADMIN, MECHANISMS, SHA_512, Issuer, Login, Session, bootstrap, plain_users, sasl_listener
+from support.harness import ChronikBroker
+from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
 

@@ -9,10 +9,11 @@ from contextlib import closing
 from typing import Any
 
 import pytest
-from acls import AUTHORIZER, Acl, grant
-from certificates import Authority
-from encrypted import add_listeners, logged
-from logins import (
+
+from security.acls import AUTHORIZER, Acl, grant
+from security.certificates import Authority
+from security.encrypted import add_listeners, logged
+from security.logins import (
     ADMIN,
     BEARER,
     MECHANISMS,
@@ -27,11 +28,10 @@ from logins import (
     round_trip,
     sasl_listener,
 )
-
-from clients.harness import ChronikBroker, free_port
-from clients.serving import scratch, serve
-from differential.exchange import Peer
-from differential.scenarios.writing import topic
+from support.exchange import Peer
+from support.harness import ChronikBroker, free_port
+from support.requests import topic
+from support.serving import scratch, serve
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

@@ -3,17 +3,17 @@
 from contextlib import closing
 
 import pytest
-from acls import AUTHORIZER, Acl, grant
-from indexing import wait_indexed
-from logins import ADMIN, PATIENCE_S, PLAIN, Session, bootstrap, plain_users, sasl_listener
-from orders import ORDER, body, framed, send
-from registries import Registry, basic
-from searching import Port
 
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker
-from clients.serving import scratch, serve
-from differential.scenarios.writing import topic
+from schemas.registries import Registry, basic
+from search.indexing import wait_indexed
+from search.orders import ORDER, body, framed, send
+from search.searching import Port
+from security.acls import AUTHORIZER, Acl, grant
+from security.logins import ADMIN, PATIENCE_S, PLAIN, Session, bootstrap, plain_users, sasl_listener
+from support.deadline import wait_until
+from support.harness import ChronikBroker
+from support.requests import topic
+from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
 

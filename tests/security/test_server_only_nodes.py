@@ -5,11 +5,11 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from certificates import LOCAL_NAMES, Authority
 from confluent_kafka.admin import AdminClient, NewTopic
-from encrypted import PATIENCE_S, SMALL_JOURNAL, logged, round_trip
 
-from clients.harness import free_port
+from security.certificates import LOCAL_NAMES, Authority
+from security.encrypted import PATIENCE_S, SMALL_JOURNAL, logged, round_trip
+from support.harness import free_port
 
 pytestmark = pytest.mark.chronik_only
 

@@ -13,16 +13,27 @@ from typing import NamedTuple
 
 import kafka
 import pytest
-from certificates import AUTHORITY, PASSWORD, RSA, Authority, Certificate, make, run
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
-from encrypted import PATIENCE_S, add_listeners, ask, client_hello, connect, der, logged, round_trip, shown, stalled
 
-from clients import kafka_tools, raw, wire
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, free_port, server_binary
-from clients.metrics import scrape
-from clients.reading import create_topic
-from clients.serving import scratch, serve
+from security.certificates import AUTHORITY, PASSWORD, RSA, Authority, Certificate, make, run
+from security.encrypted import (
+    PATIENCE_S,
+    add_listeners,
+    ask,
+    client_hello,
+    connect,
+    der,
+    logged,
+    round_trip,
+    shown,
+    stalled,
+)
+from support import kafka_tools, raw, wire
+from support.deadline import wait_until
+from support.harness import ChronikBroker, free_port, server_binary
+from support.metrics import scrape
+from support.reading import create_topic
+from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
 

@@ -11,15 +11,15 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from benching import measured
-from certificates import RSA, Authority
 from confluent_kafka import Producer
-from encrypted import PATIENCE_S, add_listeners, client_hello, der, handshake, read, shown, stalled
-from encrypted_nodes import EncryptedNode, start
-from test_tls_nodes import create, nodes  # noqa: F401
 
-from clients.deadline import wait_until
+from bench_tool.benching import measured
 from clients.suites import PROFILE
+from security.certificates import RSA, Authority
+from security.encrypted import PATIENCE_S, add_listeners, client_hello, der, handshake, read, shown, stalled
+from security.encrypted_nodes import EncryptedNode, start
+from security.test_tls_nodes import create, nodes  # noqa: F401
+from support.deadline import wait_until
 
 pytestmark = pytest.mark.chronik_only
 

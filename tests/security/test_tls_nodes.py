@@ -7,17 +7,17 @@ import urllib.request
 from collections.abc import Iterator
 
 import pytest
-from certificates import Authority
 from confluent_kafka.admin import AdminClient, NewTopic
-from encrypted import PATIENCE_S, SMALL_JOURNAL, connect, der, handshake, logged, read, round_trip, stalled
-from encrypted_nodes import EncryptedNode, make_encrypted_nodes, start
-from nodes import HOST
-from routes import add_forwarding_listener
 
-from clients import wire
-from clients.deadline import wait_until
-from clients.harness import free_port
-from clients.serving import RUNNING, scratch
+from security.certificates import Authority
+from security.encrypted import PATIENCE_S, SMALL_JOURNAL, connect, der, handshake, logged, read, round_trip, stalled
+from security.encrypted_nodes import EncryptedNode, make_encrypted_nodes, start
+from support import wire
+from support.deadline import wait_until
+from support.harness import free_port
+from support.nodes import HOST
+from support.routes import add_forwarding_listener
+from support.serving import RUNNING, scratch
 
 pytestmark = pytest.mark.chronik_only
 

@@ -9,15 +9,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from certificates import PASSWORD, Authority, Certificate
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
-from encrypted import PATIENCE_S, add_listeners, ask, connect, der, logged, replace, shown
 
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, server_binary
-from clients.metrics import scrape
-from clients.reading import admin
-from clients.serving import scratch, serve
+from security.certificates import PASSWORD, Authority, Certificate
+from security.encrypted import PATIENCE_S, add_listeners, ask, connect, der, logged, replace, shown
+from support.deadline import wait_until
+from support.harness import ChronikBroker, server_binary
+from support.metrics import scrape
+from support.reading import admin
+from support.serving import scratch, serve
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

@@ -18,17 +18,9 @@ from confluent_kafka.admin import (
 )
 from kafka import KafkaAdminClient, KafkaConsumer
 
-from clients.deadline import wait_until
-from clients.harness import Broker
-from clients.reading import (
-    ADMIN_DEADLINE_S,
-    admin,
-    consumer,
-    create_topic,
-    delete_topic,
-    messages,
-    read_partitions,
-)
+from support.deadline import wait_until
+from support.harness import Broker
+from support.reading import ADMIN_DEADLINE_S, admin, consumer, create_topic, delete_topic, messages, read_partitions
 
 pytestmark = pytest.mark.gate
 

@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
-from clients.packages import Package, assert_whole
-from clients.producing import Sent, assert_stored
-from clients.reading import Entry
+from support.packages import Package, assert_whole
+from support.producing import Sent, assert_stored
+from support.reading import Entry
 
 pytestmark = pytest.mark.gate
 

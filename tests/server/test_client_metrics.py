@@ -9,18 +9,18 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from clusters import Cluster
 from confluent_kafka import Producer
-from nodes import PATIENCE_S
-from sharing import Line
 
-from clients import kafka_tools, otlp
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, server_binary
-from clients.metrics import scrape
-from clients.reading import create_topic
-from clients.tools import require_tool
 from cluster.conftest import cluster
+from queues.sharing import Line
+from support import kafka_tools, otlp
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import ChronikBroker, server_binary
+from support.metrics import scrape
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
+from support.tools import require_tool
 
 __all__ = ["cluster"]
 

@@ -17,10 +17,10 @@ import pytest
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import ConfigResource, NewTopic
 
-from clients.deadline import wait_until
-from clients.harness import die_with_parent, server_binary
-from clients.reading import admin, create_topic, read_partitions
-from clients.tools import require_tool
+from support.deadline import wait_until
+from support.harness import die_with_parent, server_binary
+from support.reading import admin, create_topic, read_partitions
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from clients.harness import free_port, server_binary
+from support.harness import free_port, server_binary
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

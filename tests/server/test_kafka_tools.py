@@ -6,11 +6,11 @@ from pathlib import Path
 import confluent_kafka
 import pytest
 
-from clients import kafka_tools
-from clients.harness import Broker
-from clients.kafka_tools import run_tool, try_tool
-from clients.reading import create_topic
-from clients.tools import require_tool
+from support import kafka_tools
+from support.harness import Broker
+from support.kafka_tools import run_tool, try_tool
+from support.reading import create_topic
+from support.tools import require_tool
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 RECORDS_PER_CODEC = 200

@@ -5,12 +5,12 @@ import subprocess
 
 import pytest
 from confluent_kafka import Producer
-from nodes import PATIENCE_S
 
-from clients.deadline import wait_until
-from clients.harness import Broker, server_binary
-from clients.metrics import scrape
-from clients.reading import create_topic
+from support.deadline import wait_until
+from support.harness import Broker, server_binary
+from support.metrics import scrape
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

@@ -6,9 +6,9 @@ import confluent_kafka
 import pytest
 from confluent_kafka import TopicPartition
 
-from clients import wire
-from clients.harness import ChronikBroker, free_port
-from clients.reading import ADMIN_DEADLINE_S, admin, create_topic, messages
+from support import wire
+from support.harness import ChronikBroker, free_port
+from support.reading import ADMIN_DEADLINE_S, admin, create_topic, messages
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

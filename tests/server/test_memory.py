@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from clients import raw, wire
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker
-from clients.metrics import scrape
-from clients.reading import create_topic
+from support import raw, wire
+from support.deadline import wait_until
+from support.harness import ChronikBroker
+from support.metrics import scrape
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

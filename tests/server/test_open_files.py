@@ -5,8 +5,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from clients import raw, wire
-from clients.reading import create_topic
+from support import raw, wire
+from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -12,13 +12,13 @@ from collections.abc import Sequence
 
 import pytest
 
-from clients import packages
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker
-from clients.packages import Package, assert_whole
-from clients.producing import DURABLE, RecordingProducer
-from clients.reading import Entry, create_topic, read_partitions
-from clients.tools import require_tool
+from support import packages
+from support.deadline import Deadline, wait_until
+from support.harness import Broker
+from support.packages import Package, assert_whole
+from support.producing import DURABLE, RecordingProducer
+from support.reading import Entry, create_topic, read_partitions
+from support.tools import require_tool
 
 PARTITIONS = 4
 KILLS = 3

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from clients import wire
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, free_port
+from support import wire
+from support.deadline import wait_until
+from support.harness import ChronikBroker, free_port
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

@@ -8,13 +8,13 @@ import os
 import pytest
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
-from clients import raw, wire
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker
-from clients.metrics import scrape
-from clients.proc import of_threads
-from clients.reading import admin, create_topic, read_partitions
-from clients.tools import require_tool
+from support import raw, wire
+from support.deadline import wait_until
+from support.harness import ChronikBroker
+from support.metrics import scrape
+from support.proc import of_threads
+from support.reading import admin, create_topic, read_partitions
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 

@@ -6,11 +6,11 @@ import ssl
 import pytest
 from confluent_kafka import KafkaError, Producer
 
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker, ChronikBroker
-from clients.metrics import scrape
-from clients.producing import RecordingProducer
-from clients.reading import create_topic, read_partitions
+from support.deadline import Deadline, wait_until
+from support.harness import Broker, ChronikBroker
+from support.metrics import scrape
+from support.producing import RecordingProducer
+from support.reading import create_topic, read_partitions
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

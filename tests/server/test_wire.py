@@ -8,10 +8,10 @@ import threading
 import pytest
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
-from clients import wire
-from clients.harness import Broker
-from clients.reading import create_topic, read_partitions
-from clients.wire import API_VERSIONS, METADATA, PRODUCE, Connection
+from support import wire
+from support.harness import Broker
+from support.reading import create_topic, read_partitions
+from support.wire import API_VERSIONS, METADATA, PRODUCE, Connection
 
 pytestmark = pytest.mark.gate
 

@@ -3,21 +3,18 @@
 For a new version of any format, fill a broker with an empty data directory, and keep the directory once after a clean
 stop and once after SIGKILL, beside what this prints:
 
-    python tests/stored/stock.py 127.0.0.1:9092 > expected.json
+    PYTHONPATH=tests target/venv/bin/python -m stored.stock 127.0.0.1:9092 > expected.json
     tar cSJf clean.tar.xz -C DATA_DIRECTORY .
 """
 
 import hashlib
 import json
 import sys
-from pathlib import Path
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic, ResourceType
 
-from clients.reading import consumer
+from support.reading import consumer
 
 DEADLINE_S = 30.0
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")

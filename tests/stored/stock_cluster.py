@@ -4,7 +4,7 @@ and a backup of them.
 For a new version of any format, run this as root. It fills a cluster of the release build, or of CHRONIK_SERVER, kills
 it, and writes `cluster.tar.xz` and `cluster.json` into the folder:
 
-    python tests/stored/stock_cluster.py tests/stored/DATE
+    PYTHONPATH=tests target/venv/bin/python -m stored.stock_cluster tests/stored/DATE
 
 The stored metadata names the ports of the nodes. So they always run in a network of their own.
 """
@@ -20,15 +20,13 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-
-import stock
 from confluent_kafka import OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka import admin as kafka
 
-from clients.deadline import wait_until
-from clients.harness import Broker, server_binary
-from clients.reading import admin, messages
+from stored import stock
+from support.deadline import wait_until
+from support.harness import Broker, server_binary
+from support.reading import admin, messages
 
 PATIENCE_S = 120.0
 CLONE_NEWNET = 0x40000000

@@ -3,7 +3,7 @@
 For a new version of any format, run this. It fills a server of the release build, or of CHRONIK_SERVER, and writes
 `queues.tar.xz` and `queues.json` into the folder:
 
-    python tests/stored/stock_queues.py tests/stored/DATE
+    PYTHONPATH=tests target/venv/bin/python -m stored.stock_queues tests/stored/DATE
 
 The archive has the folders `killed` and `clean`, each with `data`. The settings are in the metadata log of the first,
 and in a metadata snapshot of the second.
@@ -17,17 +17,14 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in (".", "cluster", "queues")]
-
-from nodes import PATIENCE_S
-from sharing import ACCEPT, NOT_YET, REJECT, RELEASE, Answer, Line, Member, Queue
-
-from clients.deadline import wait_until
-from clients.harness import Broker, ChronikBroker
-from clients.reading import create_topic, delete_topic
-from differential.exchange import error_codes
 from differential.scenarios.settings import CLIENT_METRICS, DELETE, GROUP, change, resource
 from differential.scenarios.streams_groups import kept, part, running
+from queues.sharing import ACCEPT, NOT_YET, REJECT, RELEASE, Answer, Line, Member, Queue
+from support.deadline import wait_until
+from support.exchange import error_codes
+from support.harness import Broker, ChronikBroker
+from support.nodes import PATIENCE_S
+from support.reading import create_topic, delete_topic
 
 # The stored members send no heartbeats, and stay for an hour after each start.
 SESSION_MS = "3600000"

@@ -3,7 +3,7 @@
 For a new version of any format, run this. It fills a server of the release build, or of CHRONIK_SERVER, and writes
 `tiers.tar.xz` and `tiers.json` into the folder:
 
-    python tests/stored/stock_tiers.py tests/stored/DATE
+    PYTHONPATH=tests target/venv/bin/python -m stored.stock_tiers tests/stored/DATE
 
 The archive has the folders `killed` and `clean`, each with `data` and `bucket`. The server has come back from the
 bucket once, so its logs begin with bases.
@@ -16,17 +16,15 @@ import sys
 import tempfile
 from pathlib import Path
 
-sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in (".", "backup", "cluster", "remote")]
-
-import stock
-from backups import CODECS, commit, orders, produce
 from confluent_kafka import Producer, TopicPartition
-from nodes import PATIENCE_S
-from remotes import LOCAL_START, TIERED, configure, edge, remote, wait_uploaded, with_bucket
 
-from clients.deadline import wait_until
-from clients.harness import Broker, ChronikBroker
-from clients.reading import admin, create_topic, delete_topic
+from backup.backups import CODECS, commit, orders, produce
+from remote.remotes import LOCAL_START, TIERED, configure, edge, remote, wait_uploaded, with_bucket
+from stored import stock
+from support.deadline import wait_until
+from support.harness import Broker, ChronikBroker
+from support.nodes import PATIENCE_S
+from support.reading import admin, create_topic, delete_topic
 
 # The bucket lies in the server's working directory.
 PROPERTIES = with_bucket("bucket") | {"transaction.state.log.num.partitions": "1"}

@@ -7,11 +7,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-import stock
-import stock_cluster
-from stock_cluster import BROKERS, LEDGER, PATIENCE_S, TRANSACTIONS, facts, ledger, run, running
 
-from clients.deadline import wait_until
+from stored import stock, stock_cluster
+from stored.stock_cluster import BROKERS, LEDGER, PATIENCE_S, TRANSACTIONS, facts, ledger, run, running
+from support.deadline import wait_until
 
 VERSIONS = sorted(path.parent for path in Path(__file__).parent.glob("*/cluster.json"))
 

@@ -5,7 +5,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-import stock
+
+from stored import stock
 
 pytestmark = pytest.mark.chronik_only
 

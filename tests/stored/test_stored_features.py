@@ -9,13 +9,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from registries import call, fixed
-from remotes import remote, wait_uploaded, with_bucket
-from statuses import NEWEST_LEVEL, command
-from test_stored_cluster import own_network
-from test_stored_raise import upgrade
 
-from clients.harness import ChronikBroker
+from remote.remotes import remote, wait_uploaded, with_bucket
+from schemas.registries import call, fixed
+from stored.test_stored_cluster import own_network
+from stored.test_stored_raise import upgrade
+from support.harness import ChronikBroker
+from support.statuses import NEWEST_LEVEL, command
 
 __all__ = ["own_network"]
 

@@ -7,20 +7,20 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
-import stock
 from confluent_kafka import Consumer, KafkaException, Message, Producer, ShareConsumer, TopicPartition
-from remotes import remote, wait_uploaded
-from sharing import ACCEPT, Line, Member, Queue, commit, take
-from statuses import NEWEST_LEVEL, command
-from stock_cluster import BROKERS, LEDGER, PATIENCE_S, TRANSACTIONS, facts, ledger, run, running, transact
-from test_stored_cluster import VERSIONS as CLUSTERS
-from test_stored_cluster import own_network, root
-from test_stored_data import NEWER, OLDEST
 
-from clients import kafka_tools
-from clients.deadline import wait_until
-from clients.harness import Broker
-from clients.reading import messages
+from queues.sharing import ACCEPT, Line, Member, Queue, commit, take
+from remote.remotes import remote, wait_uploaded
+from stored import stock
+from stored.stock_cluster import BROKERS, LEDGER, PATIENCE_S, TRANSACTIONS, facts, ledger, run, running, transact
+from stored.test_stored_cluster import VERSIONS as CLUSTERS
+from stored.test_stored_cluster import own_network, root
+from stored.test_stored_data import NEWER, OLDEST
+from support import kafka_tools
+from support.deadline import wait_until
+from support.harness import Broker
+from support.reading import messages
+from support.statuses import NEWEST_LEVEL, command
 
 __all__ = ["own_network", "root"]
 

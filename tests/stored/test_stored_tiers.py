@@ -6,11 +6,11 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from backups import orders, produce
-from remotes import remote, wait_uploaded
-from stock_tiers import PROPERTIES, state
 
-from clients.harness import Broker
+from backup.backups import orders, produce
+from remote.remotes import remote, wait_uploaded
+from stored.stock_tiers import PROPERTIES, state
+from support.harness import Broker
 
 VERSIONS = sorted(path.parent for path in Path(__file__).parent.glob("*/tiers.json"))
 

@@ -6,14 +6,14 @@ from dataclasses import replace
 from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
-from nodes import PATIENCE_S
 
-from clients.deadline import Deadline, wait_until
-from clients.harness import Broker
-from clients.reading import messages
-from differential.exchange import GROUP, TRANSACTION, Peer, Request, error_codes
 from differential.scenarios.transacting import LONG_MS, Dialect, Writer, stable_commit, stable_offset
-from differential.scenarios.writing import ask, offsets_at
+from support.deadline import Deadline, wait_until
+from support.exchange import GROUP, TRANSACTION, Peer, Request, error_codes
+from support.harness import Broker
+from support.nodes import PATIENCE_S
+from support.reading import messages
+from support.requests import ask, offsets_at
 
 Answer = dict[str, Any]
 

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from contextlib import closing
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from nodes import PATIENCE_S
 
-from clients.deadline import wait_until
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
 
 QUICK = {"reconnect.backoff.max.ms": 200, "log_level": 0}
 PAUSE_S, ANSWER_S = 0.04, 5.0

@@ -4,11 +4,10 @@ import select
 import subprocess
 from pathlib import Path
 
-from nodes import PATIENCE_S
-
 from clients import suites
-from clients.harness import REPOSITORY, die_with_parent
-from clients.kafka_tools import JVM_FLAGS
+from support.harness import REPOSITORY, die_with_parent
+from support.kafka_tools import JVM_FLAGS
+from support.nodes import PATIENCE_S
 
 
 class Jvm:

@@ -13,18 +13,18 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from by_hand import SMALL, Answer, Brokers
-from clusters import Cluster
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
-from copying import PAUSE_S, Input, Working
-from jvm import Jvm
-from nodes import PATIENCE_S
 
-from clients.deadline import Deadline, wait_until
-from clients.harness import free_port
-from clients.reading import assert_same, consumer
-from differential.exchange import GROUP, Request
-from differential.scenarios.writing import ask
+from support.clusters import Cluster
+from support.deadline import Deadline, wait_until
+from support.exchange import GROUP, Request
+from support.harness import free_port
+from support.nodes import PATIENCE_S
+from support.reading import assert_same, consumer
+from support.requests import ask
+from transactions.by_hand import SMALL, Answer, Brokers
+from transactions.copying import PAUSE_S, Input, Working
+from transactions.jvm import Jvm
 
 pytestmark = pytest.mark.chronik_only
 

@@ -6,17 +6,17 @@ import signal
 from contextlib import closing
 
 import pytest
-from by_hand import COMPACTED, SMALL, Brokers, ByHand, now
-from clusters import Cluster
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
-from nodes import PATIENCE_S
-from routes import CALM
 
-from clients.deadline import wait_until
-from clients.reading import messages
-from differential.exchange import error_codes
 from differential.scenarios.transacting import FIRST, SECOND
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.exchange import error_codes
+from support.nodes import PATIENCE_S
+from support.reading import messages
+from support.routes import CALM
+from transactions.by_hand import COMPACTED, SMALL, Brokers, ByHand, now
 
 pytestmark = pytest.mark.chronik_only
 

@@ -9,13 +9,13 @@ from contextlib import closing
 from typing import NamedTuple
 
 import pytest
-from by_hand import COMPACTED, SMALL, TINY, Brokers, ByHand
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
-from nodes import PATIENCE_S
 
-from clients.deadline import wait_until
-from clients.reading import assert_same, create_topic, messages
 from differential.scenarios.transacting import FIRST, SECOND
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
+from support.reading import assert_same, create_topic, messages
+from transactions.by_hand import COMPACTED, SMALL, TINY, Brokers, ByHand
 
 pytestmark = pytest.mark.chronik_only
 

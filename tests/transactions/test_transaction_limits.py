@@ -5,15 +5,15 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from by_hand import Brokers, ByHand
-from nodes import PATIENCE_S
 
-from clients.deadline import wait_until
-from clients.kafka_tools import run_tool
-from clients.reading import create_topic
-from differential.exchange import error_codes
 from differential.scenarios.transacting import FIRST, SECOND
-from differential.scenarios.writing import ask
+from support.deadline import wait_until
+from support.exchange import error_codes
+from support.kafka_tools import run_tool
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
+from support.requests import ask
+from transactions.by_hand import Brokers, ByHand
 
 TRANSACTIONS = "org.apache.kafka.tools.TransactionsCommand"
 LAST_EPOCH = 32_766

@@ -6,17 +6,17 @@ from collections.abc import Iterator
 from contextlib import closing
 
 import pytest
-from by_hand import COMPACTED, CONCURRENT_TRANSACTIONS, SMALL, Brokers, ByHand
-from clusters import Cluster
 from confluent_kafka.admin import NewTopic
-from copying import Copier, Input
-from nodes import PATIENCE_S
-from routes import CALM
 
-from clients.deadline import wait_until
-from differential.exchange import GROUP, error_codes
 from differential.scenarios.transacting import FIRST, SECOND
-from differential.scenarios.writing import ask
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.exchange import GROUP, error_codes
+from support.nodes import PATIENCE_S
+from support.requests import ask
+from support.routes import CALM
+from transactions.by_hand import COMPACTED, CONCURRENT_TRANSACTIONS, SMALL, Brokers, ByHand
+from transactions.copying import Copier, Input
 
 pytestmark = pytest.mark.chronik_only
 

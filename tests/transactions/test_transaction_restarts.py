@@ -4,12 +4,12 @@ from collections.abc import Iterator
 from contextlib import closing
 
 import pytest
-from by_hand import SMALL, TRANSACTIONAL_ID_NOT_FOUND, Brokers, ByHand
-from nodes import PATIENCE_S
 
-from clients.deadline import wait_until
-from clients.reading import create_topic
 from differential.scenarios.transacting import FIRST, SECOND
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
+from support.reading import create_topic
+from transactions.by_hand import SMALL, TRANSACTIONAL_ID_NOT_FOUND, Brokers, ByHand
 
 pytestmark = pytest.mark.gate
 

@@ -1,9 +1,9 @@
 """The checks of transactions in all client suites, on one node and on three: tests/run --long transactions."""
 
 import pytest
-from clusters import Cluster
 
 from clients import suites
+from support.clusters import Cluster
 
 OF_TOOLS = {
     "kafka_command_line": ["tools-transactions", "tools-transactions-abort", "tools-transaction-version"],

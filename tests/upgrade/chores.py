@@ -1,6 +1,5 @@
 """What an operator changes while versions are mixed, and what every node has to say of it afterwards."""
 
-from clusters import Cluster, partitions_of
 from confluent_kafka.admin import (
     AclBinding,
     AclBindingFilter,
@@ -12,12 +11,13 @@ from confluent_kafka.admin import (
     ScramMechanism,
     UserScramCredentialUpsertion,
 )
-from nodes import PATIENCE_S, Node
-from routes import call
 
-from clients.deadline import wait_until
-from clients.reading import admin
-from differential.exchange import Request
+from support.clusters import Cluster, partitions_of
+from support.deadline import wait_until
+from support.exchange import Request
+from support.nodes import PATIENCE_S, Node
+from support.reading import admin
+from support.routes import call
 
 RULE = (ResourcePatternType.LITERAL, "User:ann", "*", AclOperation.READ, AclPermissionType.ALLOW)
 SCRAM = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096)

@@ -4,12 +4,12 @@ import filecmp
 from pathlib import Path
 
 import pytest
-from statuses import NEWEST_LEVEL
-from versions import Release
 
-from clients.harness import server_binary
 from cluster.conftest import add_node, cluster
+from support.harness import server_binary
+from support.statuses import NEWEST_LEVEL
 from tiers.tools import released_server_path
+from upgrade.versions import Release
 
 __all__ = ["add_node", "cluster"]
 

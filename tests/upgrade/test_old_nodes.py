@@ -4,10 +4,12 @@ import signal
 from pathlib import Path
 
 import pytest
-from clusters import Cluster, partitions_of
-from members import quorum
-from statuses import NEWEST_LEVEL, command
-from versions import (
+
+from cluster.members import quorum
+from support.clusters import Cluster, partitions_of
+from support.harness import server_binary
+from support.statuses import NEWEST_LEVEL, command
+from upgrade.versions import (
     LATER_KEY,
     NEWEST_MARK,
     Release,
@@ -22,8 +24,6 @@ from versions import (
     wait_raisable,
     wait_refusal,
 )
-
-from clients.harness import server_binary
 
 pytestmark = pytest.mark.chronik_only
 

@@ -1,11 +1,21 @@
 """The level `chronik.version` among nodes of this version."""
 
 import pytest
-from clusters import Cluster
-from statuses import NEWEST_LEVEL, ask, command, wait_status
-from versions import FEATURES, LATER_KEY, NEWEST_MARK, level, mark, report, wait_marked, wait_raisable, wait_refusal
 
-from clients import kafka_tools
+from support import kafka_tools
+from support.clusters import Cluster
+from support.statuses import NEWEST_LEVEL, ask, command, wait_status
+from upgrade.versions import (
+    FEATURES,
+    LATER_KEY,
+    NEWEST_MARK,
+    level,
+    mark,
+    report,
+    wait_marked,
+    wait_raisable,
+    wait_refusal,
+)
 
 pytestmark = pytest.mark.chronik_only
 

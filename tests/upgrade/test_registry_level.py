@@ -3,15 +3,15 @@
 from pathlib import Path
 
 import pytest
-from backups import backup, produce
-from clusters import Cluster
-from nodes import PATIENCE_S
-from registries import Registry, fixed
-from statuses import command
-from versions import install, report, wait_raisable
 
-from clients.deadline import wait_until
-from clients.harness import server_binary
+from backup.backups import backup, produce
+from schemas.registries import Registry, fixed
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import server_binary
+from support.nodes import PATIENCE_S
+from support.statuses import command
+from upgrade.versions import install, report, wait_raisable
 
 pytestmark = pytest.mark.chronik_only
 

@@ -5,15 +5,21 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
-from chores import Chores
-from clusters import Cluster
-from copying import Copier, Input
-from indexing import INDEXED, find, wait_indexed, write
-from nodes import HOST, PATIENCE_S, Node
-from reader import Reader
-from routes import add_forwarding_listener, call
-from statuses import NEWEST_LEVEL, WAIT, ask
-from versions import (
+
+from search.indexing import INDEXED, find, wait_indexed, write
+from support import kafka_tools
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.exchange import Request
+from support.harness import server_binary
+from support.nodes import HOST, PATIENCE_S, Node
+from support.reader import Reader
+from support.routes import add_forwarding_listener, call
+from support.statuses import NEWEST_LEVEL, WAIT, ask
+from support.writer import Writer
+from transactions.copying import Copier, Input
+from upgrade.chores import Chores
+from upgrade.versions import (
     NEWEST_MARK,
     Release,
     install,
@@ -27,12 +33,6 @@ from versions import (
     wait_raisable,
     wait_refusal,
 )
-from writer import Writer
-
-from clients import kafka_tools
-from clients.deadline import wait_until
-from clients.harness import server_binary
-from differential.exchange import Request
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools, pytest.mark.alone]
 

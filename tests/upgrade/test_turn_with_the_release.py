@@ -3,13 +3,13 @@
 from pathlib import Path
 
 import pytest
-from clusters import Cluster
-from statuses import NO
-from test_rolling_script import roll
-from turns import wait_turn
-from versions import install
 
-from clients.harness import server_binary
+from cluster.test_rolling_script import roll
+from cluster.turns import wait_turn
+from support.clusters import Cluster
+from support.harness import server_binary
+from support.statuses import NO
+from upgrade.versions import install
 
 pytestmark = pytest.mark.chronik_only
 

@@ -3,15 +3,15 @@
 from pathlib import Path
 
 import pytest
-from clusters import Cluster
-from indexing import INDEXED, slices, wait_indexed
-from nodes import PATIENCE_S
-from orders import ORDER, assert_indexed, body, found, send, write_orders
-from registries import Registry
-from versions import install, upgrade, wait_raisable
 
-from clients.deadline import wait_until
-from clients.harness import server_binary
+from schemas.registries import Registry
+from search.indexing import INDEXED, slices, wait_indexed
+from search.orders import ORDER, assert_indexed, body, found, send, write_orders
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import server_binary
+from support.nodes import PATIENCE_S
+from upgrade.versions import install, upgrade, wait_raisable
 
 pytestmark = pytest.mark.chronik_only
 

@@ -4,14 +4,14 @@ import json
 from pathlib import Path
 
 import pytest
-from backups import orders, produce
-from clusters import Cluster
-from nodes import PATIENCE_S
-from statuses import command
-from versions import NEWEST_MARK, install, refused_start, report, wait_marked, wait_raisable
 
-from clients.deadline import wait_until
-from clients.harness import server_binary
+from backup.backups import orders, produce
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.harness import server_binary
+from support.nodes import PATIENCE_S
+from support.statuses import command
+from upgrade.versions import NEWEST_MARK, install, refused_start, report, wait_marked, wait_raisable
 
 pytestmark = pytest.mark.chronik_only
 

@@ -5,16 +5,26 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from backups import SMALL, produce
-from clusters import Cluster
 from confluent_kafka import Consumer, TopicPartition
-from nodes import PATIENCE_S, Node
-from registries import call
-from remotes import TIERED, remote, wait_no_trouble, wait_uploaded, watch, with_bucket
-from statuses import NEWEST_LEVEL, WAIT, ask, command
-from versions import NEWEST_MARK, Release, install, level, mark, refused_start, report, wait_marked, wait_raisable
 
-from clients.harness import Broker, server_binary
+from backup.backups import SMALL, produce
+from remote.remotes import TIERED, remote, wait_no_trouble, wait_uploaded, watch, with_bucket
+from schemas.registries import call
+from support.clusters import Cluster
+from support.harness import Broker, server_binary
+from support.nodes import PATIENCE_S, Node
+from support.statuses import NEWEST_LEVEL, WAIT, ask, command
+from upgrade.versions import (
+    NEWEST_MARK,
+    Release,
+    install,
+    level,
+    mark,
+    refused_start,
+    report,
+    wait_marked,
+    wait_raisable,
+)
 
 pytestmark = pytest.mark.chronik_only
 

@@ -4,11 +4,11 @@ import time
 from typing import Any, NamedTuple
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
-from nodes import PATIENCE_S
 
 from chaos.stage import LANES, Stage
-from clients.producing import DURABLE
-from clients.reading import Entry
+from support.nodes import PATIENCE_S
+from support.producing import DURABLE
+from support.reading import Entry
 
 # Between two turns of a client. It keeps the clients cheap.
 PAUSE_S = 0.5

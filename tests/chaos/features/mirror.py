@@ -2,14 +2,13 @@
 
 from itertools import zip_longest
 
-from statuses import command
-
 from chaos.features.feature import Feature, Feed, Verdict
 from chaos.load import PARTITIONS, TOPIC
 from chaos.machines import PROPERTIES
 from chaos.stage import LANES, Stage, read_at, run_at
-from clients.harness import ChronikBroker
-from clients.reading import Entry
+from support.harness import ChronikBroker
+from support.reading import Entry
+from support.statuses import command
 
 # The topic that the cluster copies. The single server copies that of the main load.
 IMPORTS = "imports"

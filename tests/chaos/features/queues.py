@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from confluent_kafka import AcknowledgeType, KafkaException, Message, ShareConsumer
-from nodes import PATIENCE_S
 
 from chaos.features.feature import PAUSE_S, Feature, Feed, Verdict
 from chaos.stage import INEXCUSABLE, LANES, Stage, records
-from clients.reading import Entry
+from support.nodes import PATIENCE_S
+from support.reading import Entry
 
 JOBS, LETTERS, GROUP = "jobs", "dlq.jobs", "workers"
 MEMBERS = ("worker-1", "worker-2")

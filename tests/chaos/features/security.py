@@ -8,21 +8,20 @@ from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from acls import AUTHORIZER, EVERY_ACL, PREFIXED, REFUSALS, Acl, grant, password
-from certificates import Authority
-from logins import ADMIN, FAILED, SHA_512, Login, Session, bootstrap
-from nodes import PATIENCE_S, Node
-
 from chaos.features.feature import Feature, Verdict
 from chaos.load import TOPIC
 from chaos.stage import Account, Door, Stage
-from clients import wire
-from clients.deadline import wait_until
-from clients.harness import free_port
-from clients.reading import Entry
-from differential import messages as definitions
-from differential.batches import Batch
-from differential.exchange import error_codes
+from security.acls import AUTHORIZER, EVERY_ACL, PREFIXED, REFUSALS, Acl, grant, password
+from security.certificates import Authority
+from security.logins import ADMIN, FAILED, SHA_512, Login, Session, bootstrap
+from support import messages as definitions
+from support import wire
+from support.batches import Batch
+from support.deadline import wait_until
+from support.exchange import error_codes
+from support.harness import free_port
+from support.nodes import PATIENCE_S, Node
+from support.reading import Entry
 
 STRANGER = Login(SHA_512, "stranger", password("stranger"))
 # The run watches the cluster through a plain listener. It may only look there.

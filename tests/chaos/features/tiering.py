@@ -9,13 +9,13 @@ import time
 from dataclasses import dataclass, field
 
 from confluent_kafka import Consumer, TopicPartition
-from remotes import attempt, with_bucket
 
 from chaos.features.feature import Feature, Verdict
 from chaos.load import PARTITIONS, TOPIC
 from chaos.stage import Stage, records
-from clients.metrics import scrape
-from clients.reading import Entry
+from remote.remotes import attempt, with_bucket
+from support.metrics import scrape
+from support.reading import Entry
 
 # The disks keep a few seconds, so that faults meet uploads, evictions and records that only the disks have.
 QUICK = {"chronik.remote.upload.ms": "3000", "remote.log.manager.task.interval.ms": "500"}

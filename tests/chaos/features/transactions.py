@@ -7,13 +7,13 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
-from nodes import PATIENCE_S
 
 from chaos.features.feature import PAUSE_S, Feature, Feed, Verdict
 from chaos.stage import LANES, Stage, records
-from clients.deadline import wait_until
-from clients.producing import DURABLE
-from clients.reading import Entry
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
+from support.producing import DURABLE
+from support.reading import Entry
 
 SOURCE, TARGET, NAME = "orders", "invoices", "copier"
 # Every third transaction is aborted. Every twentieth is left open, and the next producer with its id aborts it.

@@ -6,13 +6,13 @@ import time
 from dataclasses import dataclass, field
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
-from nodes import PATIENCE_S
-from validating import INVALID_RECORD, NOTE, level, note
 
 from chaos.features.feature import PAUSE_S, Feature, Verdict
 from chaos.stage import LANES, Stage
-from clients.producing import DURABLE
-from clients.reading import Entry
+from schemas.validating import INVALID_RECORD, NOTE, level, note
+from support.nodes import PATIENCE_S
+from support.producing import DURABLE
+from support.reading import Entry
 
 NOTES = "notes"
 GOOD_IN_A_BATCH, BAD_EVERY = 2, 4

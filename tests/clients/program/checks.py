@@ -3,7 +3,6 @@
 import contextlib
 from collections.abc import Callable
 
-from clients.deadline import wait_until
 from clients.program import common, groups, security, transactions
 from clients.program.client import Client, Outgoing, Record
 from clients.program.common import (
@@ -19,6 +18,7 @@ from clients.program.common import (
     values,
 )
 from clients.program.report import Settings, Skip, restart_broker, run_checks
+from support.deadline import wait_until
 
 
 def run(client: Client) -> None:

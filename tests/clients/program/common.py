@@ -3,9 +3,9 @@
 import itertools
 from collections.abc import Callable
 
-from clients.deadline import wait_until
 from clients.program.client import Client, Outgoing, Record, Refused
 from clients.program.report import Settings
+from support.deadline import wait_until
 
 UNKNOWN_TOPIC_OR_PARTITION = 3
 MESSAGE_TOO_LARGE = 10

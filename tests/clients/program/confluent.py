@@ -9,10 +9,10 @@ import confluent_kafka
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka import admin as kafka_admin
 
-from clients.deadline import Deadline
 from clients.program import checks, security
 from clients.program.client import Client, Group, Member, Outgoing, Producer, Record, Refused, Transactional
 from clients.program.report import Settings, Skip
+from support.deadline import Deadline
 
 DEADLINE_S = 30.0
 READ_DEADLINE_S = 30.0

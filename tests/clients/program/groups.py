@@ -2,12 +2,12 @@
 
 from collections import Counter
 
-from clients.deadline import wait_until
 from clients.program import common
 from clients.program.client import Client, Outgoing, Record
 from clients.program.common import assert_equal, new_group, new_topic, refusal, send
 from clients.program.members import Running, wait_settled
 from clients.program.report import Skip, restart_broker
+from support.deadline import wait_until
 
 PARTITIONS = 4
 WAIT_S = 30.0

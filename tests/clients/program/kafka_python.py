@@ -101,7 +101,7 @@ class LibraryMember(Member):
         self._consumer = refusing(
             lambda: KafkaConsumer(topic, **config(auto_offset_reset="earliest", enable_auto_commit=False, **more))
         )
-        # See clients.reading.learn_topics.
+        # See support.reading.learn_topics.
         refusing(self._consumer.topics)
 
     def poll(self, seconds: float) -> list[Record]:

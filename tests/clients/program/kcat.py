@@ -14,11 +14,11 @@ import subprocess
 import tempfile
 from collections.abc import Sequence
 
-from clients import wire
-from clients.deadline import Deadline
 from clients.program import checks, security
 from clients.program.client import Client, Headers, Member, Outgoing, Producer, Record, Refused
 from clients.program.report import Settings
+from support import wire
+from support.deadline import Deadline
 
 DEADLINE_S = 30.0
 STOP_DEADLINE_S = 15.0

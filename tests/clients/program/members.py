@@ -3,8 +3,8 @@
 import threading
 from collections.abc import Callable
 
-from clients.deadline import wait_until
 from clients.program.client import Member, Record, Refused
+from support.deadline import wait_until
 
 POLL_S = 0.1
 SETTLE_DEADLINE_S = 30.0

@@ -8,7 +8,7 @@ import secrets
 import ssl
 import struct
 
-from clients import wire
+from support import wire
 
 PROTOCOL = os.environ.get("SECURITY_PROTOCOL", "")
 MECHANISM = os.environ.get("SECURITY_MECHANISM", "")

@@ -2,10 +2,10 @@
 
 from contextlib import closing
 
-from clients.deadline import wait_until
 from clients.program.client import Client, Outgoing
 from clients.program.common import WAIT_S, assert_equal, new_group, new_topic, numbered, refusal, send, values
 from clients.program.report import Settings
+from support.deadline import wait_until
 
 # The second of three aborted records, and their marker.
 INSIDE_ABORTED = (4, 6)

@@ -1,6 +1,5 @@
 """What is asked, by subject. Each scenario is a list of requests in the order in which they are sent."""
 
-from differential.exchange import Step
 from differential.scenarios import (
     acls,
     client_metrics,
@@ -15,6 +14,7 @@ from differential.scenarios import (
     topics,
     transactions,
 )
+from support.exchange import Step
 
 SCENARIOS: dict[str, list[Step]] = {
     f"{subject}: {name}": steps

@@ -3,9 +3,9 @@
 from dataclasses import replace
 from typing import Any
 
-from differential.exchange import Request, Step
-from differential.scenarios.writing import ask
 from security.acls import ALLOW, DENY, EVERY_ACL, LITERAL, MATCH, OPERATIONS, PREFIXED, RESOURCES, Acl
+from support.exchange import Request, Step
+from support.requests import ask
 
 READ = Acl("~ann", "Read", "Topic", "~orders")
 VALID = [

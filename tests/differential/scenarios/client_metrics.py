@@ -6,10 +6,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from clients import otlp
-from clients.harness import KAFKA_LIB, KafkaBroker
-from differential.exchange import CLIENT_ID, Kept, Request
-from differential.messages import NO_ID
 from differential.scenarios.settings import (
     APPEND,
     CLIENT_METRICS,
@@ -20,7 +16,11 @@ from differential.scenarios.settings import (
     describe,
     replace_all,
 )
-from differential.scenarios.writing import ask
+from support import otlp
+from support.exchange import CLIENT_ID, Kept, Request
+from support.harness import KAFKA_LIB, KafkaBroker
+from support.messages import NO_ID
+from support.requests import ask
 
 METRICS = otlp.gauge("org.apache.kafka.producer.record.queue.time.avg", 1.5)
 ENDED = [change(key, None, DELETE) for key in ("metrics", "interval.ms", "match")]

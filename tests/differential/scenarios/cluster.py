@@ -1,7 +1,7 @@
 """The cluster itself: versions, brokers, its quorum, and what there is not in a cluster without security."""
 
-from differential.exchange import Request
-from differential.scenarios.writing import ask
+from support.exchange import Request
+from support.requests import ask
 
 
 def versions(about: str, name: str, version: str) -> Request:

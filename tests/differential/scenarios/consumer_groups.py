@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from differential.exchange import Kept, Request, TopicId
 from differential.scenarios.groups import commit, committed, describe, join, remove
-from differential.scenarios.writing import NEVER_USED, ask, create, topic
+from support.exchange import Kept, Request, TopicId
+from support.requests import NEVER_USED, ask, create, topic
 
 LEAVING, LEAVING_FOR_A_WHILE = -1, -2
 # Newer members make their own ids.

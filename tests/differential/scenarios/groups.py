@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from differential.exchange import AnswerOf, Kept, LeaderEpoch, Request, TopicId
-from differential.scenarios.writing import NEVER_USED, ask, create, topic
+from support.exchange import AnswerOf, Kept, LeaderEpoch, Request, TopicId
+from support.requests import NEVER_USED, ask, create, topic
 
 GROUP_KEY = 0
 LONG_MS = 300_000

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from differential.exchange import Request
-from differential.scenarios.writing import ask
+from support.exchange import Request
+from support.requests import ask
 
 SHA_256, SHA_512 = 1, 2
 

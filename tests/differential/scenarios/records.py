@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from differential.batches import APPEND_TIME, CONTROL, FIRST_TIMESTAMP, Batch
-from differential.exchange import Kept, LeaderEpoch, Request, TopicId
-from differential.scenarios import writing
-from differential.scenarios.writing import NEVER_USED, ask, create, fetch, offsets_at, produce
+from support import requests
+from support.batches import APPEND_TIME, CONTROL, FIRST_TIMESTAMP, Batch
+from support.exchange import Kept, LeaderEpoch, Request, TopicId
+from support.requests import NEVER_USED, ask, create, fetch, offsets_at, produce
 
 LATEST, EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED = -1, -2, -3, -4, -5
 PLAIN = Batch()
@@ -40,7 +40,7 @@ def numbered(sequence: int, epoch: int = 0, **more) -> Request:
 
 def topic(name: str, partitions: int = 1, configs: list[dict] | None = None) -> dict:
     """A topic without retention. The records are old, and a check of retention could come between any two requests."""
-    return writing.topic(name, partitions, configs=[config("retention.ms", "-1"), *(configs or [])])
+    return requests.topic(name, partitions, configs=[config("retention.ms", "-1"), *(configs or [])])
 
 
 SCENARIOS = {

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from differential.exchange import Request
-from differential.scenarios.writing import ask, create, topic
+from support.exchange import Request
+from support.requests import ask, create, topic
 
 UNKNOWN, TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP = 0, 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = 0, 1, 2, 3

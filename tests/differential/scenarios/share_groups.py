@@ -3,11 +3,11 @@
 from dataclasses import replace
 from typing import Any
 
-from differential.batches import Batch
-from differential.exchange import UNKNOWN_ID, Kept, LeaderEpoch, Request, TopicId
 from differential.scenarios import consumer_groups
 from differential.scenarios.groups import commit, committed, describe, find, forget, join, remove
-from differential.scenarios.writing import NEVER_USED, ask, create, produce, topic
+from support.batches import Batch
+from support.exchange import UNKNOWN_ID, Kept, LeaderEpoch, Request, TopicId
+from support.requests import NEVER_USED, ask, create, produce, topic
 
 QUEUE, GROUP = "~queue", "~workers"
 QUEUE_ID = TopicId(QUEUE)

@@ -3,10 +3,10 @@
 from dataclasses import replace
 from typing import Any
 
-from differential.exchange import Kept, Request
 from differential.scenarios import consumer_groups
 from differential.scenarios.groups import commit, committed, describe, forget, join, remove
-from differential.scenarios.writing import NEVER_USED, ask, create, topic
+from support.exchange import Kept, Request
+from support.requests import NEVER_USED, ask, create, topic
 
 LEAVING, LEAVING_FOR_A_WHILE = -1, -2
 FIRST, SECOND = "first", "second"

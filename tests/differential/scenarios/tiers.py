@@ -8,9 +8,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
-from differential.batches import FIRST_TIMESTAMP, Batch
-from differential.exchange import AGES, Kept, LeaderEpoch, Request, Step, TopicId
-from differential.scenarios import writing
 from differential.scenarios.records import (
     EARLIEST,
     EARLIEST_LOCAL,
@@ -27,7 +24,10 @@ from differential.scenarios.records import (
 )
 from differential.scenarios.settings import BROKER, DELETE, TOPIC, alter, change, describe, replace_all
 from differential.scenarios.transacting import FIRST, Writer, read_committed, stable_offset
-from differential.scenarios.writing import ask, create, delete, fetch, offsets_at, produce
+from support.batches import FIRST_TIMESTAMP, Batch
+from support.exchange import AGES, Kept, LeaderEpoch, Request, Step, TopicId
+from support.requests import ask, create, delete, fetch, offsets_at, produce
+from support.requests import topic as new_topic
 
 PENDING_UPLOAD = -6
 # Each special time, and the oldest version of ListOffsets that has it.
@@ -92,7 +92,7 @@ BROKER_VALUES = {
 
 
 def topic(name: str, values: dict[str, str], partitions: int = 1) -> dict[str, Any]:
-    return writing.topic(name, partitions, configs=[config(*pair) for pair in values.items()])
+    return new_topic(name, partitions, configs=[config(*pair) for pair in values.items()])
 
 
 def set_keys(about: str, name: str, values: dict[str, str], kind: int = TOPIC, **more: Any) -> Request:

@@ -1,7 +1,7 @@
 """Topics: created, described, grown, reassigned and deleted."""
 
-from differential.exchange import Request, TopicId
-from differential.scenarios.writing import NEVER_USED, ask, create, delete, topic
+from support.exchange import Request, TopicId
+from support.requests import NEVER_USED, ask, create, delete, topic
 
 # The version of Metadata that can ask without making what is not there.
 MAKES_NONE_SINCE = 4

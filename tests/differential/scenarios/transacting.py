@@ -3,11 +3,11 @@
 from dataclasses import dataclass, replace
 from typing import Any
 
-from differential.batches import TRANSACTIONAL, Batch
-from differential.exchange import Kept, Request
-from differential.scenarios import writing
 from differential.scenarios.groups import committed
-from differential.scenarios.writing import ask
+from support import requests
+from support.batches import TRANSACTIONAL, Batch
+from support.exchange import Kept, Request
+from support.requests import ask
 
 READ_COMMITTED = 1
 LONG_MS = 600_000
@@ -93,7 +93,7 @@ class Writer:
         """Two records."""
         numbers = {"producer_id": self.producer, "producer_epoch": self.epoch, "base_sequence": sequence}
         records = Batch(**{"attributes": TRANSACTIONAL} | numbers | batch)
-        request = writing.produce(about, topic, records, partition=partition, transactionalId=self.name)
+        request = requests.produce(about, topic, records, partition=partition, transactionalId=self.name)
         return replace(request, among=self.dialect.versions["Produce"])
 
     def write(self, about: str, topic: str, sequence: int = 0, partition: int = 0, **batch: Any) -> list[Request]:
@@ -135,12 +135,12 @@ class Writer:
 
 
 def read_committed(about: str, topic: str, offset: int = 0, partition: int = 0) -> Request:
-    return writing.fetch(about, topic, offset, partition, isolationLevel=READ_COMMITTED)
+    return requests.fetch(about, topic, offset, partition, isolationLevel=READ_COMMITTED)
 
 
 def stable_offset(about: str, topic: str, timestamp: int = -1, partition: int = 0) -> Request:
     """ListOffsets of a reader of committed records; without a time, the last stable offset."""
-    request = writing.offsets_at(about, topic, timestamp, partition=partition)
+    request = requests.offsets_at(about, topic, timestamp, partition=partition)
     return replace(request, body=request.body | {"isolationLevel": READ_COMMITTED}, since=2)
 
 

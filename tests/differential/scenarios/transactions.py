@@ -2,8 +2,6 @@
 
 from dataclasses import replace
 
-from differential.batches import FIRST_TIMESTAMP, TRANSACTIONAL, Batch
-from differential.exchange import Kept, LeaderEpoch, Request, Step
 from differential.scenarios import consumer_groups, groups
 from differential.scenarios.groups import committed
 from differential.scenarios.records import LATEST, MAX_TIMESTAMP, config, delete_records, producers, topic
@@ -18,7 +16,9 @@ from differential.scenarios.transacting import (
     stable_commit,
     stable_offset,
 )
-from differential.scenarios.writing import NEVER_USED, ask, create, delete, fetch, offsets_at, produce
+from support.batches import FIRST_TIMESTAMP, TRANSACTIONAL, Batch
+from support.exchange import Kept, LeaderEpoch, Request, Step
+from support.requests import NEVER_USED, ask, create, delete, fetch, offsets_at, produce
 
 TOPIC, GROUP = "~t", "~group"
 # The records are old and the markers new, which would close a segment, and a Fetch ends with its segment.

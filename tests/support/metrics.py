@@ -2,7 +2,7 @@
 
 import urllib.request
 
-from clients.harness import ChronikBroker
+from support.harness import ChronikBroker
 
 DEADLINE_S = 20.0
 

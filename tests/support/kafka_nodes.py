@@ -5,9 +5,8 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from nodes import HOST, PATIENCE_S
-
-from clients.harness import KAFKA_LIB, KafkaBroker
+from support.harness import KAFKA_LIB, KafkaBroker
+from support.nodes import HOST, PATIENCE_S
 
 KAFKA_CLUSTER_ID = "Y2hyb25pay1iZW5jaG1hcg"
 

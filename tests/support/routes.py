@@ -3,11 +3,10 @@
 from contextlib import closing
 from typing import Any
 
-from nodes import HOST, PATIENCE_S, Node
-
-from clients.harness import free_port
-from differential.exchange import Peer, Request
-from differential.scenarios.writing import ask
+from support.exchange import Peer, Request
+from support.harness import free_port
+from support.nodes import HOST, PATIENCE_S, Node
+from support.requests import ask
 
 # For tests that send each request once: a busy machine must not move leaders.
 CALM = {"broker.session.timeout.ms": "60000"}

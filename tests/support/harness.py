@@ -17,8 +17,8 @@ import subprocess
 import time
 from pathlib import Path
 
-from clients import wire
-from clients.deadline import Deadline, wait_until
+from support import wire
+from support.deadline import Deadline, wait_until
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 KAFKA_LIB = Path(os.environ.get("KAFKA_LIB", REPOSITORY / "target/kafka-tools/lib"))

@@ -7,12 +7,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Self
 
-from clusters import Cluster, partitions_of
 from confluent_kafka import KafkaError, Message
-from nodes import PATIENCE_S
 
-from clients.deadline import Deadline, wait_until
-from clients.producing import RecordingProducer
+from support.clusters import Cluster, partitions_of
+from support.deadline import Deadline, wait_until
+from support.nodes import PATIENCE_S
+from support.producing import RecordingProducer
 
 RECORD_BYTES = 256
 KEYS = 101

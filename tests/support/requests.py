@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from differential.batches import Batch
-from differential.exchange import Records, Request, TopicId
+from support.batches import Batch
+from support.exchange import Records, Request, TopicId
 
 NEVER_USED = "never-used"
 NO_TOPIC_ID = "A" * 22

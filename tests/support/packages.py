@@ -4,7 +4,7 @@ import os
 import subprocess
 from typing import NamedTuple
 
-from clients.reading import Entry, assert_same
+from support.reading import Entry, assert_same
 
 MIN_RECORDS = 50_000
 SEPARATOR = b"\n\n"

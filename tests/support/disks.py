@@ -16,9 +16,9 @@ from pathlib import Path
 
 import pytest
 
-from clients.deadline import Deadline
-from clients.harness import Broker, ChronikBroker
-from clients.proc import of_threads
+from support.deadline import Deadline
+from support.harness import Broker, ChronikBroker
+from support.proc import of_threads
 
 STILL_DEADLINE_S = 20.0
 # Of /sys/dev/block/*/stat: writes that were completed, and requests of any kind that are under way.

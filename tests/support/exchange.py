@@ -6,12 +6,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from clients import wire
-from clients.deadline import wait_until
-from clients.harness import Broker
-from differential import messages
-from differential.batches import Batch
-from differential.messages import NO_ID, Uuid
+from support import messages, wire
+from support.batches import Batch
+from support.deadline import wait_until
+from support.harness import Broker
+from support.messages import NO_ID, Uuid
 
 # Stands in names for the scenario and the age of its versions, so that each pass has topics and groups of its own.
 OWN_MARK = "~"

@@ -7,10 +7,9 @@ import urllib.request
 from collections.abc import Callable
 from typing import Any
 
-from nodes import HOST, PATIENCE_S
-
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, server_binary
+from support.deadline import wait_until
+from support.harness import ChronikBroker, server_binary
+from support.nodes import HOST, PATIENCE_S
 
 # Exit status of a question whose answer is no.
 NO = 3

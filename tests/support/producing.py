@@ -4,8 +4,8 @@ from typing import NamedTuple
 
 from confluent_kafka import KafkaError, Message, Producer
 
-from clients.deadline import Deadline
-from clients.reading import Entry, assert_same
+from support.deadline import Deadline
+from support.reading import Entry, assert_same
 
 # What one producer holds back at most: keeps the input and the acknowledgements close together.
 QUEUE_RECORDS = 2_000

@@ -4,12 +4,12 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import Self
 
-from clusters import Cluster
 from confluent_kafka import Consumer
-from nodes import PATIENCE_S
-from writer import UNHEARD
 
-from clients.deadline import wait_until
+from support.clusters import Cluster
+from support.deadline import wait_until
+from support.nodes import PATIENCE_S
+from support.writer import UNHEARD
 
 
 class Reader:

@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-from clients.harness import KAFKA_LIB, REPOSITORY
+from support.harness import KAFKA_LIB, REPOSITORY
 
 TOOL_DEADLINE_S = 60.0
 # A short life: little heap, the fastest compiler, no wait for a shared archive.

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from clients.deadline import wait_until
-from clients.harness import Broker
+from support.deadline import wait_until
+from support.harness import Broker
 
 ATTACH_DEADLINE_S = 20.0
 WRITES = "pwrite64,pwritev,pwritev2"

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from crc32c import crc32c
 
-from clients import wire
+from support import wire
 
 # A time long gone: both servers get the same bytes, and must not think of them as new.
 FIRST_TIMESTAMP = 1_700_000_000_000

@@ -6,11 +6,11 @@ from typing import NamedTuple
 
 from confluent_kafka import KafkaError
 from confluent_kafka.admin import NewTopic
-from nodes import PATIENCE_S, Node
 
-from clients import wire
-from clients.deadline import Deadline, wait_until
-from clients.reading import Entry, admin, assert_same, read_partitions
+from support import wire
+from support.deadline import Deadline, wait_until
+from support.nodes import PATIENCE_S, Node
+from support.reading import Entry, admin, assert_same, read_partitions
 
 # Version 1: brokers, controller, topics with their partitions.
 METADATA = [["i", "s", "i", "s"], "i", ["h", "s", "b", ["h", "i", "i", ["i"], ["i"]]]]

@@ -5,7 +5,7 @@ import time
 
 from crc32c import crc32c
 
-from clients import wire
+from support import wire
 
 FETCH = 1
 

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from clients.harness import KAFKA_LIB
+from support.harness import KAFKA_LIB
 
 NUMBERS = {
     "bool": "?",

@@ -8,8 +8,8 @@ import confluent_kafka
 from confluent_kafka import Consumer, KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
-from clients.deadline import Deadline, wait_until
-from clients.harness import PEER
+from support.deadline import Deadline, wait_until
+from support.harness import PEER
 
 ADMIN_DEADLINE_S = 20.0
 READ_DEADLINE_S = 60.0

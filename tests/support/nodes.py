@@ -5,9 +5,9 @@ import struct
 import subprocess
 from pathlib import Path
 
-from clients.deadline import wait_until
-from clients.harness import ChronikBroker, free_port, server_binary
-from clients.metrics import scrape
+from support.deadline import wait_until
+from support.harness import ChronikBroker, free_port, server_binary
+from support.metrics import scrape
 
 HOST = "127.0.0.1"
 KINDS = ("kafka", "wal", "raft")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from clients.harness import Broker
+from support.harness import Broker
 
 BrokerFactory = Callable[..., Broker]
 RUNNING: pytest.StashKey[list[Broker]] = pytest.StashKey()

@@ -1,0 +1,1 @@
+"""Several nodes: replication, elections and membership."""

@@ -1,0 +1,1 @@
+"""One node under kills, power cuts and failing disks."""

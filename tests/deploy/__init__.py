@@ -1,0 +1,1 @@
+"""The archive, the wheel, the Debian package and the image."""

@@ -1,0 +1,1 @@
+"""Share groups and streams groups."""

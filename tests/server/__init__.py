@@ -1,0 +1,1 @@
+"""One node: codecs, admin requests, listeners, memory, start and stop."""

@@ -1,0 +1,1 @@
+"""What all suites stand on: nodes, frames, producers and readers. It imports no suite."""

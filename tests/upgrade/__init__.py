@@ -1,0 +1,1 @@
+"""Rolling upgrades from each release, and rollbacks."""
