@@ -8,7 +8,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from backup.backups import backup, committed, read_snapshot, refusal
 from search.searching import search
-from support.deadline import wait_until
+from support.deadline import wait_for_all, wait_until
 from support.harness import Broker, KafkaBroker, server_binary
 from support.nodes import PATIENCE_S
 from support.reading import create_topic
@@ -61,7 +61,7 @@ def words(broker: Broker, *options: str) -> list[str]:
 
 def wait_for_committed(broker: Broker, expected: list[str]) -> None:
     """Markers are written a moment after the producer has its answer."""
-    wait_until(f"{expected}", PATIENCE_S, lambda: words(broker, "--isolation-level", "read_committed") == expected)
+    wait_for_all(f"{expected}", PATIENCE_S, lambda: words(broker, "--isolation-level", "read_committed"), expected)
 
 
 def check_commands_and_backups(source: Broker, started, place, settings: dict[str, str]) -> None:

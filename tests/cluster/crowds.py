@@ -13,6 +13,7 @@ from groups import protocol
 from groups.fleet import allow_files
 from support import wire
 from support.clusters import Cluster
+from support.codes import UNDECIDED
 from support.deadline import Deadline
 from support.nodes import Node
 from support.wire import array, nullable_bytes, string
@@ -23,8 +24,6 @@ METADATA = ["i", ["i", "s", "i", "s"], "s", "i", ["h", "s", "b", ["h", "i", "i",
 PATIENCE_S = 300
 # What client libraries wait before they try again.
 BACKOFF_S = 0.1
-# REQUEST_TIMED_OUT and NOT_CONTROLLER leave open whether a topic was created.
-UNDECIDED = {7, 41}
 TOPIC_ALREADY_EXISTS = 36
 
 # Topic and partition.

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench_tool.benching import bench_binary, wait_for_records
-from support.clusters import Cluster
+from support.clusters import TERM, Cluster
 from support.harness import die_with_parent
 from support.metrics import scrape
 from support.nodes import PATIENCE_S
@@ -23,7 +23,6 @@ STRETCHES = 24
 LOOKS = 5
 MEMORY = "process_resident_memory_bytes"
 FILES = "process_open_fds"
-TERM = "kafka_server_raftmetrics_current_epoch"
 # Every election, fencing and change of an ISR or a leader is an entry of the metadata log.
 METADATA_END = "kafka_server_raftmetrics_high_watermark"
 

@@ -9,13 +9,14 @@ import pytest
 
 from support import wire
 from support.clusters import METADATA, Cluster
+from support.codes import UNDECIDED
 from support.deadline import wait_until
 from support.nodes import PATIENCE_S, Node
 
 pytestmark = pytest.mark.chronik_only
 
 CREATE_TOPICS = 19
-# A busy machine may depose a controller, or outlast the seconds of a stop. One undisturbed stop is enough.
+# A busy machine may depose a controller, or hold the clients up until the node takes them for gone.
 ATTEMPTS = 5
 
 
@@ -52,9 +53,10 @@ class Creator:
                 return
 
 
-def troubles_of_a_stop(cluster: Cluster, attempt: int) -> list[str]:
+def check_a_stop(cluster: Cluster, attempt: int) -> bool:
+    """Checks every answer. Returns whether the hand-over was the only election, and a client asked behind it."""
     cluster.start()
-    stopping = cluster.controller()
+    stopping, first_term = cluster.controller(), cluster.term()
     pairs = itertools.product(cluster.nodes, "ab")
     creators = [Creator(node, f"{attempt}-{node.node_id}{letter}") for node, letter in pairs]
     enough = threading.Event()
@@ -62,6 +64,7 @@ def troubles_of_a_stop(cluster: Cluster, attempt: int) -> list[str]:
         runs = [threads.submit(one.run, enough) for one in creators]
         try:
             wait_until("the first topics", PATIENCE_S, lambda: all(one.codes for one in creators))
+            term_at_stop = cluster.term()
             stopping.stop()
         finally:
             enough.set()
@@ -70,15 +73,16 @@ def troubles_of_a_stop(cluster: Cluster, attempt: int) -> list[str]:
     codes = {topic: code for one in creators for topic, code in one.codes.items()}
     with wire.Connection(cluster.controller().port, PATIENCE_S) as connection:
         there = {topic for topic in metadata(connection, with_topics=True)[2] if topic.startswith(f"{attempt}-")}
-    troubles = [f"{topic}: error {code}" for topic, code in codes.items() if code]
-    troubles += [f"{topic}: created or answered, but not both" for topic in there ^ codes.keys()]
-    return troubles + ([] if any(one.has_lingered for one in creators) else ["the node did not linger"])
+    created = {topic for topic, code in codes.items() if not code}
+    assert created <= there, "topics were confirmed and are missing"
+    if term_at_stop > first_term or cluster.term() > term_at_stop + 1:
+        assert set(codes.values()) <= {0, *UNDECIDED}
+        return False
+    assert {topic: code for topic, code in codes.items() if code} == {}
+    assert there == created, "topics were created without an answer"
+    return any(one.has_lingered for one in creators)
 
 
 def test_topics_are_created_through_every_node_while_the_controller_stops(cluster: Cluster):
-    for attempt in range(ATTEMPTS):
-        troubles = troubles_of_a_stop(cluster, attempt)
-        if not troubles:
-            return
-        print(f"attempt {attempt}: {troubles}")
-    pytest.fail(f"each of {ATTEMPTS} stops had trouble")
+    stops = (check_a_stop(cluster, attempt) for attempt in range(ATTEMPTS))
+    assert any(stops), f"each of {ATTEMPTS} stops had a further election, or the node did not linger"

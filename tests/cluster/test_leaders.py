@@ -15,6 +15,7 @@ from confluent_kafka import KafkaException, TopicPartition
 from bench_tool.benching import OK, Bench, wait_for_records
 from support import raw, wire
 from support.clusters import Cluster
+from support.codes import final_code, is_moving
 from support.deadline import Deadline, wait_until
 from support.harness import server_binary
 from support.metrics import scrape
@@ -100,9 +101,13 @@ def offsets_call(call):
 
     def attempt():
         try:
-            return [one.offset for one in call() if one.error is None]
-        except KafkaException:
+            answers = call()
+        except KafkaException as failure:
+            if not is_moving(failure.args[0].code()):
+                raise
             return None
+        assert all(is_moving(one.error.code()) for one in answers if one.error), answers
+        return [one.offset for one in answers if one.error is None]
 
     return wait_until("a coordinator to answer", PATIENCE_S, attempt)
 
@@ -168,12 +173,12 @@ def test_the_bench_follows_a_leader(cluster: Cluster, tmp_path):
 @pytest.mark.gate
 def test_the_next_leader_recognises_a_batch_that_is_repeated_behind_many_later_ones(cluster: Cluster):
     def produce(sequence: int, expected: int = 0) -> None:
-        def is_answered() -> bool:
+        def send() -> int:
             with wire.Connection(cluster.leader("t").port, PATIENCE_S) as connection:
                 connection.sock.sendall(raw.produce_request("t", 0, raw.record_batch(b"v", (7, 0, sequence))))
-                return raw.produce_error(connection.receive()[1]) == expected
+                return raw.produce_error(connection.receive()[1])
 
-        wait_until(f"the code {expected} for sequence {sequence}", PATIENCE_S, is_answered)
+        assert final_code(send, PATIENCE_S) == expected, f"sequence {sequence}"
 
     cluster.start()
     cluster.create_topic("t", 1)

@@ -5,7 +5,6 @@ import os
 import shutil
 import subprocess
 from collections import Counter
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -25,6 +24,7 @@ from cluster.members import (
 )
 from stored import stock
 from support.clusters import Cluster
+from support.codes import is_moving
 from support.deadline import wait_until
 from support.nodes import PATIENCE_S, Node
 from support.reader import Reader
@@ -84,8 +84,12 @@ def test_released_data_becomes_the_first_of_three(cluster: Cluster, ended: str):
         cluster.wait_healed(topic)
 
     def read() -> dict | None:
-        with suppress(KafkaException):
+        try:
             return stock.state(cluster.node(3).bootstrap)
+        except KafkaException as failure:
+            if not is_moving(failure.args[0].code()):
+                raise
+            return None
 
     assert json.loads(json.dumps(wait_until("a reading without an election", PATIENCE_S, read))) == expected
 

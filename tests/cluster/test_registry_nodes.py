@@ -18,6 +18,7 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 
 from schemas.registries import Registry, avro, fixed, json_schema, protobuf
 from support.clusters import Cluster
+from support.codes import HTTP_UNAVAILABLE, final_code
 from support.deadline import wait_until
 from support.nodes import PATIENCE_S
 
@@ -149,7 +150,8 @@ def test_a_leader_that_wakes_from_a_pause_denies_no_schema_and_gives_out_no_id_t
     with ThreadPoolExecutor(2) as pool:
         old.broker.process.send_signal(signal.SIGSTOP)
         try:
-            wait_until("a write", PATIENCE_S, lambda: other.ask("POST /subjects/s2/versions", fixed(2))[0] == 200)
+            register = lambda: other.ask("POST /subjects/s2/versions", fixed(2))[0]
+            assert final_code(register, PATIENCE_S, HTTP_UNAVAILABLE) == 200
             read = pool.submit(old.ask, "GET /schemas/ids/2")
             write = pool.submit(old.ask, "POST /subjects/s3/versions", fixed(3))
         finally:
@@ -172,7 +174,8 @@ def test_a_node_without_a_leader_serves_what_it_has_and_denies_nothing(cluster: 
     assert alone.error("GET /schemas/ids/2") == alone.error("GET /subjects/other/versions") == 50301
     assert alone.error("POST /subjects/other/versions", fixed(2)) == 50301
     cluster.start()
-    wait_until("a write", PATIENCE_S, lambda: alone.ask("POST /subjects/other/versions", fixed(2))[0] == 200)
+    register = lambda: alone.ask("POST /subjects/other/versions", fixed(2))[0]
+    assert final_code(register, PATIENCE_S, HTTP_UNAVAILABLE) == 200
     assert alone.error("GET /schemas/ids/3") == 40403
 
 

@@ -39,7 +39,7 @@ def test_every_node_takes_admin_requests_and_all_tell_the_same(cluster: Cluster)
 
     def administer(node: Node) -> bool:
         """False if an election of the controller came in between."""
-        name = f"topic-{next(rounds)}"
+        name, term = f"topic-{next(rounds)}", cluster.term()
         resource, setting = {"resourceType": 2, "resourceName": name}, {"name": "retention.ms", "value": "777777"}
         for request in [
             create("", topic(name, 3, 3)),
@@ -58,6 +58,7 @@ def test_every_node_takes_admin_requests_and_all_tell_the_same(cluster: Cluster)
         ]:
             codes = set(error_codes(call(node, request)))
             if codes & NO_CONTROLLER:
+                wait_until(f"an election that explains {codes}", PATIENCE_S, lambda: cluster.term() > term)
                 return False
             assert codes == {0}, f"{request.api} at node {node.node_id}"
         return True

@@ -10,6 +10,7 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from cluster.held_producer import HeldProducer
 from support import raw, wire
 from support.clusters import Cluster
+from support.codes import final_code
 from support.deadline import wait_until
 from support.nodes import PATIENCE_S
 from support.reading import admin
@@ -75,7 +76,7 @@ def test_a_batch_does_not_overtake_one_that_came_before_its_topic(cluster: Clust
         assert {produce(it, 7, 0) for it in to.values()} == {UNKNOWN_TOPIC_OR_PARTITION}
         cluster.create_topic("t", 1)
         leader = to[cluster.leader("t").port]
-        wait_until("the leader to take batches", PATIENCE_S, lambda: produce(leader, 8, 0) == 0)
+        assert final_code(lambda: produce(leader, 8, 0), PATIENCE_S) == 0
         assert [produce(leader, 7, it) for it in (1, 0, 1)] == [UNKNOWN_TOPIC_OR_PARTITION, 0, 0]
 
 
@@ -99,12 +100,12 @@ def test_a_new_leader_refuses_a_batch_behind_a_gap_once(cluster: Cluster):
     cluster.start()
     cluster.create_topic("t", 1)
     with wire.Connection(cluster.leader("t").port, PATIENCE_S) as connection:
-        wait_until("the leader to take batches", PATIENCE_S, lambda: produce(connection, known, 0) == 0)
+        assert final_code(lambda: produce(connection, known, 0), PATIENCE_S) == 0
         assert produce(connection, gives_up, 0) == 0
     cluster.leader("t").kill9()
     with wire.Connection(cluster.leader("t").port, PATIENCE_S) as connection:
         send = lambda producer, *sequences: [produce(connection, producer, it) for it in sequences]
-        wait_until("the next leader to take batches", PATIENCE_S, lambda: send(probe, 0) == [0])
+        assert final_code(lambda: produce(connection, probe, 0), PATIENCE_S) == 0
 
         again = NOT_ENOUGH_REPLICAS
         assert send(known, 2, 3, 1, 2, 3) == send(new, 1, 2, 0, 1, 2) == [again, again, 0, 0, 0]

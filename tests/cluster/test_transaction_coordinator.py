@@ -7,7 +7,8 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from support import wire
 from support.clusters import Cluster
-from support.deadline import Deadline, wait_until
+from support.codes import final_code
+from support.deadline import Deadline
 from support.nodes import HOST, PATIENCE_S
 from support.requests import ask, create, topic
 from support.routes import CALM, add_forwarding_listener, call
@@ -109,7 +110,7 @@ def test_two_phase_commit_is_served_where_it_is_enabled(broker, new_broker):
     assert wire.api_versions(enabled.port)[INIT_PRODUCER_ID] == (0, 6)
     call(enabled, ask("FindCoordinator", "", keyType=1, coordinatorKeys=["a"]))
     request = ask("InitProducerId", "", transactionalId="a", transactionTimeoutMs=-1, enable2Pc=True)
-    wait_until("a producer id", PATIENCE_S, lambda: call(enabled, request)["errorCode"] == 0)
+    assert final_code(lambda: call(enabled, request)["errorCode"], PATIENCE_S) == 0
     (described,) = call(enabled, ask("DescribeTransactions", "", transactionalIds=["a"]))["transactionStates"]
     assert (described["transactionState"], described["transactionTimeoutMs"]) == ("Empty", NO_TIMEOUT)
     resumed = replace(request, body=request.body | {"keepPreparedTxn": True})

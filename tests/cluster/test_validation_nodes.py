@@ -13,6 +13,7 @@ from schemas import spoiled
 from schemas.registries import Registry, fixed
 from schemas.validating import INVALID_RECORD, NOTE, REQUEST_TIMED_OUT, VALUES, framing, level, note, send, verdict
 from support.clusters import Cluster
+from support.codes import final_code
 from support.deadline import wait_until
 from support.metrics import scrape
 from support.nodes import PATIENCE_S
@@ -49,7 +50,7 @@ def test_a_silent_leader_of_the_registry_stops_only_new_ids(cluster: Cluster):
         cluster.create(NewTopic(topic, 1, replica_assignment=[[2]], config=VALUES))
         number = registry.register(f"{topic}-value", NOTE)
     leader = cluster.node(2)
-    wait_until("a record", PATIENCE_S, lambda: send(leader, "known", note(number)).code == 0)
+    assert final_code(lambda: send(leader, "known", note(number)).code, PATIENCE_S) == 0
     # The leader has no reason to hear of this one.
     unheard = registry.register("new-key", fixed(1))
     cluster.create(NewTopic("late", 1, replica_assignment=[[2]], config=VALUES))
@@ -58,7 +59,7 @@ def test_a_silent_leader_of_the_registry_stops_only_new_ids(cluster: Cluster):
     try:
         for _ in range(3):
             assert send(leader, "new", framing(unheard + 1)).code == REQUEST_TIMED_OUT
-            wait_until("a known id", PATIENCE_S, lambda: send(leader, "known", note(number)).code == 0)
+            assert final_code(lambda: send(leader, "known", note(number)).code, PATIENCE_S) == 0
         # The leader's memory has this id under other subjects only.
         until = time.monotonic() + 5
         while time.monotonic() < until:

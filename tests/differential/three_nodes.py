@@ -26,7 +26,8 @@ from differential.scenarios import SCENARIOS
 from differential.test_differential import PROPERTIES
 from support import messages
 from support.clusters import Cluster
-from support.exchange import AGES, TRANSIENT, Peer, Request, error_codes
+from support.codes import NO_COORDINATOR
+from support.exchange import AGES, Peer, Request, error_codes
 from support.kafka_nodes import make_kafka_nodes
 from support.nodes import make_nodes
 from support.routes import add_forwarding_listener
@@ -64,7 +65,7 @@ class Leader(Peer):
 class Follower(Leader):
     """Each write also goes to the leader, so that there is something to read."""
 
-    transient = TRANSIENT - {NOT_COORDINATOR}
+    transient = NO_COORDINATOR - {NOT_COORDINATOR}
     leader: Leader
 
     def exchange(self, request: Request, version: int) -> dict[str, Any]:

@@ -21,7 +21,7 @@ from security.acls import AUTHORIZER, Acl, grant
 from security.certificates import Authority
 from security.logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, Session, bootstrap, jaas, sasl_listener
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import wait_for_all, wait_until
 from support.harness import REPOSITORY, Broker, ChronikBroker, KafkaBroker, free_port
 from support.metrics import scrape
 from support.nodes import make_nodes
@@ -158,7 +158,7 @@ def test_batches_arrive_byte_for_byte_and_the_copy_follows(mirror: Mirror) -> No
     assert here.described(topic)["topicId"] == source.described(topic)["topicId"]
     assert values(mirror.target, topic) == ["committed"]
     still_open.commit_transaction(PATIENCE_S)
-    wait_until("the commit", PATIENCE_S, lambda: values(mirror.target, topic) == ["committed", "late"])
+    wait_for_all("the commit", PATIENCE_S, lambda: values(mirror.target, topic), ["committed", "late"])
     source.delete_before(topic, 2)
     wait_until("the log start", PATIENCE_S, lambda: here.offset(topic, EARLIEST) == 2)
     mirror.assert_equal_logs()

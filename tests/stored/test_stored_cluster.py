@@ -10,7 +10,7 @@ import pytest
 
 from stored import stock, stock_cluster
 from stored.stock_cluster import BROKERS, LEDGER, PATIENCE_S, TRANSACTIONS, facts, ledger, run, running
-from support.deadline import wait_until
+from support.deadline import wait_for_all
 
 VERSIONS = sorted(path.parent for path in Path(__file__).parent.glob("*/cluster.json"))
 
@@ -47,7 +47,7 @@ def test_a_cluster_of_an_earlier_version_has_all_that_it_stored_and_goes_on(vers
         assert facts() == expected
         stock_cluster.transact(TRANSACTIONS, 1)
         longer = sorted([*expected["ledger as ann"], f"{TRANSACTIONS}-0", f"{TRANSACTIONS}-1"])
-        wait_until("a new transaction of the stored id", PATIENCE_S, lambda: ledger(BROKERS) == longer)
+        wait_for_all("a new transaction of the stored id", PATIENCE_S, lambda: ledger(BROKERS), longer)
 
 
 def test_a_backup_of_an_earlier_version_is_restored(new_broker, version: Path, root: Path):

@@ -17,7 +17,7 @@ from stored.test_stored_cluster import VERSIONS as CLUSTERS
 from stored.test_stored_cluster import own_network, root
 from stored.test_stored_data import NEWER, OLDEST
 from support import kafka_tools
-from support.deadline import wait_until
+from support.deadline import wait_for_all, wait_until
 from support.harness import Broker
 from support.reading import messages
 from support.statuses import NEWEST_LEVEL, command
@@ -214,7 +214,7 @@ def test_a_directory_from_before_transactions_has_them_at_both_transaction_versi
     transact_at(2)
     new = [TopicPartition(CUT, 0, cut["end"])]
     values = lambda: [it.value() for it in messages(broker.bootstrap, new, isolation_level="read_committed")]
-    wait_until("both commits", PATIENCE_S, lambda: values() == [b"committed at 0", b"committed at 2"])
+    wait_for_all("both commits", PATIENCE_S, values, [b"committed at 0", b"committed at 2"])
 
 
 @pytest.mark.root
@@ -245,4 +245,4 @@ def test_the_cluster_of_a_release_is_raised_and_has_queues_and_tiers(version: Pa
         assert_groups_go_on(BROKERS, state)
         transact(TRANSACTIONS, 1)
         longer = sorted([*committed, f"{TRANSACTIONS}-0", f"{TRANSACTIONS}-1"])
-        wait_until("a new transaction of the stored id", PATIENCE_S, lambda: ledger(BROKERS) == longer)
+        wait_for_all("a new transaction of the stored id", PATIENCE_S, lambda: ledger(BROKERS), longer)

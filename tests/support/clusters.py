@@ -9,11 +9,13 @@ from confluent_kafka.admin import NewTopic
 
 from support import wire
 from support.deadline import Deadline, wait_until
+from support.metrics import scrape
 from support.nodes import PATIENCE_S, Node
 from support.reading import Entry, admin, assert_same, read_partitions
 
 # Version 1: brokers, controller, topics with their partitions.
 METADATA = [["i", "s", "i", "s"], "i", ["h", "s", "b", ["h", "i", "i", ["i"], ["i"]]]]
+TERM = "kafka_server_raftmetrics_current_epoch"
 
 
 class Partition(NamedTuple):
@@ -76,6 +78,10 @@ class Cluster:
     def controller(self) -> Node:
         found = lambda: next((node for node in self.running() if node.is_controller()), None)
         return wait_until("a controller", PATIENCE_S, found)
+
+    def term(self) -> int:
+        """The epoch of the metadata quorum. Each election of a controller raises it."""
+        return int(max(scrape(node)[TERM] for node in self.running()))
 
     def leader(self, topic: str, partition: int = 0) -> Node:
         alive = {node.node_id for node in self.running()}

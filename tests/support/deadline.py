@@ -38,3 +38,14 @@ def wait_until(what: str, seconds: float, condition: Callable[[], T | None]) -> 
             return result
         deadline.check(what)
         time.sleep(POLL_INTERVAL_S)
+
+
+def wait_for_all(what: str, seconds: float, read: Callable[[], list[T]], expected: list[T]) -> None:
+    """Reads until nothing is missing. An item that is unexpected, doubled or out of order fails at once."""
+
+    def is_complete() -> bool:
+        found, rest = read(), iter(expected)
+        assert all(item in rest for item in found), f"{what}: {found} is no part of {expected}"
+        return found == expected
+
+    wait_until(what, seconds, is_complete)

@@ -8,6 +8,7 @@ from typing import Any
 
 from support import messages, wire
 from support.batches import Batch
+from support.codes import NO_COORDINATOR
 from support.deadline import wait_until
 from support.harness import Broker
 from support.messages import NO_ID, Uuid
@@ -35,8 +36,6 @@ CHANGES_METADATA = {
 }
 GROUP, TRANSACTION = 0, 1
 SETTLING_TOPIC = "settling"
-# A coordinator that is being found or loaded: nothing was done, and the client asks again.
-TRANSIENT = {14, 15, 16}
 
 
 @dataclass(frozen=True)
@@ -109,7 +108,7 @@ Step = Request | AnswerOf
 class Peer:
     """One broker, as the requests of a run see it."""
 
-    transient = TRANSIENT
+    transient = NO_COORDINATOR
     patience_s = 15.0
 
     def __init__(self, broker: Broker):

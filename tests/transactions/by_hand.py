@@ -8,6 +8,7 @@ from typing import Any
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 
 from differential.scenarios.transacting import LONG_MS, Dialect, Writer, stable_commit, stable_offset
+from support.codes import MOVING
 from support.deadline import Deadline, wait_until
 from support.exchange import GROUP, TRANSACTION, Peer, Request, error_codes
 from support.harness import Broker
@@ -18,8 +19,6 @@ from support.requests import ask, offsets_at
 Answer = dict[str, Any]
 
 CONCURRENT_TRANSACTIONS, UNSTABLE_OFFSET_COMMIT, TRANSACTIONAL_ID_NOT_FOUND = 51, 88, 105
-# A leader or a coordinator is moving, loading or short of replicas.
-MOVING = {3, 5, 6, 7, 14, 15, 16, 19, 20, 78, 100}
 # Few partitions are quick to make and to load.
 SMALL = {"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
 TINY = {"segment.bytes": "4096"}
@@ -71,7 +70,7 @@ class Brokers:
 
         return wait_until(f"the leader of {topic}-{partition}", PATIENCE_S, found)
 
-    def ask(self, find: Callable[[], Broker], request: Request, again: set[int] = MOVING) -> Answer:
+    def ask(self, find: Callable[[], Broker], request: Request, again: frozenset[int] = MOVING) -> Answer:
         answer: Answer = {}
 
         def is_answered() -> bool:
