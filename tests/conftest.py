@@ -1,14 +1,17 @@
 """Fixtures and rules common to all suites."""
 
+import itertools
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
 
 from clients import skips
 from support import harness
-from support.harness import Broker
-from support.serving import RUNNING, BrokerFactory, scratch, serve
+from support.clusters import Cluster
+from support.harness import SMALL_JOURNAL, Broker
+from support.nodes import Node
+from support.serving import ADOPTED, BrokerFactory, adopt_all, must_stop, new_cluster, scratch, serve
 from support.tools import require_tool
 
 
@@ -19,7 +22,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     harness.build = config.getoption("--build")
-    config.stash[RUNNING] = []
     harness.KafkaBroker.jvm_flags = harness.QUICK_JVM
 
 
@@ -37,7 +39,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo):
     if report.skipped and item.config.getoption("--no-skips") and not skips.is_allowed(report.longrepr[2]):
         report.outcome, report.longrepr = "failed", f"this run allows no such skip: {report.longrepr[2]}"
     if report.failed:
-        for broker in item.config.stash[RUNNING]:
+        for broker in itertools.chain(*ADOPTED.values()):
             report.sections.append((f"broker {broker.bootstrap} ({broker.log_path})", broker.tail()))
     return report
 
@@ -51,38 +53,58 @@ def pytest_terminal_summary(terminalreporter) -> None:
 
 
 @pytest.fixture(scope="module")
-def broker(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
+def broker(request: pytest.FixtureRequest) -> Broker:
     """One ready broker with an empty data directory per test file; tests use topics of their own."""
-    with scratch(request.session, tmp_path_factory, "broker") as root:
-        yield from serve(request.config, harness.make_broker(root))
+    return serve(request, harness.make_broker(scratch(request)))
 
 
 @pytest.fixture
-def new_broker(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[BrokerFactory]:
+def new_broker(request: pytest.FixtureRequest) -> Iterator[BrokerFactory]:
     """Makes brokers for one test, each with an empty data directory, that the test may stop, kill and restart.
 
     They are not started; keyword arguments go to `make_broker`. Whatever still runs must stop gracefully at the end.
     """
-    made: list[Broker] = []
-    running = request.config.stash[RUNNING]
-    with scratch(request.session, tmp_path_factory, "brokers") as root:
+    root = scratch(request)
+    made: list[Broker] = adopt_all(request, [])
 
-        def factory(**kwargs) -> Broker:
-            own = root / str(len(made))
-            own.mkdir()
-            made.append(harness.make_broker(own, owned=True, **kwargs))
-            running.append(made[-1])
-            return made[-1]
+    def make(**kwargs) -> Broker:
+        made.append(harness.make_broker(root / str(len(made)), owned=True, **kwargs))
+        return made[-1]
 
-        yield factory
-        try:
-            for one in made:
-                one.close()
-        finally:
-            for one in made:
-                running.remove(one)
-                if one.process is not None:
-                    one.kill9()
+    yield make
+    for broker in made:
+        broker.close()
+
+
+@pytest.fixture
+def start_broker(new_broker: BrokerFactory) -> BrokerFactory:
+    """As `new_broker`, but the brokers run. The argument is their properties."""
+
+    def start(properties: dict[str, str] | None = None) -> Broker:
+        broker = new_broker(properties=properties)
+        broker.start()
+        return broker
+
+    return start
+
+
+@pytest.fixture
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    """Three nodes that are not started. Those that still run at the end of a passed test must stop gracefully."""
+    return must_stop(request, new_cluster(request, SMALL_JOURNAL))
+
+
+@pytest.fixture
+def add_node(cluster: Cluster) -> Callable[[int, Node], Node]:
+    """Makes one more node of the cluster, not started. It lists itself and one other node."""
+
+    def add(node_id: int, known: Node) -> Node:
+        node = Node(known.root.with_name(str(node_id)), node_id, known.properties)
+        node.peers = {one.node_id: dict(one.addresses) for one in (known, node)}
+        cluster.nodes.append(node)
+        return node
+
+    return add
 
 
 @pytest.fixture

@@ -18,8 +18,6 @@ from support.harness import Broker, die_with_parent, server_binary
 from support.nodes import BATCH_PREFIX, PATIENCE_S
 from support.reading import admin, assert_same
 
-# A small journal is quick to prepare.
-SMALL = {"chronik.journal.bytes": str(32 << 20), "offsets.topic.num.partitions": "3"}
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 # Fetch v4 and ListOffsets v1.
 FETCHED = ["i", ["s", ["i", "h", "q", "q", ["q", "q"], "B"]]]

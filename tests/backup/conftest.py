@@ -4,17 +4,10 @@ from collections.abc import Callable
 
 import pytest
 
-from backup.backups import SMALL
-from support.harness import Broker
+from support.harness import SMALL, Broker
 
 
 @pytest.fixture
-def started(new_broker) -> Callable[..., Broker]:
+def started(start_broker) -> Callable[..., Broker]:
     """Makes a broker that runs, with these settings."""
-
-    def start(properties: dict[str, str] | None = None) -> Broker:
-        broker = new_broker(properties=SMALL | (properties or {}))
-        broker.start()
-        return broker
-
-    return start
+    return lambda properties=None: start_broker(SMALL | (properties or {}))

@@ -4,19 +4,23 @@ import json
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from support.deadline import wait_until
-from support.harness import REPOSITORY, die_with_parent, free_port
+from support.harness import HOST, REPOSITORY, die_with_parent, free_port
 from support.nodes import PATIENCE_S
+from support.serving import scratch
+from support.tools import require_tool
 
 PROGRAM = REPOSITORY / "target/s3/bin/weed"
 KEY_ID, SECRET = "chronik", "a secret/of+the tests"
-HOST = "127.0.0.1"
+ROOM_BYTES = 3_200 << 20
 
 
 class Seaweed:
     """Not started. It has room for about `room_bytes`."""
 
-    def __init__(self, root: Path, room_bytes: int = 3_200 << 20):
+    def __init__(self, root: Path, room_bytes: int = ROOM_BYTES):
         self.root, self.room_bytes = root, room_bytes
         self.port, self.tls_port = free_port(), free_port()
         self.certificate = root / "certificate.pem"
@@ -67,3 +71,13 @@ class Seaweed:
         if self.process is not None:
             self.process.kill()
             self.process.wait(PATIENCE_S)
+
+
+def serve_s3(request: pytest.FixtureRequest, bucket: str, room_bytes: int = ROOM_BYTES) -> Seaweed:
+    """A server with this bucket, which ends with the fixture."""
+    for tool in (str(PROGRAM), "curl", "openssl"):
+        require_tool(tool)
+    server = Seaweed(scratch(request), room_bytes)
+    request.addfinalizer(server.kill9)
+    server.start(bucket)
+    return server

@@ -9,13 +9,12 @@ from backup.backups import backup, orders, produce
 from security.acls import AUTHORIZER, EVERY_ACL, PREFIXED, Acl, grant
 from security.quotas import alter, described
 from support.exchange import Peer
-from support.harness import Broker
+from support.harness import SMALL_JOURNAL, Broker
 from support.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools, pytest.mark.gate]
 
-SMALL = {"chronik.journal.bytes": str(32 << 20)}
-GUARDED = SMALL | AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"}
+GUARDED = SMALL_JOURNAL | AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"}
 
 
 def connected(broker: Broker) -> closing[Peer]:
@@ -29,7 +28,7 @@ def acls(admin: Peer) -> list:
 
 
 def test_acls_and_quotas_come_back_where_they_touch_nothing_else(new_broker, tmp_path: Path):
-    source, empty, used = (new_broker(properties=dict(one)) for one in (GUARDED, GUARDED, SMALL))
+    source, empty, used = (new_broker(properties=dict(one)) for one in (GUARDED, GUARDED, SMALL_JOURNAL))
     for broker in (source, empty, used):
         broker.start()
     create_topic(source.bootstrap, "orders")

@@ -2,19 +2,15 @@
 
 import os
 import signal
-from collections.abc import Iterator
 
 import pytest
 
-from backup import seaweed
 from backup.backups import assert_equal, backup, begin, logs_of, orders, produce, refusal, wait_for_threads
-from backup.seaweed import Seaweed
+from backup.seaweed import Seaweed, serve_s3
 from support import raw, wire
-from support.harness import free_port
+from support.harness import HOST, free_port
 from support.nodes import PATIENCE_S
 from support.reading import create_topic
-from support.serving import scratch
-from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 
@@ -22,16 +18,8 @@ BUCKET = "backups"
 
 
 @pytest.fixture(scope="module")
-def server(request, tmp_path_factory) -> Iterator[Seaweed]:
-    for tool in (str(seaweed.PROGRAM), "curl", "openssl"):
-        require_tool(tool)
-    with scratch(request.session, tmp_path_factory, "s3") as root:
-        made = Seaweed(root)
-        try:
-            made.start(BUCKET)
-            yield made
-        finally:
-            made.kill9()
+def server(request) -> Seaweed:
+    return serve_s3(request, BUCKET)
 
 
 @pytest.fixture(autouse=True)
@@ -54,7 +42,7 @@ def test_all_commands_work_on_a_bucket(server, started, monkeypatch):
     assert backup("prune", place, "--keep", "0s")["files"] == 6
     assert [it["snapshot"] for it in backup("list", place)] == [3]
 
-    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", f"https://{seaweed.HOST}:{server.tls_port}")
+    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", f"https://{HOST}:{server.tls_port}")
     assert "certificate" in refusal(1, "list", place)
     monkeypatch.setenv("SSL_CERT_FILE", str(server.certificate))
     backup("restore", place, brokers=target.bootstrap)
@@ -95,7 +83,7 @@ def test_what_is_wrong_with_bucket_keys_or_server_is_said(server, started, monke
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "guessed")
     said = refusal(1, "list", place)
     assert "Check AWS_ACCESS_KEY_ID" in said and "guessed" not in said
-    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", f"http://{seaweed.HOST}:{free_port()}")
+    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", f"http://{HOST}:{free_port()}")
     assert "refused" in refusal(1, "list", place, "--timeout", "100ms")
     monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
     assert "S3 needs AWS_ACCESS_KEY_ID" in refusal(2, "list", place)
@@ -117,7 +105,7 @@ def test_prune_says_that_a_bucket_with_versions_frees_nothing(server, started):
 
 def test_a_system_without_root_certificates_is_told_so(server, monkeypatch, tmp_path):
     place = f"s3://{BUCKET}/roots"
-    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", f"https://{seaweed.HOST}:{server.tls_port}")
+    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", f"https://{HOST}:{server.tls_port}")
     monkeypatch.setenv("SSL_CERT_DIR", str(tmp_path))
     assert "No root certificates were found: install the package ca-certificates" in refusal(1, "list", place)
     monkeypatch.setenv("AWS_CA_BUNDLE", str(server.certificate))

@@ -5,7 +5,6 @@ principal the server saw.
 """
 
 import re
-from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -124,12 +123,11 @@ def own_names(user: str, kind: kafka_admin.ResourceType) -> kafka_admin.AclBindi
 
 
 @pytest.fixture(scope="module")
-def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    with scratch(request.session, tmp_path_factory, "secure") as root:
-        made = Server(root)
-        for _running in serve(request.config, made.broker):
-            made.admit_users()
-            yield made
+def server(request: pytest.FixtureRequest) -> Server:
+    made = Server(scratch(request))
+    serve(request, made.broker)
+    made.admit_users()
+    return made
 
 
 def assert_fails(outcome: suites.Outcome, folder: Path, reason: str) -> None:

@@ -13,15 +13,14 @@ SUITES = [pytest.param(name, marks=[pytest.mark.gate] * (name in CLIENT_SUITES))
 def test_suite(
     suite: str,
     record_property,
-    new_broker: BrokerFactory,
+    start_broker: BrokerFactory,
     tmp_path_factory: pytest.TempPathFactory,
     subtests: pytest.Subtests,
 ):
     suites.forget(suite)
     suites.build_or_skip(suite)
 
-    broker = new_broker(properties=suites.BROKER_PROPERTIES)
-    broker.start()
+    broker = start_broker(suites.BROKER_PROPERTIES)
     outcome = suites.run(suite, broker, tmp_path_factory.mktemp(suite))
     outcome.save()
     record_property(suite, outcome.summary())

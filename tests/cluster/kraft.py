@@ -1,17 +1,14 @@
 """Nodes that start from Kafka's `server.properties` alone, as Chronik or as Apache Kafka."""
 
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import pytest
-
 from support import harness, kafka_tools, wire
 from support.clusters import METADATA
-from support.harness import Broker, free_port, server_binary
-from support.nodes import HOST, PATIENCE_S
-from support.serving import RUNNING, scratch
+from support.harness import HOST, Broker, free_port, server_binary
+from support.nodes import PATIENCE_S
 
 BOTH, BROKER, CONTROLLER = "broker,controller", "broker", "controller"
 VOTERS, BOOTSTRAP = "controller.quorum.voters", "controller.quorum.bootstrap.servers"
@@ -96,20 +93,3 @@ def make_nodes(root: Path, layout: Layout) -> list[KraftNode]:
         elif how == STANDALONE and len(listed) > 1:
             node.flags = ["--found"]
     return nodes
-
-
-def laid_out(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[MakeNodes]:
-    """The body of a fixture that makes nodes, not started, and kills them at the end."""
-    running, made = request.config.stash[RUNNING], []
-    with scratch(request.session, tmp_path_factory, "kraft") as root:
-
-        def make(layout: Layout) -> list[KraftNode]:
-            made.extend(make_nodes(root, layout))
-            running.extend(made)
-            return made
-
-        yield make
-        for node in made:
-            running.remove(node)
-            if node.process is not None:
-                node.kill9()

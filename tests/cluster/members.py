@@ -6,8 +6,8 @@ import subprocess
 
 from support import wire
 from support.deadline import wait_until
-from support.harness import ChronikBroker, server_binary
-from support.nodes import HOST, PATIENCE_S, Node
+from support.harness import HOST, ChronikBroker, server_binary
+from support.nodes import PATIENCE_S, Node
 
 DESCRIBE_QUORUM, UNREGISTER_BROKER = 55, 64
 TIMED_OUT, NOT_CONTROLLER, INVALID_REQUEST, NOT_REGISTERED = 7, 41, 42, 102

@@ -13,8 +13,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from support.deadline import Deadline, wait_until
-from support.harness import REPOSITORY, die_with_parent, free_port
-from support.nodes import HOST, PATIENCE_S, Node
+from support.harness import HOST, REPOSITORY, die_with_parent, free_port
+from support.nodes import PATIENCE_S, Node
 from support.tools import require_tool
 
 MONITORING = REPOSITORY / "deploy/monitoring"

@@ -12,7 +12,6 @@ from confluent_kafka.admin import NewTopic
 
 from backup.backups import (
     CODECS,
-    SMALL,
     Log,
     assert_equal,
     backup,
@@ -29,10 +28,10 @@ from backup.backups import (
 from backup.libraries import LIBRARIES, assert_all_go_on, read_first
 from support.clusters import Cluster
 from support.deadline import wait_until
-from support.harness import KafkaBroker
-from support.nodes import PATIENCE_S, make_nodes
+from support.harness import SMALL, KafkaBroker
+from support.nodes import PATIENCE_S
 from support.reading import admin, create_topic, messages, read_partitions
-from support.serving import RUNNING, scratch
+from support.serving import new_cluster
 from support.tools import require_tool
 from support.writer import Writer
 
@@ -43,17 +42,9 @@ KAFKA = {"transaction.state.log.num.partitions": "1", "offsets.topic.num.partiti
 
 
 @pytest.fixture
-def second(request, tmp_path_factory) -> Iterator[Cluster]:
+def second(request) -> Cluster:
     """Three more nodes, not started."""
-    with scratch(request.session, tmp_path_factory, "second") as root:
-        made = Cluster(make_nodes(root, PROPERTIES))
-        request.config.stash[RUNNING].extend(made.nodes)
-        try:
-            yield made
-        finally:
-            made.kill9()
-            for node in made.nodes:
-                request.config.stash[RUNNING].remove(node)
+    return new_cluster(request, PROPERTIES)
 
 
 def places_in(bootstrap: str, topic: str) -> list[tuple[int, int]]:
@@ -89,7 +80,7 @@ def writing(bootstrap: str, topic: str) -> Iterator[None]:
 
 
 @pytest.mark.kafka_tools
-def test_five_snapshots_under_load_restore_to_one_node_and_to_three(cluster, second, new_broker, tmp_path):
+def test_five_snapshots_under_load_restore_to_one_node_and_to_three(cluster, second, start_broker, tmp_path):
     require_tool("java")
     cluster.start(PROPERTIES)
     cluster.create_topic("t", 3, {"retention.bytes": "9000000000"})
@@ -114,8 +105,7 @@ def test_five_snapshots_under_load_restore_to_one_node_and_to_three(cluster, sec
     offsets = {group: committed(cluster.bootstrap, group) for group in LIBRARIES}
     cluster.stop()
 
-    one = new_broker(properties=PROPERTIES)
-    one.start()
+    one = start_broker(PROPERTIES)
     assert "Accept fewer with --replicas 1" in refusal(2, "restore", tmp_path, brokers=one.bootstrap)
     backup("restore", tmp_path, "--replicas", "1", brokers=one.bootstrap)
     second.start()
@@ -138,7 +128,7 @@ def test_five_snapshots_under_load_restore_to_one_node_and_to_three(cluster, sec
 
 
 @pytest.mark.kafka_tools
-def test_apache_kafka_moves_here_with_its_offsets(second, new_broker, tmp_path):
+def test_apache_kafka_moves_here_with_its_offsets(second, start_broker, tmp_path):
     require_tool("java")
     place, kafka = tmp_path / "backup", KafkaBroker(tmp_path / "kafka", KAFKA)
     try:
@@ -178,8 +168,7 @@ def test_apache_kafka_moves_here_with_its_offsets(second, new_broker, tmp_path):
     # Each log ends with the batch of the open transaction.
     visible = [Log(log.start, log.end - 1, [it for it in log.batches if b"never seen" not in it]) for log in original]
 
-    one = new_broker(properties=PROPERTIES)
-    one.start()
+    one = start_broker(PROPERTIES)
     second.start()
     wait_until("three brokers", PATIENCE_S, lambda: len(admin(second.bootstrap).list_topics().brokers) == 3)
     for brokers, bootstrap in [([one], one.bootstrap), (second.nodes, second.bootstrap)]:
@@ -196,9 +185,8 @@ def test_apache_kafka_moves_here_with_its_offsets(second, new_broker, tmp_path):
     second.stop_and_compare("t")
 
 
-def test_a_restore_outlasts_its_leaders(cluster, new_broker, tmp_path):
-    source = new_broker(properties=PROPERTIES)
-    source.start()
+def test_a_restore_outlasts_its_leaders(cluster, start_broker, tmp_path):
+    source = start_broker(PROPERTIES)
     create_topic(source.bootstrap, "t", 3)
     for step in range(3):
         produce(source.bootstrap, "t", orders(3_000 * step, 3_000, 1_000))

@@ -5,7 +5,6 @@ They are as written but for the ports and the names of topics. All tests share o
 
 import re
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -16,9 +15,10 @@ from clients import suites
 from support import kafka_tools
 from support.clusters import Cluster, partitions_of
 from support.deadline import Deadline
-from support.nodes import HOST, PATIENCE_S, Node, make_nodes
+from support.harness import HOST
+from support.nodes import PATIENCE_S, Node
 from support.reading import learn_topics
-from support.serving import RUNNING, scratch
+from support.serving import must_stop, new_cluster
 from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
@@ -36,25 +36,15 @@ KEYED_LINES = "".join(f"{record}\t{record}\n" for record in RECORDS)
 
 
 @pytest.fixture(scope="module")
-def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def cluster(request: pytest.FixtureRequest) -> Cluster:
     """Two nodes with `start --config` alone, and one with the flags that go with it."""
-    running = request.config.stash[RUNNING]
-    with scratch(request.session, tmp_path_factory, "commands") as root:
-        made = Cluster(make_nodes(root, PROPERTIES))
-        last = made.nodes[-1]
-        command = last.command()
-        last.data_dir = root / "by-flag"
-        last.command = [*command, "--data-dir", str(last.data_dir), "--node-id", "3", "--log-level", "warn"].copy
-        running.extend(made.nodes)
-        try:
-            made.start()
-            made.create_topic("ready")
-            yield made
-            made.stop()
-        finally:
-            made.kill9()
-            for node in made.nodes:
-                running.remove(node)
+    made = new_cluster(request, PROPERTIES)
+    last = made.nodes[-1]
+    command = last.command()
+    last.data_dir = last.root.with_name("by-flag")
+    last.command = [*command, "--data-dir", str(last.data_dir), "--node-id", "3", "--log-level", "warn"].copy
+    made.start().create_topic("ready")
+    return must_stop(request, made)
 
 
 @pytest.fixture(params=["one address", "three addresses"])

@@ -2,7 +2,6 @@
 
 import re
 import socket
-from collections.abc import Iterator
 
 import pytest
 
@@ -18,11 +17,12 @@ from cluster.kraft import (
     KraftNode,
     Layout,
     MakeNodes,
-    laid_out,
+    make_nodes,
 )
 from support import kafka_tools, wire
 from support.deadline import wait_until
 from support.nodes import PATIENCE_S
+from support.serving import adopt_all, scratch
 from support.statuses import command
 
 ONLY_VOTER = Layout([BOTH, BROKER, BROKER], VOTERS, [1])
@@ -56,8 +56,8 @@ DESCRIBE_CLUSTER = 60
 
 
 @pytest.fixture
-def lay_out(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[MakeNodes]:
-    yield from laid_out(request, tmp_path_factory)
+def lay_out(request: pytest.FixtureRequest) -> MakeNodes:
+    return lambda layout: adopt_all(request, make_nodes(scratch(request), layout))
 
 
 def form(nodes: list[KraftNode], brokers: set[int]) -> None:

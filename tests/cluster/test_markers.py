@@ -5,7 +5,8 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from support.clusters import Cluster
 from support.deadline import Deadline, wait_until
-from support.nodes import HOST, PATIENCE_S, Node
+from support.harness import HOST
+from support.nodes import PATIENCE_S, Node
 from support.requests import ask
 from support.routes import add_forwarding_listener, call, partitions
 

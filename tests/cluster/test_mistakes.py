@@ -15,8 +15,8 @@ from confluent_kafka.admin import NewTopic
 from cluster.members import IMPATIENT
 from support import raw, wire
 from support.clusters import Cluster
-from support.harness import free_port
-from support.nodes import HOST, PATIENCE_S, Node
+from support.harness import HOST, free_port
+from support.nodes import PATIENCE_S, Node
 from support.tools import require_tool
 from support.writer import Writer
 
@@ -31,9 +31,8 @@ def assert_serves(nodes: list[Node]) -> None:
     nodes[1].run("produce", "t", "--acks", "all", records=["record"])
 
 
-def test_the_directory_of_another_cluster_or_node_is_refused(cluster: Cluster, new_broker):
-    foreign = new_broker()
-    foreign.start()
+def test_the_directory_of_another_cluster_or_node_is_refused(cluster: Cluster, start_broker):
+    foreign = start_broker()
     foreign.stop()
 
     for node, reason in zip(cluster.nodes, ["belongs to cluster", "belongs to node 1, not 2"]):

@@ -11,9 +11,9 @@ import pytest
 
 from support.clusters import Cluster
 from support.deadline import wait_until
-from support.harness import ChronikBroker, free_port, server_binary
+from support.harness import HOST, ChronikBroker, free_port, server_binary
 from support.metrics import scrape
-from support.nodes import HOST, PATIENCE_S
+from support.nodes import PATIENCE_S
 from support.statuses import NO, WAIT, ask, command, get, reasons, row, wait_status
 
 pytestmark = pytest.mark.chronik_only

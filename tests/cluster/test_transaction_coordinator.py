@@ -9,7 +9,8 @@ from support import wire
 from support.clusters import Cluster
 from support.codes import final_code
 from support.deadline import Deadline
-from support.nodes import HOST, PATIENCE_S
+from support.harness import HOST
+from support.nodes import PATIENCE_S
 from support.requests import ask, create, topic
 from support.routes import CALM, add_forwarding_listener, call
 
@@ -85,9 +86,8 @@ def test_producers_commit_abort_and_fence_each_other_through_one_node(cluster: C
 
 
 @pytest.mark.gate
-def test_a_transaction_outlives_its_coordinator_before_and_after_the_commit(new_broker):
-    broker = new_broker(properties=FEW_COORDINATORS)
-    broker.start()
+def test_a_transaction_outlives_its_coordinator_before_and_after_the_commit(start_broker):
+    broker = start_broker(FEW_COORDINATORS)
     call(broker, create("", topic("t", 3)))
     producer, values = producer_of(broker.bootstrap, "a"), []
     for end in (broker.stop, broker.kill9):
@@ -103,10 +103,9 @@ def test_a_transaction_outlives_its_coordinator_before_and_after_the_commit(new_
     assert committed_until(broker.bootstrap, values[-1]) == [values] * 3
 
 
-def test_two_phase_commit_is_served_where_it_is_enabled(broker, new_broker):
+def test_two_phase_commit_is_served_where_it_is_enabled(broker, start_broker):
     assert wire.api_versions(broker.port)[INIT_PRODUCER_ID] == (0, 5)
-    enabled = new_broker(properties=FEW_COORDINATORS | {"transaction.two.phase.commit.enable": "true"})
-    enabled.start()
+    enabled = start_broker(FEW_COORDINATORS | {"transaction.two.phase.commit.enable": "true"})
     assert wire.api_versions(enabled.port)[INIT_PRODUCER_ID] == (0, 6)
     call(enabled, ask("FindCoordinator", "", keyType=1, coordinatorKeys=["a"]))
     request = ask("InitProducerId", "", transactionalId="a", transactionTimeoutMs=-1, enable2Pc=True)

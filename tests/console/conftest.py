@@ -6,19 +6,17 @@ import pytest
 from playwright.sync_api import Browser
 
 from console.browsing import AXE, Person, chromium
-from console.consoles import SMALL_JOURNAL
-from support.harness import ChronikBroker
+from support.harness import SMALL_JOURNAL, ChronikBroker
 from support.serving import scratch, serve
 from support.tools import require_tool
 
 
 @pytest.fixture(scope="module")
-def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ChronikBroker]:
-    with scratch(request.session, tmp_path_factory, "console") as root:
-        made = ChronikBroker(root, SMALL_JOURNAL | {"group.initial.rebalance.delay.ms": "0"})
-        # In a container the default is all addresses.
-        made.properties["listeners"] = f"PLAINTEXT://{made.bootstrap}"
-        yield from serve(request.config, made)
+def server(request: pytest.FixtureRequest) -> ChronikBroker:
+    made = ChronikBroker(scratch(request), SMALL_JOURNAL | {"group.initial.rebalance.delay.ms": "0"})
+    # In a container the default is all addresses.
+    made.properties["listeners"] = f"PLAINTEXT://{made.bootstrap}"
+    return serve(request, made)
 
 
 @pytest.fixture(scope="module")

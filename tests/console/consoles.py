@@ -12,7 +12,6 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from support.harness import ChronikBroker
 
 PATIENCE_S = 60.0
-SMALL_JOURNAL = {"chronik.journal.bytes": str(32 << 20)}
 # What a proxy on this machine adds. The console takes such a request for one from the network.
 FROM_NETWORK = {"X-Forwarded-For": "192.0.2.7"}
 MARKUP = '<img src=x onerror="document.title=1"><script>document.title=2</script>'

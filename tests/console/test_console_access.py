@@ -9,10 +9,10 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import expect
 
-from console.consoles import FROM_NETWORK, MARKUP, PATIENCE_S, SMALL_JOURNAL, Api, escaped
+from console.consoles import FROM_NETWORK, MARKUP, PATIENCE_S, Api, escaped
 from security.acls import AUTHORIZER, PREFIXED, Acl, grant
 from security.logins import ADMIN, FAILED, SHA_256, SHA_512, Login, Session, bootstrap, round_trip, sasl_listener
-from support.harness import ChronikBroker, server_binary
+from support.harness import SMALL_JOURNAL, ChronikBroker, server_binary
 
 pytestmark = pytest.mark.chronik_only
 

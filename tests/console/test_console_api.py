@@ -12,7 +12,7 @@ import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from console.consoles import FROM_NETWORK, PATIENCE_S, SMALL_JOURNAL, Api, commit, escaped, write
+from console.consoles import FROM_NETWORK, PATIENCE_S, Api, commit, escaped, write
 from security.acls import AUTHORIZER, Acl, grant
 from security.certificates import Authority
 from security.encrypted import add_listeners, logged
@@ -30,7 +30,7 @@ from security.logins import (
     sasl_listener,
 )
 from support.deadline import wait_until
-from support.harness import ChronikBroker, free_port, server_binary
+from support.harness import SMALL_JOURNAL, ChronikBroker, free_port, server_binary
 from support.proc import of_threads
 from support.reading import create_topic
 
@@ -353,9 +353,8 @@ def test_a_certificate_is_a_login_only_if_a_listener_takes_it(new_broker, is_sam
     assert statuses(Api(server, FROM_NETWORK, ca.context(issuer.issue("/CN=ann")))) == expected
 
 
-def test_a_closed_console_records_the_hour_and_then_sleeps(new_broker, topic: str):
-    server = new_broker(properties=SMALL_JOURNAL)
-    server.start()
+def test_a_closed_console_records_the_hour_and_then_sleeps(start_broker, topic: str):
+    server = start_broker(SMALL_JOURNAL)
     create_topic(server.bootstrap, topic)
     write(server.bootstrap, topic, [{"value": "v"}] * 500)
 

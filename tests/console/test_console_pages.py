@@ -9,7 +9,6 @@ import statistics
 import subprocess
 import threading
 import time
-from collections.abc import Iterator
 from datetime import UTC, datetime
 from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
@@ -19,18 +18,17 @@ from confluent_kafka import Consumer, Producer
 from playwright.sync_api import expect
 
 from console.browsing import Person
-from console.consoles import FROM_NETWORK, MARKUP, PATIENCE_S, SMALL_JOURNAL, Api, commit, escaped, write
+from console.consoles import FROM_NETWORK, MARKUP, PATIENCE_S, Api, commit, escaped, write
 from console.shop import Shop
 from security.acls import AUTHORIZER, Acl, grant
 from security.logins import ADMIN as ADMIN_LOGIN
 from security.logins import PLAIN, Session, bootstrap, plain_users, round_trip, sasl_listener
 from support.clusters import Cluster
 from support.deadline import wait_until
-from support.harness import REPOSITORY, ChronikBroker, server_binary
+from support.harness import REPOSITORY, SMALL, SMALL_JOURNAL, ChronikBroker, server_binary
 from support.injecting import SYNCS, WRITES, SlowCalls
-from support.nodes import make_nodes
 from support.reading import create_topic, delete_topic
-from support.serving import RUNNING, scratch
+from support.serving import new_cluster
 from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
@@ -40,17 +38,8 @@ DAY_MS = 86_400_000
 
 
 @pytest.fixture
-def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with scratch(request.session, tmp_path_factory, "console-nodes") as root:
-        made = Cluster(make_nodes(root, SMALL_JOURNAL | {"offsets.topic.num.partitions": "3"}))
-        request.config.stash[RUNNING].extend(made.nodes)
-        try:
-            made.start()
-            yield made
-        finally:
-            made.kill9()
-            for node in made.nodes:
-                request.config.stash[RUNNING].remove(node)
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return new_cluster(request, SMALL).start()
 
 
 def find(person: Person, mode: str, **fields: str) -> None:
@@ -59,9 +48,8 @@ def find(person: Person, mode: str, **fields: str) -> None:
     person.click("Find")
 
 
-def test_a_mirrored_topic_tells_its_lag(server: ChronikBroker, new_broker, visit):
-    here = new_broker(properties=SMALL_JOURNAL)
-    here.start()
+def test_a_mirrored_topic_tells_its_lag(server: ChronikBroker, start_broker, visit):
+    here = start_broker(SMALL_JOURNAL)
     create_topic(server.bootstrap, "far")
     for _ in range(5):
         write(server.bootstrap, "far", [{"value": "x" * 1_000, "partition": 0}])
@@ -458,9 +446,8 @@ def test_an_open_transaction_is_named_where_it_hides_records(server: ChronikBrok
     expect(person.page.locator("main")).not_to_contain_text("open transaction")
 
 
-def test_a_topic_with_10_000_partitions(new_broker, visit):
-    server = new_broker(properties=SMALL_JOURNAL | {"offsets.topic.num.partitions": "1"})
-    server.start()
+def test_a_topic_with_10_000_partitions(start_broker, visit):
+    server = start_broker(SMALL_JOURNAL | {"offsets.topic.num.partitions": "1"})
     Api(server).ask("POST", "topics", {"topic": "wide", "partitions": 10_000})
     write(server.bootstrap, "wide", [{"value": f"in {it}", "partition": it} for it in range(99, 10_000, 100)])
     commit(server.bootstrap, "wide", "wide", [0] * 10_000)

@@ -2,7 +2,6 @@
 
 import io
 import json
-from collections.abc import Iterator
 from contextlib import closing
 
 import fastavro
@@ -12,11 +11,11 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 from playwright.sync_api import Locator, expect
 
 from console.browsing import Person
-from console.consoles import FROM_NETWORK, MARKUP, SMALL_JOURNAL, Api, escaped, write
+from console.consoles import FROM_NETWORK, MARKUP, Api, escaped, write
 from schemas.registries import Registry, avro, basic, protobuf
 from security.acls import AUTHORIZER, Acl, grant
 from security.logins import ADMIN, PLAIN, Session, bootstrap, plain_users, sasl_listener
-from support.harness import ChronikBroker
+from support.harness import SMALL_JOURNAL, ChronikBroker
 from support.reading import create_topic
 from support.serving import scratch, serve
 
@@ -29,11 +28,10 @@ MONEY = {"type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 2}
 
 
 @pytest.fixture(scope="module")
-def registry(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Registry]:
-    with scratch(request.session, tmp_path_factory, "console-schemas") as root:
-        made = Registry(ChronikBroker(root, SMALL_JOURNAL))
-        for _ in serve(request.config, made.broker):
-            yield made
+def registry(request: pytest.FixtureRequest) -> Registry:
+    made = Registry(ChronikBroker(scratch(request), SMALL_JOURNAL))
+    serve(request, made.broker)
+    return made
 
 
 def record(*fields: dict, **more: str) -> dict:
@@ -326,9 +324,8 @@ def test_a_stranger_changes_no_subject(new_broker):
     stranger.ask("DELETE", "subjects/a", status=403)
 
 
-def test_a_cluster_of_level_0_says_why_it_has_no_subjects_and_takes_text(new_broker, visit):
-    server = new_broker(properties=SMALL_JOURNAL | {"chronik.version.initial": "0"})
-    server.start()
+def test_a_cluster_of_level_0_says_why_it_has_no_subjects_and_takes_text(start_broker, visit):
+    server = start_broker(SMALL_JOURNAL | {"chronik.version.initial": "0"})
     create_topic(server.bootstrap, "t")
     person = visit(server, "schemas")
     person.sees("needs chronik.version 1", person.page.get_by_role("alert"))

@@ -1,7 +1,7 @@
 """Data directories to damage: filled once, copied for every test."""
 
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -10,12 +10,12 @@ import pytest
 from crash.journal import Directory
 from crash.killing import Assassin
 from support.deadline import Deadline
-from support.harness import Broker, ChronikBroker
+from support.harness import SMALL_JOURNAL, Broker, ChronikBroker
 from support.producing import QUEUE_RECORDS, RecordingProducer
 from support.reading import create_topic, read_partitions
 from support.serving import scratch
 
-PROPERTIES = {"chronik.journal.bytes": str(32 << 20)}
+PROPERTIES = SMALL_JOURNAL
 TOPIC = "filled"
 PARTITIONS = 3
 SEGMENT_BYTES = 256 << 10
@@ -59,21 +59,15 @@ def fill(broker: Broker, records: int = RECORDS) -> RecordingProducer:
 
 
 @pytest.fixture(scope="session")
-def stopped_directory(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[tuple[Path, RecordingProducer]]:
+def stopped_directory(request: pytest.FixtureRequest) -> tuple[Path, RecordingProducer]:
     """Filled, and stopped in peace."""
-    with scratch(request.session, tmp_path_factory, "stopped") as root:
-        yield _filled(root, ChronikBroker.stop)
+    return _filled(scratch(request), ChronikBroker.stop)
 
 
 @pytest.fixture(scope="session")
-def killed_directory(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[tuple[Path, RecordingProducer]]:
+def killed_directory(request: pytest.FixtureRequest) -> tuple[Path, RecordingProducer]:
     """Filled, and killed once all was acknowledged."""
-    with scratch(request.session, tmp_path_factory, "killed") as root:
-        yield _filled(root, ChronikBroker.kill9)
+    return _filled(scratch(request), ChronikBroker.kill9)
 
 
 def _filled(root: Path, end: Callable[[ChronikBroker], None]) -> tuple[Path, RecordingProducer]:
@@ -105,14 +99,13 @@ def _copy(source: tuple[Path, RecordingProducer], new_broker: Callable[..., Brok
 
 
 @pytest.fixture
-def crossing(new_broker: Callable[..., Broker]) -> Filled:
+def crossing(start_broker: Callable[..., Broker]) -> Filled:
     """Killed with a chain that goes over from one ring file to the next.
 
     The ring is trimmed as soon as it does, so the kill has to come before the checkpoint is in place.
     """
     for attempt in range(CROSSING_ATTEMPTS):
-        broker = new_broker(properties=PROPERTIES)
-        broker.start()
+        broker = start_broker(PROPERTIES)
         create_topic(broker.bootstrap, TOPIC, PARTITIONS)
         producer = RecordingProducer(broker.bootstrap, TOPIC, Deadline(FILL_DEADLINE_S))
         assassin = Assassin("checkpoint", broker.data_dir, attempt % 5 * 500)

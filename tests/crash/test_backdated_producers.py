@@ -43,9 +43,8 @@ def await_retention_check(broker: Broker, topic: str, old_ms: int) -> None:
     peer.close()
 
 
-def test_a_repeated_batch_is_stored_once_after_a_retention_check(new_broker):
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+def test_a_repeated_batch_is_stored_once_after_a_retention_check(start_broker):
+    broker = start_broker(PROPERTIES)
     create_topic(broker.bootstrap, "t", config={"retention.ms": "1000"})
     old_ms = int(time.time() * 1_000) - THREE_DAYS_MS
     batch = Batch(first_timestamp=old_ms, producer_id=7, producer_epoch=0, base_sequence=0)

@@ -39,9 +39,8 @@ HASTY = {
 }
 
 
-def test_kills_lose_nothing(new_broker, record_property):
-    broker = new_broker()
-    broker.start()
+def test_kills_lose_nothing(start_broker, record_property):
+    broker = start_broker()
     record_property(f"{ROUNDS} kills in bulk", survive(broker, broker.kill9))
 
 

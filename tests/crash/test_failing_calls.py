@@ -69,9 +69,8 @@ FAILURES = {
 
 
 @pytest.mark.parametrize("failure", FAILURES.values(), ids=FAILURES.keys())
-def test_a_failure_ends_acknowledgements_and_a_restart_heals(new_broker, topic: str, failure: Failure):
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+def test_a_failure_ends_acknowledgements_and_a_restart_heals(start_broker, topic: str, failure: Failure):
+    broker = start_broker(PROPERTIES)
     # One file for each partition, so that those of now are those of later.
     with Load(broker, topic, segment_bytes=LARGE_SEGMENT_BYTES) as load:
         load.heavy = True
@@ -121,9 +120,8 @@ SLOWNESSES = {
 
 
 @pytest.mark.parametrize("slowness", SLOWNESSES.values(), ids=SLOWNESSES.keys())
-def test_slow_calls_cost_time_only(new_broker, topic: str, slowness: Slowness):
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+def test_slow_calls_cost_time_only(start_broker, topic: str, slowness: Slowness):
+    broker = start_broker(PROPERTIES)
     with Load(broker, topic) as load:
         load.heavy = slowness.calls == SYNCS
         load.wait_for_work()

@@ -22,9 +22,8 @@ PARTITIONS = 6
 SET = AlterConfigOpType.SET
 
 
-def test_flush_ms_syncs_in_time_and_only_what_was_written(new_broker, record_property):
-    broker = new_broker()
-    broker.start()
+def test_flush_ms_syncs_in_time_and_only_what_was_written(start_broker, record_property):
+    broker = start_broker()
     create_topic(broker.bootstrap, "timed", config={"flush.messages": "100000", "flush.ms": str(FLUSH_MS)})
     create_topic(broker.bootstrap, "never", config={"flush.messages": "100000"})
     producer = Producer({"bootstrap.servers": broker.bootstrap, "acks": "all", "linger.ms": 0})
@@ -48,9 +47,8 @@ def test_flush_ms_syncs_in_time_and_only_what_was_written(new_broker, record_pro
     record_property(f"flush.ms={FLUSH_MS}", f"synced after {min(waits):.2f} to {max(waits):.2f} s")
 
 
-def test_flush_ms_holds_for_what_was_written_before_it_was_set(new_broker):
-    broker = new_broker()
-    broker.start()
+def test_flush_ms_holds_for_what_was_written_before_it_was_set(start_broker):
+    broker = start_broker()
     create_topic(broker.bootstrap, "late", PARTITIONS, config={"flush.messages": "100000"})
     producer = Producer({"bootstrap.servers": broker.bootstrap, "acks": "all", "linger.ms": 0})
     for partition in range(PARTITIONS):

@@ -33,9 +33,8 @@ DISK_STATUS = 74
 
 @pytest.mark.parametrize("error", ["EIO", "ENOSPC"])
 @pytest.mark.parametrize("nth", [1, 2, 7, 40])
-def test_a_failed_journal_write_ends_acknowledgements(new_broker, nth: int, error: str):
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+def test_a_failed_journal_write_ends_acknowledgements(start_broker, nth: int, error: str):
+    broker = start_broker(PROPERTIES)
     create_topic(broker.bootstrap, TOPIC, PARTITIONS)
     sent: list[Sent] = []
     acks: list[tuple[int, int] | None] = []
@@ -64,9 +63,8 @@ def test_a_failed_journal_write_ends_acknowledgements(new_broker, nth: int, erro
     assert_kept(sent, acks, read_partitions(broker.bootstrap, TOPIC, PARTITIONS))
 
 
-def test_a_stop_with_a_failed_journal_is_not_clean(new_broker):
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+def test_a_stop_with_a_failed_journal_is_not_clean(start_broker):
+    broker = start_broker(PROPERTIES)
     create_topic(broker.bootstrap, TOPIC, PARTITIONS)
     sent: list[Sent] = []
     acks: list[tuple[int, int] | None] = []
@@ -83,9 +81,8 @@ def test_a_stop_with_a_failed_journal_is_not_clean(new_broker):
     assert_kept(sent, acks, read_partitions(broker.bootstrap, TOPIC, PARTITIONS))
 
 
-def test_a_stop_does_not_wait_for_a_journal_that_hangs(new_broker):
-    broker = new_broker(properties=PROPERTIES | {"shutdown.timeout.ms": "1000"})
-    broker.start()
+def test_a_stop_does_not_wait_for_a_journal_that_hangs(start_broker):
+    broker = start_broker(PROPERTIES | {"shutdown.timeout.ms": "1000"})
     create_topic(broker.bootstrap, TOPIC, PARTITIONS)
     with HangingCalls(broker, sorted((broker.data_dir / "journal").iterdir()), WRITES):
         producer = Producer({"bootstrap.servers": broker.bootstrap})
@@ -99,9 +96,8 @@ def test_a_stop_does_not_wait_for_a_journal_that_hangs(new_broker):
     broker.start()
 
 
-def test_controller_requests_are_refused_and_never_hang(new_broker):
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+def test_controller_requests_are_refused_and_never_hang(start_broker):
+    broker = start_broker(PROPERTIES)
     create_topic(broker.bootstrap, TOPIC, PARTITIONS)
     with failing_writes(broker, 1, "EIO"):
         # The first to ask is the one whose entry can not be written.
@@ -118,10 +114,9 @@ def test_controller_requests_are_refused_and_never_hang(new_broker):
     assert set(admin(broker.bootstrap).list_topics(timeout=ANSWER_DEADLINE_S).topics) == {TOPIC, "later"}
 
 
-def test_a_consumer_that_asks_where_to_begin_is_told_after_the_restart(new_broker):
+def test_a_consumer_that_asks_where_to_begin_is_told_after_the_restart(start_broker):
     """librdkafka asks again after one error code alone, and would never read with any other."""
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+    broker = start_broker(PROPERTIES)
     create_topic(broker.bootstrap, TOPIC, 1)
     sent: list[Sent] = []
     acks: list[tuple[int, int] | None] = []

@@ -17,7 +17,7 @@ from crash.cuts import cut_at_random
 from crash.journal import Directory, Frame
 from crash.killing import Assassin
 from support.deadline import Deadline, wait_until
-from support.harness import Broker
+from support.harness import SMALL_JOURNAL, Broker
 from support.producing import QUEUE_RECORDS, RecordingProducer
 from support.reading import Entry, create_topic, read_partitions
 
@@ -28,7 +28,7 @@ SEED = int(os.environ.get("CHRONIK_SEED", "1"))
 ROUND_DEADLINE_S = 120.0
 
 # Four ring files of 8 MiB, trimmed whenever two are used; rolls every quarter of a MiB of a partition.
-PROPERTIES = {"chronik.journal.bytes": str(32 << 20)}
+PROPERTIES = SMALL_JOURNAL
 TOPIC_CONFIG = {"segment.bytes": str(256 << 10)}
 PARTITIONS = 3
 PADDING = bytes(range(32, 127)) * 10

@@ -30,10 +30,9 @@ SNAPSHOT_DEADLINE_S = 10.0
 TOPICS = 150
 
 
-def test_sigkill_in_a_snapshot_loses_no_topic(new_broker, record_property):
+def test_sigkill_in_a_snapshot_loses_no_topic(start_broker, record_property):
     chance = random.Random(SEED)
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+    broker = start_broker(PROPERTIES)
     # A life that ended in peace leaves the directory of the metadata log.
     broker.restart()
     created: set[str] = set()
@@ -59,9 +58,8 @@ def test_sigkill_in_a_snapshot_loses_no_topic(new_broker, record_property):
     record_property("metadata snapshots", f"{ROUNDS} kills in one, {len(created)} topics kept")
 
 
-def test_a_start_passes_over_a_damaged_snapshot_and_refuses_two(new_broker):
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+def test_a_start_passes_over_a_damaged_snapshot_and_refuses_two(start_broker):
+    broker = start_broker(PROPERTIES)
     fill(broker, "t")
     wait_until("the log to be trimmed", SNAPSHOT_DEADLINE_S, lambda: is_trimmed(broker))
     broker.stop()

@@ -33,10 +33,9 @@ QUESTIONS = 20
 ANSWER_DEADLINE_S = 60.0
 
 
-def test_a_server_that_was_stopped_loses_and_doubles_nothing(new_broker, topic: str, record_property):
+def test_a_server_that_was_stopped_loses_and_doubles_nothing(start_broker, topic: str, record_property):
     chance = random.Random(SEED)
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+    broker = start_broker(PROPERTIES)
     patient = Patient(broker, f"{topic}-patient")
     lengths = [*FIRST_S, *(chance.uniform(SHORTEST_S, LONGEST_S) for _ in range(PAUSES - len(FIRST_S)))][:PAUSES]
     back_s = []

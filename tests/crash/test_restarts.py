@@ -32,10 +32,9 @@ SHORTEST_S, LONGEST_S = 0.01, 0.3
 LISTENING_LIMIT_S = 5.0
 
 
-def test_a_killed_server_listens_again(new_broker, topic: str, record_property):
+def test_a_killed_server_listens_again(start_broker, topic: str, record_property):
     chance = random.Random(SEED)
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+    broker = start_broker(PROPERTIES)
     topics = fill(broker, topic)
     waits = []
     with Load(broker, topic, kinds=(IDEMPOTENT, UNASKED)) as load:
@@ -58,9 +57,8 @@ def test_a_killed_server_listens_again(new_broker, topic: str, record_property):
     )
 
 
-def test_what_is_removed_after_a_kill_takes_no_space(new_broker, topic: str):
-    broker = new_broker()
-    broker.start()
+def test_what_is_removed_after_a_kill_takes_no_space(start_broker, topic: str):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic)
     producer = Producer({"bootstrap.servers": broker.bootstrap})
     for _ in range(100):

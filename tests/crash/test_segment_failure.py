@@ -25,10 +25,9 @@ FAULTS_WITHOUT_SPACE = 4
 
 
 @pytest.fixture
-def broker_with_segments(new_broker) -> tuple[Broker, list[Sent], list[tuple[int, int] | None]]:
+def broker_with_segments(start_broker) -> tuple[Broker, list[Sent], list[tuple[int, int] | None]]:
     """A broker all of whose partitions have a segment file, and what was sent to it."""
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+    broker = start_broker(PROPERTIES)
     create_topic(broker.bootstrap, TOPIC, PARTITIONS)
     sent: list[Sent] = []
     acks: list[tuple[int, int] | None] = []

@@ -6,12 +6,13 @@ import pytest
 from confluent_kafka import Producer
 
 from support.deadline import wait_until
+from support.harness import SMALL_JOURNAL
 from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 
 # Four files of 8 MiB.
-PROPERTIES = {"chronik.journal.bytes": str(32 << 20)}
+PROPERTIES = SMALL_JOURNAL
 VALUE_BYTES = 900_000
 SENT_BYTES = 128 << 20
 # One record for each: much for one partition would go past the journal.
@@ -19,9 +20,8 @@ PARTITIONS = SENT_BYTES // VALUE_BYTES
 DEADLINE_S = 60.0
 
 
-def test_more_waits_than_the_journal_holds(new_broker, topic: str):
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+def test_more_waits_than_the_journal_holds(start_broker, topic: str):
+    broker = start_broker(PROPERTIES)
     create_topic(broker.bootstrap, topic, PARTITIONS)
     errors = []
     producer = Producer({"bootstrap.servers": broker.bootstrap, "acks": "all", "linger.ms": 0})
@@ -34,9 +34,8 @@ def test_more_waits_than_the_journal_holds(new_broker, topic: str):
     assert set(errors) == {None}
 
 
-def test_a_stop_while_the_journal_waits_for_room_is_clean(new_broker, topic: str):
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+def test_a_stop_while_the_journal_waits_for_room_is_clean(start_broker, topic: str):
+    broker = start_broker(PROPERTIES)
     create_topic(broker.bootstrap, topic, PARTITIONS)
     acknowledged = []
     producer = Producer({"bootstrap.servers": broker.bootstrap, "acks": "all", "linger.ms": 0})

@@ -1,7 +1,7 @@
 """Chronik answers every request as Apache Kafka does, but for the few differences that are meant."""
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -18,7 +18,7 @@ from security.acls import REFUSALS
 from support import kafka_tools
 from support.exchange import Peer, error_codes
 from support.harness import Broker, ChronikBroker, KafkaBroker
-from support.serving import scratch, serve
+from support.serving import adopt, scratch, serve
 from support.tools import require_tool
 
 pytestmark = pytest.mark.skipif(
@@ -43,27 +43,21 @@ FEATURES = ["eligible.leader.replicas.version=0"]
 
 
 @pytest.fixture(scope="module")
-def chronik(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    with scratch(request.session, tmp_path_factory, "chronik") as root:
-        broker = ChronikBroker(root, PROPERTIES)
-        rights.add_logins(broker)
-        yield from serve(request.config, broker)
+def chronik(request: pytest.FixtureRequest) -> Broker:
+    broker = ChronikBroker(scratch(request), PROPERTIES)
+    rights.add_logins(broker)
+    return serve(request, broker)
 
 
 @pytest.fixture(scope="module")
-def kafka(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
+def kafka(request: pytest.FixtureRequest) -> Broker:
     require_tool("java")
-    with scratch(request.session, tmp_path_factory, "kafka") as root:
-        broker = KafkaBroker(root, PROPERTIES)
-        broker.features = FEATURES
-        client_metrics.add_receiver(broker)
-        rights.add_logins(broker)
-        try:
-            broker.start()
-            yield broker
-        finally:
-            if broker.process is not None:
-                broker.kill9()
+    broker = KafkaBroker(scratch(request), PROPERTIES)
+    broker.features = FEATURES
+    client_metrics.add_receiver(broker)
+    rights.add_logins(broker)
+    adopt(request, broker).start()
+    return broker
 
 
 @pytest.fixture(scope="module")

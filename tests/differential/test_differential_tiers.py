@@ -16,7 +16,7 @@ from differential.test_differential import FEATURES, PROPERTIES, expect_none
 from support import kafka_tools
 from support.exchange import AGES, Peer, Step
 from support.harness import KAFKA_LIB, QUICK_JVM, Broker, ChronikBroker, KafkaBroker
-from support.serving import scratch, serve
+from support.serving import adopt, scratch, serve
 from support.tools import require_tool
 
 pytestmark = [
@@ -107,23 +107,17 @@ class Pair(NamedTuple):
 
 
 @pytest.fixture(scope="module")
-def chronik(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    with scratch(request.session, tmp_path_factory, "chronik") as root:
-        yield from serve(request.config, ChronikBroker(root, PROPERTIES | TIERING))
+def chronik(request: pytest.FixtureRequest) -> Broker:
+    return serve(request, ChronikBroker(scratch(request), PROPERTIES | TIERING))
 
 
 @pytest.fixture(scope="module")
-def kafka(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
+def kafka(request: pytest.FixtureRequest) -> Broker:
     require_tool("java")
-    with scratch(request.session, tmp_path_factory, "kafka") as root:
-        broker = KafkaBroker(root, PROPERTIES | TIERING)
-        broker.features, broker.jvm_flags = FEATURES, QUICK_JVM
-        try:
-            broker.start()
-            yield broker
-        finally:
-            if broker.process is not None:
-                broker.kill9()
+    broker = KafkaBroker(scratch(request), PROPERTIES | TIERING)
+    broker.features, broker.jvm_flags = FEATURES, QUICK_JVM
+    adopt(request, broker).start()
+    return broker
 
 
 @pytest.fixture(scope="module")

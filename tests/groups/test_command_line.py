@@ -113,9 +113,8 @@ def test_a_described_topic_has_offsets_and_sizes(eager_broker: Broker, filled: s
     assert all(row["bytes"] > 0 for row in rows), rows
 
 
-def test_reading_and_writing_go_on_when_the_broker_is_started_again(new_broker, topic: str):
-    broker = new_broker()
-    broker.start()
+def test_reading_and_writing_go_on_when_the_broker_is_started_again(start_broker, topic: str):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic)
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
     wanted = ("--from-beginning", "--format", "value", "-n", "4", "--timeout", "20s")
@@ -151,9 +150,8 @@ def test_a_slow_reader_of_the_output_gets_each_record_once(eager_broker: Broker,
         assert [first, *map(int, reader.stdout)] == list(range(SLOWLY_READ))
 
 
-def test_joining_takes_as_long_as_it_does(new_broker, topic: str):
-    broker = new_broker()
-    broker.start()
+def test_joining_takes_as_long_as_it_does(start_broker, topic: str):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic)
     run(broker, "produce", topic, "one")
     # The first member of a group waits for others for 3 s.

@@ -28,10 +28,8 @@ pytestmark = pytest.mark.chronik_only
 
 
 @pytest.fixture
-def lag_broker(new_broker) -> ChronikBroker:
-    broker = new_broker(properties={"group.initial.rebalance.delay.ms": "0"})
-    broker.start()
-    return broker
+def lag_broker(start_broker) -> ChronikBroker:
+    return start_broker({"group.initial.rebalance.delay.ms": "0"})
 
 
 @pytest.mark.gate

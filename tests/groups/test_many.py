@@ -44,9 +44,8 @@ DELAY = {"group.initial.rebalance.delay.ms": str(int(DELAY_S * 1000))}
 
 
 @pytest.mark.chronik_only
-def test_groups_that_join_at_once_settle(new_broker, record_property):
-    broker = new_broker(properties=DELAY)
-    broker.start()
+def test_groups_that_join_at_once_settle(start_broker, record_property):
+    broker = start_broker(DELAY)
     groups = [f"many-{number}" for number in range(GROUPS)]
     wait_for_coordinators(broker.port, groups[:100])
     count = GROUPS * MEMBERS_EACH
@@ -70,9 +69,8 @@ def test_groups_that_join_at_once_settle(new_broker, record_property):
     asyncio.run(run())
 
 
-def test_a_group_of_many_members_settles(new_broker, record_property):
-    broker = new_broker(properties=DELAY)
-    broker.start()
+def test_a_group_of_many_members_settles(start_broker, record_property):
+    broker = start_broker(DELAY)
     wait_for_coordinators(broker.port, ["large", "small"])
     with Alone(broker.port, "small") as other:
 
@@ -88,9 +86,8 @@ def test_a_group_of_many_members_settles(new_broker, record_property):
 
 
 @pytest.mark.chronik_only
-def test_groups_that_only_keep_offsets_are_small(new_broker, topic: str, record_property):
-    broker = new_broker()
-    broker.start()
+def test_groups_that_only_keep_offsets_are_small(start_broker, topic: str, record_property):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic)
     wait_for_coordinators(broker.port, [f"idle-{number}" for number in range(100)])
     commit_from_outside(broker, topic, range(1000))

@@ -101,11 +101,10 @@ def members_of(broker: Broker, topic: str) -> Iterator[Members]:
         members.close()
 
 
-def test_the_index_is_read_by_a_group_through_kills(new_broker, topic: str, record_property):
+def test_the_index_is_read_by_a_group_through_kills(start_broker, topic: str, record_property):
     require_tool("apt-cache")
     index = packages.read_index()
-    broker = new_broker(properties={"group.initial.rebalance.delay.ms": "500"})
-    broker.start()
+    broker = start_broker({"group.initial.rebalance.delay.ms": "500"})
     create_topic(broker.bootstrap, topic, PARTITIONS)
     with members_of(broker, topic) as members, Observer(broker.port, GROUP, topic, PARTITIONS) as observer:
         doomed, other = members.start(), members.start()

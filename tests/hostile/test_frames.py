@@ -26,9 +26,8 @@ BUDGET_MIB = 128
 TOPICS = {"orders": {}, "ledger": {"compression.type": "uncompressed", "cleanup.policy": "compact"}}
 
 
-def test_damaged_frames_of_every_api_harm_nobody(new_broker, topic: str, driver: Path, record_property):
-    broker = new_broker(properties={"auto.create.topics.enable": "false"})
-    broker.start()
+def test_damaged_frames_of_every_api_harm_nobody(start_broker, topic: str, driver: Path, record_property):
+    broker = start_broker({"auto.create.topics.enable": "false"})
     create_topic(broker.bootstrap, topic)
     for name, config in TOPICS.items():
         create_topic(broker.bootstrap, name, 2, config)

@@ -32,11 +32,10 @@ LARGE_BATCH_BYTES = 900_000
 OVERLOAD_CONNECTIONS = 64
 
 
-def test_idle_and_half_open_sockets(new_broker, topic: str, record_property):
+def test_idle_and_half_open_sockets(start_broker, topic: str, record_property):
     """A third says nothing, a third stops inside a frame, a third has closed its own half."""
     allow_files(2 * STILL_CONNECTIONS + 500)
-    broker = new_broker()
-    broker.start()
+    broker = start_broker()
     create_topic(broker.bootstrap, topic)
     before = quiet_p99_ms(broker.port, topic, QUIET_S)
 
@@ -57,9 +56,8 @@ def test_idle_and_half_open_sockets(new_broker, topic: str, record_property):
     record_property(f"peak memory, {STILL_CONNECTIONS} still sockets", f"{peak:.0f} MiB")
 
 
-def test_one_byte_at_a_time(new_broker, topic: str, record_property):
-    broker = new_broker()
-    broker.start()
+def test_one_byte_at_a_time(start_broker, topic: str, record_property):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic)
     before = quiet_p99_ms(broker.port, topic, QUIET_S)
 
@@ -76,9 +74,8 @@ def test_one_byte_at_a_time(new_broker, topic: str, record_property):
     assert_unharmed(broker, DEFAULT_BUDGET_MIB)
 
 
-def test_readers_that_do_not_read(new_broker, topic: str, record_property):
-    broker = new_broker()
-    broker.start()
+def test_readers_that_do_not_read(start_broker, topic: str, record_property):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic, 2)
     before = quiet_p99_ms(broker.port, topic, QUIET_S)
     with wire.Connection(broker.port, PATIENCE_S) as connection:
@@ -99,10 +96,9 @@ def test_readers_that_do_not_read(new_broker, topic: str, record_property):
     record_property(f"peak memory, {DEAF} deaf readers", f"{peak:.0f} MiB")
 
 
-def test_twenty_times_what_fits(new_broker, topic: str, record_property):
+def test_twenty_times_what_fits(start_broker, topic: str, record_property):
     """Every request is large and complete; all of them together are twenty times the memory that there is."""
-    broker = new_broker(properties={"chronik.memory.bytes": str(SMALL_BUDGET_MIB << 20)})
-    broker.start()
+    broker = start_broker({"chronik.memory.bytes": str(SMALL_BUDGET_MIB << 20)})
     create_topic(broker.bootstrap, topic, 4)
     before = quiet_p99_ms(broker.port, topic, QUIET_S)
     batch = raw.record_batch(os.urandom(LARGE_BATCH_BYTES))

@@ -17,8 +17,8 @@ from support import kafka_tools
 from support.clusters import Cluster
 from support.deadline import Deadline, wait_until
 from support.harness import ChronikBroker, server_binary
-from support.nodes import PATIENCE_S, make_nodes
-from support.serving import scratch, serve
+from support.nodes import PATIENCE_S
+from support.serving import new_cluster, scratch, serve
 from support.tools import require_tool
 
 pytestmark = [
@@ -35,9 +35,8 @@ SAID_TO_SCRIPTS = "KEY           RESULT\nretention.ms  set\n"
 
 
 @pytest.fixture(scope="module")
-def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ChronikBroker]:
-    with scratch(request.session, tmp_path_factory, "server") as root:
-        yield from serve(request.config, ChronikBroker(root, FILE))
+def server(request: pytest.FixtureRequest) -> ChronikBroker:
+    return serve(request, ChronikBroker(scratch(request), FILE))
 
 
 @pytest.fixture
@@ -272,16 +271,10 @@ def test_live_values_and_the_newest_thousand_changes_outlast_kills_and_snapshots
     assert lab.create()["numPartitions"] == 2
 
 
-def test_a_cluster_adds_up_its_leaders_and_names_the_silent_ones(request, tmp_path_factory):
+def test_a_cluster_adds_up_its_leaders_and_names_the_silent_ones(request):
     # A paused node stays the leader of its partition.
     file = FILE | {"broker.session.timeout.ms": str(HOUR_MS)}
-    with scratch(request.session, tmp_path_factory, "cluster") as root:
-        cluster = Cluster(make_nodes(root, file))
-        try:
-            cluster.start()
-            ask_a_cluster(Lab(cluster))
-        finally:
-            cluster.kill9()
+    ask_a_cluster(Lab(new_cluster(request, file).start()))
 
 
 def ask_a_cluster(lab: Lab) -> None:

@@ -13,12 +13,12 @@ from differential.keys import TYPES
 from differential.scenarios.settings import BROKER, change, resource
 from live_config import probes_of_clusters, probes_of_groups, probes_of_logs, probes_of_requests, probes_of_tiers  # noqa: F401
 from live_config.lab import HOUR_MS, Lab, config, run
-from live_config.probes import ONE, PROBES, THREE, Probe
+from live_config.probes import PROBES, THREE, Probe
 from support import kafka_tools, wire
 from support.clusters import Cluster
 from support.harness import REPOSITORY, ChronikBroker
 from support.nodes import make_nodes
-from support.serving import RUNNING, scratch
+from support.serving import adopt_all, scratch
 from support.writer import Writer
 
 pytestmark = [
@@ -69,40 +69,33 @@ def bucket_in(root: Path) -> dict[str, str]:
 @contextmanager
 def under_load(request: pytest.FixtureRequest, cluster: Cluster) -> Iterator[Loaded]:
     """At the end the topic has every record of the producer, once and in order."""
-    running = request.config.stash[RUNNING]
-    running.extend(cluster.nodes)
-    try:
-        cluster.start()
-        cluster.create(NewTopic(LOAD, 2, len(cluster.nodes), config=LOAD_CONFIG))
-        with Writer(cluster, LOAD, rate=200) as writer:
-            yield cluster, writer
-        writer.assert_stored(cluster.read(LOAD, len(writer.sent)))
-    finally:
-        cluster.kill9()
-        for node in cluster.nodes:
-            running.remove(node)
+    adopt_all(request, cluster.nodes)
+    cluster.start().create(NewTopic(LOAD, 2, len(cluster.nodes), config=LOAD_CONFIG))
+    with Writer(cluster, LOAD, rate=200) as writer:
+        yield cluster, writer
+    writer.assert_stored(cluster.read(LOAD, len(writer.sent)))
 
 
 @pytest.fixture(scope="module")
-def one(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Loaded]:
-    with scratch(request.session, tmp_path_factory, ONE) as root:
-        broker = ChronikBroker(root, FILE_OF_ONE | bucket_in(root))
-        broker.data_dir.mkdir()
-        subprocess.run(["tar", "xSf", STORED, "-C", broker.data_dir], check=True)
-        with under_load(request, Cluster([broker])) as loaded:
-            # The directory is of level 0, which refuses later keys.
-            run(broker, "cluster", "upgrade", "--finalize").check_returncode()
-            yield loaded
+def one(request: pytest.FixtureRequest) -> Iterator[Loaded]:
+    root = scratch(request)
+    broker = ChronikBroker(root, FILE_OF_ONE | bucket_in(root))
+    broker.data_dir.mkdir()
+    subprocess.run(["tar", "xSf", STORED, "-C", broker.data_dir], check=True)
+    with under_load(request, Cluster([broker])) as loaded:
+        # The directory is of level 0, which refuses later keys.
+        run(broker, "cluster", "upgrade", "--finalize").check_returncode()
+        yield loaded
 
 
 @pytest.fixture(scope="module")
-def three(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Loaded]:
-    with scratch(request.session, tmp_path_factory, THREE) as root:
-        nodes = make_nodes(root, FILE_OF_THREE | bucket_in(root))
-        for node in nodes:
-            node.properties["broker.rack"] = f"rack-{node.node_id}"
-        with under_load(request, Cluster(nodes)) as loaded:
-            yield loaded
+def three(request: pytest.FixtureRequest) -> Iterator[Loaded]:
+    root = scratch(request)
+    nodes = make_nodes(root, FILE_OF_THREE | bucket_in(root))
+    for node in nodes:
+        node.properties["broker.rack"] = f"rack-{node.node_id}"
+    with under_load(request, Cluster(nodes)) as loaded:
+        yield loaded
 
 
 def live_keys(broker: ChronikBroker) -> list[dict]:

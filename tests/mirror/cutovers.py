@@ -17,6 +17,7 @@ from confluent_kafka import OFFSET_BEGINNING, KafkaError, Message, Producer, Top
 
 from mirror.moves import run
 from security.acls import EVERY_ACL
+from support import harness
 from support.deadline import wait_until
 from support.exchange import Peer, error_codes
 from support.harness import Broker, free_port
@@ -24,9 +25,7 @@ from support.nodes import PATIENCE_S
 from support.producing import DURABLE
 from support.reading import assert_same, consumer, messages
 
-SMALL = {"chronik.journal.bytes": str(32 << 20), "offsets.topic.num.partitions": "3"} | {
-    "transaction.state.log.num.partitions": "3"
-}
+SMALL = harness.SMALL | {"transaction.state.log.num.partitions": "3"}
 # Refusals and lost connections are what these tests are about.
 UNHEARD = logging.Logger("librdkafka", logging.CRITICAL)
 TOPIC, SET_ON_TOPIC = 2, 1

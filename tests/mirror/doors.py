@@ -4,9 +4,7 @@ import socket
 import threading
 from contextlib import suppress
 
-from support.harness import free_port
-
-HOST = "127.0.0.1"
+from support.harness import HOST, free_port
 
 
 class Door:

@@ -2,21 +2,16 @@
 
 import json
 import struct
-from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
-
-import pytest
 
 from mirror.moves import run
 from security.logins import PATIENCE_S
 from support.deadline import wait_until
 from support.exchange import Peer, Request, error_codes
-from support.harness import Broker, ChronikBroker, KafkaBroker
+from support.harness import Broker
 from support.reading import assert_same
-from support.serving import scratch, serve
 
-SMALL = {"chronik.journal.bytes": str(32 << 20), "offsets.topic.num.partitions": "3"}
 # A Kafka that starts quickly, and compacts as soon as it may.
 QUICK_KAFKA = {
     "offsets.topic.num.partitions": "1",
@@ -144,20 +139,3 @@ class Mirror:
             # The status has the log end, which is ahead of the high watermark until the disk has the records.
             target.wait_readable(topic, end, index)
             assert_same(target.batches(topic, index), expected, f"the batches of {topic} [{index}]")
-
-
-@pytest.fixture(scope="module")
-def kafka(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    """Apache Kafka, once for a file. The file's `kafka_settings` gives it further settings, from the broker."""
-    with scratch(request.session, tmp_path_factory, "kafka") as root:
-        broker = KafkaBroker(root, QUICK_KAFKA)
-        broker.properties |= getattr(request.module, "kafka_settings", lambda _: {})(broker)
-        yield from serve(request.config, broker)
-
-
-@pytest.fixture
-def target(new_broker) -> ChronikBroker:
-    """An empty server that runs."""
-    broker = new_broker(properties=SMALL)
-    broker.start()
-    return broker

@@ -15,14 +15,14 @@ from pathlib import Path
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Message, Producer, TopicPartition
 
-from mirror.mirrors import EARLIEST, LATEST, QUICK_KAFKA, SMALL, Logs, Mirror, kafka, target  # noqa: F401
+from mirror.mirrors import EARLIEST, LATEST, QUICK_KAFKA, Logs, Mirror
 from mirror.moves import run
 from security.acls import AUTHORIZER, Acl, grant
 from security.certificates import Authority
 from security.logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, Session, bootstrap, jaas, sasl_listener
 from support.clusters import Cluster
 from support.deadline import wait_for_all, wait_until
-from support.harness import REPOSITORY, Broker, ChronikBroker, KafkaBroker, free_port
+from support.harness import REPOSITORY, SMALL, Broker, ChronikBroker, KafkaBroker, free_port
 from support.metrics import scrape
 from support.nodes import make_nodes
 from support.reading import assert_same, messages
@@ -58,7 +58,7 @@ def kafka_settings(broker: KafkaBroker) -> dict[str, str]:
 
 
 @pytest.fixture
-def mirror(kafka: Broker, target: Broker, topic: str) -> Mirror:  # noqa: F811
+def mirror(kafka: Broker, target: Broker, topic: str) -> Mirror:
     """Not yet created. The test's topic has its name."""
     return Mirror(topic, kafka, target)
 
@@ -189,37 +189,36 @@ def test_kills_of_the_target_double_nothing_and_lose_nothing(mirror: Mirror) -> 
 
 
 def test_three_nodes_go_on_when_a_leader_is_killed(
-    kafka: Broker,  # noqa: F811
+    kafka: Broker,
     topic: str,
     request: pytest.FixtureRequest,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     source = Logs(kafka)
     source.create(topic, partitions=6)
-    with scratch(request.session, tmp_path_factory, "cluster") as root:
-        cluster = Cluster(make_nodes(root, SMALL))
-        try:
-            cluster.start()
-            Mirror(topic, kafka, cluster.others(cluster.controller())[0]).create()
-            with load(kafka, topic):
-                for victim in (cluster.controller, lambda: cluster.leader(topic)):
-                    lost = victim()
-                    lost.kill9()
-                    mirror = Mirror(topic, kafka, cluster.others(lost)[0])
-                    for index in range(6):
-                        end = source.offset(topic, LATEST, index)
-                        is_past = lambda it=mirror, at=index, end=end: (it.partition(topic, at)["end"] or 0) > end
-                        wait_until("the copy to go on", PATIENCE_S, is_past)
-                    lost.start()
-                    cluster.wait_in_sync(topic)
-            for index in range(6):
-                mirror.wait_for(topic, index, state="copying", end=source.offset(topic, LATEST, index))
-            cluster.stop_and_compare(topic)
-            for index in range(6):
-                expected = [it.raw for it in source.batches(topic, index)]
-                assert_same(cluster.nodes[0].stored_batches(topic, index), expected, f"partition {index}")
-        finally:
-            cluster.kill9()
+    cluster = Cluster(make_nodes(scratch(request), SMALL))
+    try:
+        cluster.start()
+        Mirror(topic, kafka, cluster.others(cluster.controller())[0]).create()
+        with load(kafka, topic):
+            for victim in (cluster.controller, lambda: cluster.leader(topic)):
+                lost = victim()
+                lost.kill9()
+                mirror = Mirror(topic, kafka, cluster.others(lost)[0])
+                for index in range(6):
+                    end = source.offset(topic, LATEST, index)
+                    is_past = lambda it=mirror, at=index, end=end: (it.partition(topic, at)["end"] or 0) > end
+                    wait_until("the copy to go on", PATIENCE_S, is_past)
+                lost.start()
+                cluster.wait_in_sync(topic)
+        for index in range(6):
+            mirror.wait_for(topic, index, state="copying", end=source.offset(topic, LATEST, index))
+        cluster.stop_and_compare(topic)
+        for index in range(6):
+            expected = [it.raw for it in source.batches(topic, index)]
+            assert_same(cluster.nodes[0].stored_batches(topic, index), expected, f"partition {index}")
+    finally:
+        cluster.kill9()
 
 
 def test_a_mirror_that_retention_outruns_names_the_hole_and_leaves_no_transaction_open(mirror: Mirror) -> None:
@@ -412,12 +411,11 @@ def test_a_login_goes_only_to_the_servers_that_its_file_names(new_broker, topic:
 
 
 def test_the_status_of_the_cluster_and_the_metrics_tell_of_old_offsets_and_orphans(
-    new_broker,
-    target: ChronikBroker,  # noqa: F811
+    start_broker,
+    target: ChronikBroker,
     topic: str,
 ) -> None:
-    source = new_broker(properties=SMALL)
-    source.start()
+    source = start_broker(SMALL)
     for name in (topic, f"{topic}-gone"):
         Logs(source).create(name, partitions=2)
     run(source, "group", "reset-offsets", "readers", "--topic", topic, "--to-latest", "--execute")
@@ -438,7 +436,7 @@ def test_the_status_of_the_cluster_and_the_metrics_tell_of_old_offsets_and_orpha
     assert status()["mirrors"][0]["offsets_age_ms"] > 4_000 and status()["healed"]["ok"]
 
 
-def test_a_source_with_tls_and_logins_and_a_target_with_rights(kafka: Broker, new_broker, topic: str) -> None:  # noqa: F811
+def test_a_source_with_tls_and_logins_and_a_target_with_rights(kafka: Broker, new_broker, topic: str) -> None:
     source, secure = Logs(kafka), f"127.0.0.1:{SECURE_PORT}"
     source.create(topic)
     write(kafka, topic, "a secret")
@@ -503,7 +501,7 @@ def test_mistakes_get_one_line_and_a_deleted_mirror_can_go_on(mirror: Mirror) ->
     mirror.assert_equal_logs()
 
 
-def test_another_cluster_at_the_address_of_the_source_is_not_copied(new_broker, target: Broker, topic: str) -> None:  # noqa: F811
+def test_another_cluster_at_the_address_of_the_source_is_not_copied(new_broker, target: Broker, topic: str) -> None:
     first, second = new_broker(properties=SMALL), new_broker(properties=SMALL)
     first.start()
     Logs(first).create(topic)
@@ -576,26 +574,26 @@ def test_many_elections_at_the_source_cut_nothing(mirror: Mirror, request: pytes
     second.data_dir.mkdir()
     cluster_id = source.must("Metadata", topics=[])["clusterId"]
     (second.data_dir / "meta.properties").write_text(f"version=1\nnode.id=2\ncluster.id={cluster_id}\n")
-    for _ in serve(request.config, second):
-        wait_until("broker 2", PATIENCE_S, lambda: len(source.must("Metadata", topics=[])["brokers"]) == 2)
-        placed = {"assignments": [{"partitionIndex": 0, "brokerIds": [1, 2]}]}
-        new = {"name": topic, "numPartitions": -1, "replicationFactor": -1} | placed
-        source.must("CreateTopics", topics=[new], timeoutMs=30_000)
-        mirror.create()
-        with load(mirror.source, topic):
-            for replicas in [[2, 1], [1, 2]] * 150:
-                moved = [{"name": topic, "partitions": [{"partitionIndex": 0, "replicas": replicas}]}]
-                source.must("AlterPartitionReassignments", topics=moved, timeoutMs=30_000)
-                source.must("ElectLeaders", topicPartitions=[{"topic": topic, "partitions": [0]}], timeoutMs=30_000)
-                time.sleep(0.05)
-        write(mirror.source, topic, "last")
+    serve(request, second)
+    wait_until("broker 2", PATIENCE_S, lambda: len(source.must("Metadata", topics=[])["brokers"]) == 2)
+    placed = {"assignments": [{"partitionIndex": 0, "brokerIds": [1, 2]}]}
+    new = {"name": topic, "numPartitions": -1, "replicationFactor": -1} | placed
+    source.must("CreateTopics", topics=[new], timeoutMs=30_000)
+    mirror.create()
+    with load(mirror.source, topic):
+        for replicas in [[2, 1], [1, 2]] * 150:
+            moved = [{"name": topic, "partitions": [{"partitionIndex": 0, "replicas": replicas}]}]
+            source.must("AlterPartitionReassignments", topics=moved, timeoutMs=30_000)
+            source.must("ElectLeaders", topicPartitions=[{"topic": topic, "partitions": [0]}], timeoutMs=30_000)
+            time.sleep(0.05)
+    write(mirror.source, topic, "last")
 
-        mirror.assert_equal_logs()
+    mirror.assert_equal_logs()
 
-        source_epoch, own_epoch = (
-            it.described(topic)["partitions"][0]["leaderEpoch"] for it in (source, Logs(mirror.target))
-        )
-        assert own_epoch > source_epoch >= 300
-        assert len({it.epoch for it in source.batches(topic)}) > 10
-        row = mirror.partition()
-        assert (row["aside_records"], row["new_starts"]) == (0, 0) and "is cut" not in mirror.target.stderr()
+    source_epoch, own_epoch = (
+        it.described(topic)["partitions"][0]["leaderEpoch"] for it in (source, Logs(mirror.target))
+    )
+    assert own_epoch > source_epoch >= 300
+    assert len({it.epoch for it in source.batches(topic)}) > 10
+    row = mirror.partition()
+    assert (row["aside_records"], row["new_starts"]) == (0, 0) and "is cut" not in mirror.target.stderr()

@@ -11,9 +11,9 @@ import statistics
 import subprocess
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
-from functools import partial
+from collections.abc import Callable
+from contextlib import ExitStack
+from functools import cache, partial
 from itertools import product
 
 import pytest
@@ -25,8 +25,8 @@ from security.acls import AUTHORIZER, DENY, OPERATIONS, PREFIXED, Acl, grant, re
 from support.clusters import Cluster
 from support.deadline import Deadline, wait_until
 from support.harness import Broker, ChronikBroker, KafkaBroker, server_binary
-from support.nodes import PATIENCE_S, Node, make_nodes
-from support.serving import scratch, serve
+from support.nodes import PATIENCE_S, Node
+from support.serving import new_cluster, scratch, serve
 
 pytestmark = [pytest.mark.chronik_only]
 KAFKA = pytest.param(KafkaBroker, marks=pytest.mark.kafka_tools)
@@ -47,22 +47,17 @@ KILL_DELAYS_S = (0, 0, 0.002, 0.005, 0.02, 0.2)
 
 
 @pytest.fixture(scope="module")
-def sources(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable]:
+def sources(request: pytest.FixtureRequest) -> Callable:
     """Starts a kind of broker when it is first asked for."""
-    started: dict[type, Side] = {}
-    serving: list[Iterator[Broker]] = []
-    with scratch(request.session, tmp_path_factory, "sources") as root:
+    root = scratch(request)
 
-        def source(kind: type[Broker]) -> Side:
-            if kind not in started:
-                serving.append(serve(request.config, kind(root / kind.__name__, GUARDED | SMALL)))
-                started[kind] = Side(next(serving[-1]))
-                started[kind].peer.prepare()
-            return started[kind]
+    @cache
+    def source(kind: type[Broker]) -> Side:
+        side = Side(serve(request, kind(root / kind.__name__, GUARDED | SMALL)))
+        side.peer.prepare()
+        return side
 
-        yield source
-        for one in serving:
-            next(one, None)
+    return source
 
 
 @pytest.fixture(params=[KAFKA, ChronikBroker])
@@ -71,13 +66,8 @@ def source(request: pytest.FixtureRequest, sources: Callable) -> Side:
 
 
 @pytest.fixture
-def start(new_broker) -> Callable[[], Side]:
-    def started() -> Side:
-        broker = new_broker(properties=GUARDED | SMALL)
-        broker.start()
-        return Side(broker)
-
-    return started
+def start(start_broker) -> Callable[[], Side]:
+    return lambda: Side(start_broker(GUARDED | SMALL))
 
 
 @pytest.fixture
@@ -86,14 +76,8 @@ def here(start: Callable[[], Side]) -> Side:
 
 
 @pytest.fixture
-def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with scratch(request.session, tmp_path_factory, "cluster") as root:
-        made = Cluster(make_nodes(root, SMALL))
-        try:
-            made.start()
-            yield made
-        finally:
-            made.kill9()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return new_cluster(request, SMALL).start()
 
 
 def mirrored(here: Side, source: Side, topic: str, *settings: str) -> None:
@@ -589,23 +573,22 @@ def test_offsets_return_to_kafka_beside_a_group_that_the_mirror_may_not_see(
     request: pytest.FixtureRequest, here: Side, topic: str
 ) -> None:
     kafka = KafkaBroker(here.broker.root / "kafka", AUTHORIZER | SMALL | {"allow.everyone.if.no.acl.found": "true"})
-    with contextmanager(serve)(request.config, kafka):
-        source = Side(kafka)
-        source.create("secret")
-        source.commit("secret", "secret", 0)
-        grant(source.peer, Acl("ann", "Read", "Group", "secret"))
-        mirrored(here, source, topic)
-        here.run("mirror", "promote", topic, "--all", "--reverse")
-        here.write(topic, "d", "e")
-        source.commit("returned", topic, 2)
-        for group, offset in (("returned", 1), ("rewound", 4)):
-            here.commit(group, topic, offset)
-        becomes("the offset", lambda: source.committed("rewound", topic), 4)
-        here.commit("rewound", topic, 1)
+    source = Side(serve(request, kafka))
+    source.create("secret")
+    source.commit("secret", "secret", 0)
+    grant(source.peer, Acl("ann", "Read", "Group", "secret"))
+    mirrored(here, source, topic)
+    here.run("mirror", "promote", topic, "--all", "--reverse")
+    here.write(topic, "d", "e")
+    source.commit("returned", topic, 2)
+    for group, offset in (("returned", 1), ("rewound", 4)):
+        here.commit(group, topic, offset)
+    becomes("the offset", lambda: source.committed("rewound", topic), 4)
+    here.commit("rewound", topic, 1)
 
-        assert "keep their offsets there: returned." in here.run("mirror", "reverse", topic, "--finish")
+    assert "keep their offsets there: returned." in here.run("mirror", "reverse", topic, "--finish")
 
-        assert [source.committed(it, topic) for it in ("returned", "rewound")] == [2, 1]
+    assert [source.committed(it, topic) for it in ("returned", "rewound")] == [2, 1]
 
 
 @only_kafka

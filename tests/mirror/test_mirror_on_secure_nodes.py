@@ -1,16 +1,14 @@
 """A mirror on three nodes that reach each other only over TLS, with logins and rights."""
 
-from collections.abc import Iterator
-
 import pytest
 
-from mirror.mirrors import SMALL
 from mirror.moves import run
 from security.acls import AUTHORIZER
 from security.certificates import Authority
 from security.logins import ADMIN, PLAIN, SHA_256, bootstrap, plain_users
+from support.harness import SMALL
 from support.nodes import Node, make_nodes
-from support.serving import RUNNING, scratch
+from support.serving import adopt_all, scratch
 
 pytestmark = pytest.mark.chronik_only
 
@@ -32,23 +30,17 @@ SETTINGS = (
 
 
 @pytest.fixture
-def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
-    with scratch(request.session, tmp_path_factory, "secure-nodes") as root:
-        ca = Authority(root)
-        settings = SETTINGS | ca.broker_properties(ca.server())
-        # Cluster files have their values in double quotes.
-        made = make_nodes(root, {key: value.replace('"', "'") for key, value in settings.items()})
-        request.config.stash[RUNNING].extend(made)
-        yield made
-        for node in made:
-            request.config.stash[RUNNING].remove(node)
-            if node.process is not None:
-                node.kill9()
+def nodes(request: pytest.FixtureRequest) -> list[Node]:
+    root = scratch(request)
+    ca = Authority(root)
+    settings = SETTINGS | ca.broker_properties(ca.server())
+    # Cluster files have their values in double quotes.
+    made = make_nodes(root, {key: value.replace('"', "'") for key, value in settings.items()})
+    return adopt_all(request, made)
 
 
-def test_a_promotion_reaches_the_leaders_on_other_nodes(nodes: list[Node], new_broker) -> None:
-    source = new_broker(properties=SMALL)
-    source.start()
+def test_a_promotion_reaches_the_leaders_on_other_nodes(nodes: list[Node], start_broker) -> None:
+    source = start_broker(SMALL)
     run(source, "topic", "create", "orders", "--partitions", 3)
     for partition in range(3):
         run(source, "produce", "orders", "--partition", partition, f"order {partition}")

@@ -4,7 +4,6 @@ import json
 import random
 import struct
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -33,9 +32,9 @@ from support import raw, wire
 from support.clusters import Cluster
 from support.deadline import wait_until
 from support.harness import Broker
-from support.nodes import PATIENCE_S, make_nodes
+from support.nodes import PATIENCE_S
 from support.reading import admin, create_topic, delete_topic, messages
-from support.serving import BrokerFactory, scratch
+from support.serving import BrokerFactory, new_cluster
 
 pytestmark = pytest.mark.chronik_only
 
@@ -53,21 +52,13 @@ PASSING = {3, 6, 7, 19, 20, 41, 74, 75, 100}
 
 
 @pytest.fixture
-def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with scratch(request.session, tmp_path_factory, "cluster") as root:
-        made = Cluster(make_nodes(root, SMALL))
-        try:
-            made.start()
-            yield made
-        finally:
-            made.kill9()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return new_cluster(request, SMALL).start()
 
 
 @pytest.fixture
-def single(new_broker: BrokerFactory) -> Broker:
-    made = new_broker(properties=SMALL)
-    made.start()
-    return made
+def single(start_broker: BrokerFactory) -> Broker:
+    return start_broker(SMALL)
 
 
 def read(copy: Copy) -> list[tuple[int, bytes]]:
@@ -247,14 +238,13 @@ def test_no_search_index_outlives_a_cut(single: Broker) -> None:
     assert find([single], "t", "new")[0] == ["new"] * 10
 
 
-def test_the_groups_of_the_source_are_held_when_create_returns(single: Broker, new_broker: BrokerFactory) -> None:
+def test_the_groups_of_the_source_are_held_when_create_returns(single: Broker, start_broker: BrokerFactory) -> None:
     for group, topic in (("reader", "t"), ("stranger", "other")):
         create_topic(single.bootstrap, topic, 1)
         consumer = Consumer({"bootstrap.servers": single.bootstrap, "group.id": group})
         consumer.commit(offsets=[TopicPartition(topic, 0, 0)], asynchronous=False)
         consumer.close()
-    standby = new_broker(properties=SMALL)
-    standby.start()
+    standby = start_broker(SMALL)
     mirror = Mirror("t", single, standby)
     created = json.loads(mirror.create("-o", "json"))
     assert [(it["group"], it["state"]) for it in created["groups"]] == [("reader", "held")]
@@ -304,18 +294,19 @@ def test_a_log_whose_checkpoints_are_lost_is_not_cut_again(single: Broker) -> No
         assert copy.leader()[1].end == 5
 
 
-def test_a_mirrored_topic_is_backed_up_as_any_other(single: Broker, new_broker: BrokerFactory, tmp_path: Path) -> None:
+def test_a_mirrored_topic_is_backed_up_as_any_other(
+    single: Broker, start_broker: BrokerFactory, tmp_path: Path
+) -> None:
     copy = Copy(lambda: [single], "t", KEPT)
     copy.append(batch(7, 5, [b"a"]), batch(9, 6, [b"b"]), start=7)
     run(single, "backup", "create", tmp_path / "store")
-    other = new_broker(properties=SMALL)
-    other.start()
+    other = start_broker(SMALL)
     run(other, "backup", "restore", tmp_path / "store")
     restored = messages(other.bootstrap, [TopicPartition("t", 0, BEGINNING)])
     assert [(it.offset(), it.value()) for it in restored] == read(copy) == [(7, b"a"), (9, b"b")]
 
 
-def test_the_copy_of_a_restored_topic_needs_no_markers_either(single: Broker, new_broker: BrokerFactory) -> None:
+def test_the_copy_of_a_restored_topic_needs_no_markers_either(single: Broker, start_broker: BrokerFactory) -> None:
     def restore(step: int, body: bytes) -> bytes:
         with wire.Connection(single.port, PATIENCE_S) as connection:
             connection.send(RESTORE, 0, 1, bytes([step]) + body)
@@ -329,8 +320,7 @@ def test_the_copy_of_a_restored_topic_needs_no_markers_either(single: Broker, ne
     records = batch(0, 5, [b"committed"], (1, 0, 0), TRANSACTIONAL)
     restore(2, topic_id + struct.pack(">iqq", 0, 0, 0) + wire.nullable_bytes(records))
     restore(4, wire.array([topic_id]))
-    standby = new_broker(properties=SMALL)
-    standby.start()
+    standby = start_broker(SMALL)
     mirror = Mirror("t", single, standby)
     mirror.create()
     mirror.wait_for(state="copying", end=1)

@@ -8,8 +8,9 @@ import re
 import struct
 import time
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -22,14 +23,13 @@ from security.logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, jaas, ro
 from support.batches import Batch
 from support.deadline import wait_until
 from support.exchange import Peer, Request, error_codes
-from support.harness import Broker, ChronikBroker, KafkaBroker, free_port
+from support.harness import SMALL_JOURNAL, Broker, ChronikBroker, KafkaBroker, free_port
 from support.kafka_tools import CONFIGS, DUMP_LOG, run_tool
 from support.serving import scratch, serve
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 only_kafka = pytest.mark.parametrize("source", [KafkaBroker], indirect=True)
 
-SMALL = {"chronik.journal.bytes": str(32 << 20)}
 TRANSACTIONAL = 0x10
 # The last version of Produce that does not add its partition to the transaction.
 OLD_PRODUCE = 11
@@ -66,13 +66,13 @@ class Source:
 
 
 @pytest.fixture(scope="module")
-def sources(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable]:
+def sources(request: pytest.FixtureRequest) -> Callable:
     """Starts a kind of broker when it is first asked for."""
-    started: dict[type, Source] = {}
-    serving: list[Iterator[Broker]] = []
+    root = scratch(request)
 
-    def start(kind: type[Broker], root: Path) -> Source:
-        broker, secure = kind(root), f"127.0.0.1:{free_port()}"
+    @cache
+    def source(kind: type[Broker]) -> Source:
+        broker, secure = kind(root / kind.__name__), f"127.0.0.1:{free_port()}"
         listeners = f"PLAINTEXT://{broker.bootstrap},APPS://{secure}"
         controller = f",CONTROLLER://127.0.0.1:{broker.controller_port}" if kind is KafkaBroker else ""
         broker.properties = AUTHORIZER | {
@@ -90,22 +90,12 @@ def sources(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
             modules = {f"listener.name.apps.{it.lower()}.sasl.jaas.config": jaas(it) for it in (SHA_256, SHA_512)}
             broker.properties |= modules | {"metadata.log.max.record.bytes.between.snapshots": "4000"}
         else:
-            broker.properties |= SMALL
-        serving.append(serve(request.config, broker))
-        peer = Peer(next(serving[-1]))
+            broker.properties |= SMALL_JOURNAL
+        peer = Peer(serve(request, broker))
         peer.prepare()
         return Source(broker, peer, secure)
 
-    with scratch(request.session, tmp_path_factory, "sources") as root:
-
-        def source(kind: type[Broker]) -> Source:
-            if kind not in started:
-                started[kind] = start(kind, root / kind.__name__)
-            return started[kind]
-
-        yield source
-        for one in serving:
-            next(one, None)
+    return source
 
 
 @pytest.fixture(params=[KafkaBroker, ChronikBroker])
@@ -186,9 +176,8 @@ def test_a_check_changes_nothing_and_a_move_without_problems_works(
     assert subjects(found, "warning", "groups", "same name") == [topic]
 
 
-def test_what_a_restore_refuses_is_found_before(source: Source, new_broker, topic: str, tmp_path: Path) -> None:
-    target = new_broker(properties=SMALL | {"socket.request.max.bytes": "2000000"})
-    target.start()
+def test_what_a_restore_refuses_is_found_before(source: Source, start_broker, topic: str, tmp_path: Path) -> None:
+    target = start_broker(SMALL_JOURNAL | {"socket.request.max.bytes": "2000000"})
     large, dotted = f"{topic}-large", f"{topic}.a"
     source.create(large, "max.message.bytes=3000000")
     source.create(dotted)

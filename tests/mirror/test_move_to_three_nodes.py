@@ -1,6 +1,5 @@
 """A cluster of three nodes as the target of an import, and as a source that loses a node."""
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -8,32 +7,24 @@ import pytest
 from mirror.moves import findings, imported, run, subjects
 from support.clusters import Cluster, partitions_of
 from support.deadline import wait_until
-from support.nodes import PATIENCE_S, make_nodes
-from support.serving import scratch
+from support.harness import SMALL_JOURNAL
+from support.nodes import PATIENCE_S
+from support.serving import new_cluster
 
 pytestmark = pytest.mark.chronik_only
 
-SMALL = {"chronik.journal.bytes": str(32 << 20)}
-
 
 @pytest.fixture
-def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with scratch(request.session, tmp_path_factory, "cluster") as root:
-        made = Cluster(make_nodes(root, SMALL))
-        try:
-            made.start()
-            yield made
-        finally:
-            made.kill9()
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    return new_cluster(request, SMALL_JOURNAL).start()
 
 
-def test_users_reach_all_nodes_and_a_lost_partition_is_a_problem(cluster: Cluster, new_broker) -> None:
+def test_users_reach_all_nodes_and_a_lost_partition_is_a_problem(cluster: Cluster, start_broker) -> None:
     follower = cluster.others(cluster.controller())[0]
     assert imported(follower, Path(__file__).with_name("kafka-4.3.1-metadata.txt"))["ann"] == "imported"
     for node in cluster.nodes:
         wait_until("the users", PATIENCE_S, lambda node=node: "bob" in run(node, "user", "list")[0])
-    single = new_broker(properties=SMALL)
-    single.start()
+    single = start_broker(SMALL_JOURNAL)
     run(follower, "topic", "create", "wide", "--replicas", 3)
     run(follower, "topic", "create", "thin", "--replicas", 1)
     run(single, "produce", "new", "a value")

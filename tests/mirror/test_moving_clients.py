@@ -17,11 +17,11 @@ from mirror.doors import Door
 from mirror.moves import run
 from support.clusters import Cluster
 from support.deadline import wait_until
-from support.harness import REPOSITORY, Broker, KafkaBroker, free_port
+from support.harness import REPOSITORY, SMALL_JOURNAL, Broker, KafkaBroker, free_port
 from support.kafka_tools import CONSUMER, DUMP_LOG, run_tool
-from support.nodes import PATIENCE_S, make_nodes
+from support.nodes import PATIENCE_S
 from support.reading import assert_same, consumer, create_topic, messages
-from support.serving import scratch, serve
+from support.serving import enter, must_stop, new_cluster, scratch, serve
 from transactions.copying import QUICK, Input, Working
 from transactions.jvm import Jvm
 
@@ -59,31 +59,24 @@ class Old:
 
 
 @pytest.fixture(scope="module")
-def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Old]:
-    with scratch(request.session, tmp_path_factory, "kafka") as root, closing(Door()) as door:
-        broker, port = KafkaBroker(root), free_port()
-        own, controller = f"PLAINTEXT://{broker.bootstrap}", f"CONTROLLER://127.0.0.1:{broker.controller_port}"
-        broker.properties = FEW_PARTITIONS | {
-            "listeners": f"{own},APPS://127.0.0.1:{port},{controller}",
-            "advertised.listeners": f"{own},APPS://{door.address}",
-            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,APPS:PLAINTEXT,CONTROLLER:PLAINTEXT",
-            "transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000",
-        }
-        door.open(port)
-        for served in serve(request.config, broker):
-            yield Old(served, door, port)
+def old(request: pytest.FixtureRequest) -> Old:
+    door = enter(request, closing(Door()))
+    broker, port = KafkaBroker(scratch(request)), free_port()
+    own, controller = f"PLAINTEXT://{broker.bootstrap}", f"CONTROLLER://127.0.0.1:{broker.controller_port}"
+    broker.properties = FEW_PARTITIONS | {
+        "listeners": f"{own},APPS://127.0.0.1:{port},{controller}",
+        "advertised.listeners": f"{own},APPS://{door.address}",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,APPS:PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000",
+    }
+    door.open(port)
+    serve(request, broker)
+    return Old(broker, door, port)
 
 
 @pytest.fixture
-def new(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with scratch(request.session, tmp_path_factory, "cluster") as root:
-        made = Cluster(make_nodes(root, FEW_PARTITIONS | {"chronik.journal.bytes": str(32 << 20)}))
-        try:
-            made.start()
-            yield made
-            made.stop()
-        finally:
-            made.kill9()
+def new(request: pytest.FixtureRequest) -> Cluster:
+    return must_stop(request, new_cluster(request, FEW_PARTITIONS | SMALL_JOURNAL).start())
 
 
 class Member(Working):

@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import Consumer
 
 from mirror.cutovers import Side, becomes
-from mirror.mirrors import Logs, kafka, target  # noqa: F401
+from mirror.mirrors import Logs
 from support.deadline import wait_until
 from support.harness import Broker, free_port, server_binary
 from support.nodes import PATIENCE_S
@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 
 
 @pytest.fixture
-def source(kafka: Broker, topic: str) -> Side:  # noqa: F811
+def source(kafka: Broker, topic: str) -> Side:
     side = Side(kafka)
     side.create(topic, partitions=1)
     side.write(topic, "a")
@@ -25,7 +25,7 @@ def source(kafka: Broker, topic: str) -> Side:  # noqa: F811
 
 
 @pytest.fixture
-def here(target: Broker, source: Side, topic: str) -> Side:  # noqa: F811
+def here(target: Broker, source: Side, topic: str) -> Side:
     """It mirrors the topic."""
     side = Side(target)
     side.mirror(topic, source)

@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from mirror.cutovers import SMALL, Relay, Side
-from mirror.mirrors import target  # noqa: F401
 from schemas.registries import Registry
 
 pytestmark = pytest.mark.chronik_only
@@ -31,7 +30,7 @@ class Lister(Relay):
 
 
 @pytest.fixture
-def here(target) -> Side:  # noqa: F811
+def here(target) -> Side:
     return Side(target)
 
 

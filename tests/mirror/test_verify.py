@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from confluent_kafka import Producer
 
-from mirror.mirrors import LATEST, Logs, Mirror, kafka, target  # noqa: F401
+from mirror.mirrors import LATEST, Logs, Mirror
 from mirror.moves import run
 from security.logins import PATIENCE_S
 from support.deadline import wait_until
@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 
 
 @pytest.fixture
-def mirror(kafka: Broker, target: Broker, topic: str) -> Mirror:  # noqa: F811
+def mirror(kafka: Broker, target: Broker, topic: str) -> Mirror:
     """Not yet created. The test's topic has its name."""
     return Mirror(topic, kafka, target)
 

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from backup.backups import SMALL, backup, read_snapshot, refusal, write_snapshot
+from backup.backups import backup, read_snapshot, refusal, write_snapshot
 from queues.sharing import ACCEPT, GROUP_RESOURCE, REJECT, RELEASE, Member, Queue
 from security.acls import AUTHORIZER, Acl, grant
 from support.clusters import Cluster
 from support.exchange import Peer
-from support.harness import PEER, Broker, ChronikBroker
+from support.harness import PEER, SMALL, Broker, ChronikBroker
 
 OWN_VALUE = 8
 pytestmark = pytest.mark.kafka_tools

@@ -10,12 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from cluster.conftest import DISK_BYTES, PROPERTIES
+from cluster.conftest import DISK_BYTES
 from queues.sharing import ACCEPT, RECORD_LIMIT, RELEASE, Member, Queue, acquired, commit, kill_and_start, take
 from support.clusters import Cluster
 from support.deadline import wait_until
 from support.disks import HARSH, broker_on, cut_power, make_disk
 from support.exchange import error_codes
+from support.harness import SMALL_JOURNAL
 from support.nodes import PATIENCE_S
 
 ROLES = ["leader", "coordinator", "state_coordinator"]
@@ -26,9 +27,8 @@ STEP = 60
 
 @pytest.mark.gate
 @pytest.mark.chronik_only
-def test_after_a_kill_only_unfinished_records_return(new_broker, topic: str):
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+def test_after_a_kill_only_unfinished_records_return(start_broker, topic: str):
+    broker = start_broker(SMALL_JOURNAL)
     queue = Queue(broker.bootstrap, topic)
     queue.produce(10)
     with queue.consumer() as consumer:
@@ -80,7 +80,7 @@ def test_kills_under_load_lose_no_confirmed_acknowledgement(servers: Cluster, to
 @pytest.mark.chronik_only
 def test_power_cuts_lose_no_confirmed_acknowledgement(tmp_path: Path, topic: str):
     disk = make_disk(tmp_path, DISK_BYTES, HARSH)
-    with broker_on(disk, tmp_path, PROPERTIES) as broker:
+    with broker_on(disk, tmp_path, SMALL_JOURNAL) as broker:
         broker.start()
         with working(Queue(broker.bootstrap, topic)) as wait_for_progress:
             for _ in range(3):

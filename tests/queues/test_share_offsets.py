@@ -122,9 +122,8 @@ def test_an_added_partition_skips_no_record(servers: Cluster, topic: str) -> Non
 
 
 @pytest.mark.chronik_only
-def test_level_0_has_no_share_groups(new_broker, topic: str) -> None:
-    broker = new_broker(properties={"chronik.version.initial": "0"})
-    broker.start()
+def test_level_0_has_no_share_groups(start_broker, topic: str) -> None:
+    broker = start_broker({"chronik.version.initial": "0"})
     line = Line(broker.port)
     for api, body in {
         "ShareGroupHeartbeat": {"groupId": "g", "memberId": "m", "memberEpoch": 0, "subscribedTopicNames": [topic]},

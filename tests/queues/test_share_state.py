@@ -3,10 +3,10 @@
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from cluster.conftest import PROPERTIES
 from queues.sharing import ACCEPT, Member, Queue
 from support.clusters import Cluster
 from support.deadline import wait_until
+from support.harness import SMALL_JOURNAL
 from support.nodes import PATIENCE_S
 
 STATE = "__share_group_state"
@@ -27,10 +27,9 @@ def stored(bootstrap: str, group: str, partitions: int) -> list[tuple[int, bytes
     return found
 
 
-def test_the_state_comes_with_the_first_member_and_survives_compaction(new_broker, topic: str):
+def test_the_state_comes_with_the_first_member_and_survives_compaction(start_broker, topic: str):
     small = {"share.coordinator.state.topic.num.partitions": "1", "share.coordinator.state.topic.segment.bytes": "4096"}
-    broker = new_broker(properties=PROPERTIES | small | {"log.cleaner.backoff.ms": "50"})
-    broker.start()
+    broker = start_broker(SMALL_JOURNAL | small | {"log.cleaner.backoff.ms": "50"})
     queue = Queue(broker.bootstrap, topic)
     queue.produce(400)
     assert STATE not in [one["name"] for one in queue.ask("Metadata", topics=None)["topics"]]
@@ -61,10 +60,9 @@ def test_the_state_of_a_deleted_topic_is_removed(servers: Cluster, topic: str):
     wait_until("records without a value", PATIENCE_S, is_removed)
 
 
-def test_a_leader_that_has_restarted_is_not_taken_for_its_own_past(new_broker, topic: str):
+def test_a_leader_that_has_restarted_is_not_taken_for_its_own_past(start_broker, topic: str):
     """Its sequence numbers begin anew, so it needs a new leader epoch."""
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+    broker = start_broker(SMALL_JOURNAL)
     queue = Queue(broker.bootstrap, topic)
     queue.produce(3)
     for offset in range(3):

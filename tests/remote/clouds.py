@@ -16,10 +16,9 @@ from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 from xml.sax.saxutils import escape
 
 from support.deadline import wait_until
-from support.harness import REPOSITORY, die_with_parent, free_port
+from support.harness import HOST, REPOSITORY, die_with_parent, free_port
 from support.nodes import PATIENCE_S
 
-HOST = "127.0.0.1"
 BUCKET = "the-bucket"
 NODE = REPOSITORY / "target/node/bin/node"
 AZURITE = REPOSITORY / "target/azurite/node_modules/.bin/azurite-blob"

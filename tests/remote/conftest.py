@@ -3,16 +3,12 @@
 import os
 import threading
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
-from cluster.conftest import cluster
 from remote.fake_s3 import FakeS3
 from remote.remotes import with_bucket
 from support.harness import Broker
-
-__all__ = ["cluster"]
 
 
 @pytest.fixture(autouse=True)
@@ -23,15 +19,9 @@ def _no_settings_of_this_machine(monkeypatch):
 
 
 @pytest.fixture
-def started(new_broker) -> Callable[..., Broker]:
+def started(start_broker) -> Callable[..., Broker]:
     """Makes a broker that runs, with this bucket and these further settings."""
-
-    def start(url: str | Path, properties: dict[str, str] | None = None) -> Broker:
-        broker = new_broker(properties=with_bucket(url) | (properties or {}))
-        broker.start()
-        return broker
-
-    return start
+    return lambda url, properties=None: start_broker(with_bucket(url) | (properties or {}))
 
 
 @pytest.fixture

@@ -8,7 +8,8 @@ from email.message import Message
 from typing import NamedTuple
 from urllib.parse import parse_qs, unquote, urlsplit
 
-HOST = "127.0.0.1"
+from support.harness import HOST
+
 URL = "s3://bucket/cluster"
 
 

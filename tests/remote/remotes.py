@@ -9,10 +9,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from backup.backups import SMALL, fetch
+from backup.backups import fetch
 from support import wire
 from support.deadline import Deadline, wait_until
-from support.harness import Broker, server_binary
+from support.harness import SMALL, Broker, server_binary
 from support.nodes import PATIENCE_S
 from support.statuses import command
 

@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions, OffsetSpec
 
-from backup.backups import SMALL, assert_equal, commit, committed, logs_of, orders, produce, segment_bytes
+from backup.backups import assert_equal, commit, committed, logs_of, orders, produce, segment_bytes
 from remote.fake_s3 import URL, away, error, sound
 from remote.remotes import (
     TIERED,
@@ -26,7 +26,7 @@ from schemas.registries import Registry
 from search import searching
 from support.clusters import Cluster
 from support.deadline import wait_until
-from support.harness import Broker
+from support.harness import SMALL, Broker
 from support.nodes import PATIENCE_S, make_nodes
 from support.reading import admin, create_topic, delete_topic, read_partitions
 from support.statuses import command
@@ -40,13 +40,8 @@ def listing(url: str | Path) -> dict[str, str]:
 
 
 @pytest.fixture
-def reading(new_broker) -> Callable[..., Broker]:
-    def start(url: str | Path, properties: dict[str, str] | None = None) -> Broker:
-        broker = new_broker(properties=listing(url) | (properties or {}))
-        broker.start()
-        return broker
-
-    return start
+def reading(start_broker) -> Callable[..., Broker]:
+    return lambda url, properties=None: start_broker(listing(url) | (properties or {}))
 
 
 def fill(source: Broker, partitions: int = 1, count: int = 200, config: dict[str, str] | None = None) -> None:

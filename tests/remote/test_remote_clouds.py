@@ -14,9 +14,10 @@ import pytest
 from backup import backups
 from backup.backups import assert_equal, backup, logs_of, orders, produce
 from remote import clouds
-from remote.clouds import AIVEN, BUCKET, HOST, Azure, Google
+from remote.clouds import AIVEN, BUCKET, Azure, Google
 from remote.remotes import TIERED, refusal, remote, wait_uploaded, with_bucket
 from support.deadline import wait_until
+from support.harness import HOST, SMALL
 from support.nodes import PATIENCE_S
 from support.reading import admin, create_topic, read_partitions
 from support.tools import require_tool
@@ -138,7 +139,7 @@ def test_a_file_for_aivens_plugin_tiers_a_topic_which_is_read_recovered_and_dele
 def test_all_commands_of_a_backup_work(cloud, new_broker, use):
     use(cloud.environment())
     place = f"{cloud.scheme}://{BUCKET}/a b+c&d/\N{LATIN SMALL LETTER U WITH DIAERESIS}/"
-    source, target = new_broker(properties=backups.SMALL), new_broker(properties=backups.SMALL)
+    source, target = new_broker(properties=SMALL), new_broker(properties=SMALL)
     source.start()
     target.start()
     create_topic(source.bootstrap, "orders", 2)
@@ -155,7 +156,7 @@ def test_all_commands_of_a_backup_work(cloud, new_broker, use):
 
 def test_a_snapshot_of_another_run_is_not_replaced(cloud, new_broker, use):
     use(cloud.environment())
-    place, source = f"{cloud.scheme}://{BUCKET}/twice", new_broker(properties=backups.SMALL)
+    place, source = f"{cloud.scheme}://{BUCKET}/twice", new_broker(properties=SMALL)
     source.start()
     create_topic(source.bootstrap, "orders")
     produce(source.bootstrap, "orders", orders(0, 2_000, 1_000))
@@ -199,7 +200,7 @@ def test_without_keys_nothing_is_sent(scheme, new_broker, use):
 
 
 def test_a_shared_access_signature_gives_its_rights_and_is_never_shown(azure, new_broker, use):
-    place, source = f"az://{BUCKET}/signed", new_broker(properties=backups.SMALL)
+    place, source = f"az://{BUCKET}/signed", new_broker(properties=SMALL)
     source.start()
     create_topic(source.bootstrap, "orders")
     produce(source.bootstrap, "orders", orders(0, 100))

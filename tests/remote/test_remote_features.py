@@ -34,7 +34,7 @@ from search.indexing import INDEXED, assert_looked_up, find, set_config, slices,
 from search.searching import search
 from support.clusters import Cluster
 from support.disks import LoopDisk, broker_on, make_disk
-from support.harness import Broker, ChronikBroker, free_port, server_binary
+from support.harness import SMALL_JOURNAL, Broker, ChronikBroker, free_port, server_binary
 from support.metrics import scrape
 from support.nodes import PATIENCE_S
 from support.reading import create_topic, delete_topic
@@ -208,7 +208,7 @@ def test_a_restore_may_be_larger_than_the_disk(started, on_small_disk, small_dis
 
 
 def test_a_mirror_copies_a_tiered_source_and_finds_it_equal(started, new_broker, tmp_path):
-    source, target = started(tmp_path), new_broker(properties={"chronik.journal.bytes": str(32 << 20)})
+    source, target = started(tmp_path), new_broker(properties=SMALL_JOURNAL)
     target.start()
     evicted(source, 6_000)
     logs = logs_of([source], "orders")
@@ -221,10 +221,9 @@ def test_a_mirror_copies_a_tiered_source_and_finds_it_equal(started, new_broker,
     assert "lack what the source has in object storage" in checked, checked
 
 
-def test_the_way_back_to_a_tiered_source_at_level_1_says_what_to_do_and_where(started, new_broker, tmp_path):
+def test_the_way_back_to_a_tiered_source_at_level_1_says_what_to_do_and_where(started, start_broker, tmp_path):
     source = started(tmp_path, {"chronik.version.initial": "1"})
-    target = new_broker(properties={"chronik.journal.bytes": str(32 << 20)})
-    target.start()
+    target = start_broker(SMALL_JOURNAL)
     create_topic(source.bootstrap, "orders", 1, TIERED)
     produce(source.bootstrap, "orders", orders(0, 100))
     run(target, "mirror", "create", "old", "--from", source.bootstrap)

@@ -52,11 +52,10 @@ def test_a_group_goes_from_the_bucket_to_the_disk_and_back(
     queue.wait_drained()
 
 
-def test_a_group_follows_an_attached_topic_over_a_kill(started: Callable[..., Broker], new_broker, tmp_path: Path):
+def test_a_group_follows_an_attached_topic_over_a_kill(started: Callable[..., Broker], start_broker, tmp_path: Path):
     source = started(tmp_path / "bucket")
     original = uploaded(source)
-    reader = new_broker(properties=listing(tmp_path / "bucket"))
-    reader.start()
+    reader = start_broker(listing(tmp_path / "bucket"))
     remote("attach", tmp_path / "bucket", "--topic", "orders", brokers=reader.bootstrap)
     member = Member(Queue(reader.bootstrap, "orders"))
     accept_up_to(member, 0, 1_000)

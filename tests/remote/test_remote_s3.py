@@ -10,12 +10,11 @@ import pytest
 
 from backup import seaweed
 from backup.backups import assert_equal, logs_of, orders, produce
-from backup.seaweed import Seaweed
+from backup.seaweed import Seaweed, serve_s3
 from remote.remotes import TIERED, refusal, remote, wait_uploaded, with_bucket
+from support.harness import HOST
 from support.nodes import PATIENCE_S
 from support.reading import create_topic, read_partitions
-from support.serving import scratch
-from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 
@@ -43,24 +42,16 @@ class Platform(http.server.BaseHTTPRequestHandler):
 
 
 @pytest.fixture(scope="module")
-def server(request, tmp_path_factory) -> Iterator[Seaweed]:
-    for tool in (str(seaweed.PROGRAM), "curl", "openssl"):
-        require_tool(tool)
-    with scratch(request.session, tmp_path_factory, "s3") as root:
-        made = Seaweed(root)
-        try:
-            made.start(BUCKET)
-            yield made
-        finally:
-            made.kill9()
+def server(request) -> Seaweed:
+    return serve_s3(request, BUCKET)
 
 
 @pytest.fixture(autouse=True)
 def asked(_no_settings_of_this_machine, server, monkeypatch) -> Iterator[list[str]]:
     """The paths that the platform was asked for. The environment names it and the S3 server."""
     Platform.asked = []
-    with http.server.ThreadingHTTPServer((seaweed.HOST, 0), Platform) as platform:
-        monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", f"http://{seaweed.HOST}:{platform.server_port}")
+    with http.server.ThreadingHTTPServer((HOST, 0), Platform) as platform:
+        monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", f"http://{HOST}:{platform.server_port}")
         for name, value in server.environment().items():
             monkeypatch.setenv(name, value)
         threading.Thread(target=platform.serve_forever, args=(0.05,), daemon=True).start()

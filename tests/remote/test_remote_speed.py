@@ -14,12 +14,12 @@ import pytest
 
 from backup import seaweed
 from backup.backups import fetch, next_offset
-from backup.seaweed import HOST, Seaweed
+from backup.seaweed import Seaweed
 from remote.flows import Flow
 from remote.remotes import LAST_UPLOADED, LOCAL_START, configure, edge
 from support import wire
 from support.deadline import Deadline, wait_until
-from support.harness import Broker
+from support.harness import HOST, Broker
 from support.nodes import PATIENCE_S
 from support.reading import create_topic
 from support.tools import require_tool
@@ -109,10 +109,9 @@ def read(broker: Broker, offset: int, end: int) -> float:
         return time.monotonic() - began
 
 
-def test_the_requests_and_the_speed_of_a_distant_store(new_broker, proxy):
+def test_the_requests_and_the_speed_of_a_distant_store(start_broker, proxy):
     intervals = {"remote.log.manager.task.interval.ms": "500", "log.retention.check.interval.ms": "500"}
-    broker = new_broker(properties=intervals | {"chronik.remote.url": "s3://speed/cluster"})
-    broker.start()
+    broker = start_broker(intervals | {"chronik.remote.url": "s3://speed/cluster"})
     create_topic(broker.bootstrap, "long", 1, {"remote.storage.enable": "true", "remote.log.copy.disable": "true"})
     Flow(broker.bootstrap, "long", 1, RECORD_BYTES, batch_size=1 << 17).write(SIZE)
 

@@ -6,9 +6,10 @@ import pytest
 
 from backup.backups import assert_equal, logs_of, orders, produce
 from mirror.cutovers import Side, becomes
-from mirror.mirrors import Logs, Mirror, target  # noqa: F401
+from mirror.mirrors import Logs, Mirror
 from remote.remotes import START, TIERED, configure, remote, wait_edge
 from remote.standbys import NAME, follow_advice, lose_disk_and_recover, set_aside, upload, wait_equal, wait_status
+from support.harness import SMALL, Broker
 from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
@@ -17,7 +18,12 @@ PLAIN = f"{NAME}-plain"
 
 
 @pytest.fixture
-def mirror(started, target, tmp_path) -> Mirror:  # noqa: F811
+def target(start_broker) -> Broker:
+    return start_broker(SMALL)
+
+
+@pytest.fixture
+def mirror(started, target, tmp_path) -> Mirror:
     """It has copied 300 records that the source has in its bucket only, and an empty topic without tiering."""
     made = Mirror(NAME, started(tmp_path), target)
     create_topic(made.source.bootstrap, PLAIN, 1)
@@ -71,7 +77,7 @@ def test_a_standby_keeps_the_records_of_a_lost_bucket_until_it_is_told(mirror, t
 
 
 @pytest.mark.parametrize("level", ["1", "2"])
-def test_a_trim_is_a_loss_from_level_2_on(started, target, tmp_path, level):  # noqa: F811
+def test_a_trim_is_a_loss_from_level_2_on(started, target, tmp_path, level):
     mirror = Mirror(NAME, source := started(tmp_path, {"chronik.version.initial": level}), target)
     create_topic(source.bootstrap, NAME, 1, TIERED)
     upload(source, 0, 100)
@@ -122,7 +128,7 @@ def test_a_standby_keeps_a_topic_that_a_recovery_brings_back_empty(mirror, tmp_p
     wait_equal(mirror, PLAIN)
 
 
-def test_a_log_that_the_source_has_lost_whole_stops_as_diverged(started, target, tmp_path):  # noqa: F811
+def test_a_log_that_the_source_has_lost_whole_stops_as_diverged(started, target, tmp_path):
     source = started(tmp_path, {"cluster.id": "MkU3OEVBNTcwNTJENDM2Qg"})
     create_topic(source.bootstrap, PLAIN, 1, {"remote.storage.enable": "true", "remote.log.copy.disable": "true"})
     create_topic(source.bootstrap, NAME, 1, TIERED)

@@ -18,16 +18,13 @@ from pathlib import Path
 
 import pytest
 
-from backup import seaweed
-from backup.seaweed import Seaweed
+from backup.seaweed import ROOM_BYTES, Seaweed, serve_s3
 from remote.flows import Flow
 from remote.remotes import configure, remote, troubles, wait_no_trouble, wait_uploaded
 from support.clusters import Cluster
 from support.deadline import Deadline
 from support.disks import make_disk
 from support.nodes import Node
-from support.serving import scratch
-from support.tools import require_tool
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 
@@ -186,18 +183,11 @@ def speed(began: float) -> str:
 
 
 @pytest.fixture
-def server(_no_settings_of_this_machine, request, tmp_path_factory, monkeypatch) -> Iterator[Seaweed]:
-    for tool in (str(seaweed.PROGRAM), "curl", "openssl"):
-        require_tool(tool)
-    with scratch(request.session, tmp_path_factory, "s3") as root:
-        made = Seaweed(root, room_bytes=max(2 * TOTAL_BYTES, 3_200 << 20))
-        for name, value in made.environment().items():
-            monkeypatch.setenv(name, value)
-        try:
-            made.start(BUCKET)
-            yield made
-        finally:
-            made.kill9()
+def server(_no_settings_of_this_machine, request, monkeypatch) -> Seaweed:
+    made = serve_s3(request, BUCKET, max(2 * TOTAL_BYTES, ROOM_BYTES))
+    for name, value in made.environment().items():
+        monkeypatch.setenv(name, value)
+    return made
 
 
 @pytest.fixture

@@ -1,17 +1,13 @@
-"""One broker with a REST port and a registry port for each file, and the three nodes of the cluster's tests."""
+"""One broker with a REST port and a registry port for each file."""
 
-from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
 
-from cluster.conftest import cluster
 from rest.proxies import SMALL, Proxy, open_port
 from schemas.registries import Registry
 from support.harness import ChronikBroker
 from support.serving import scratch, serve
-
-__all__ = ["cluster"]
 
 
 class Site(NamedTuple):
@@ -21,12 +17,11 @@ class Site(NamedTuple):
 
 
 @pytest.fixture(scope="module")
-def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    with scratch(request.session, tmp_path_factory, "rest") as root:
-        broker = ChronikBroker(root, dict(SMALL))
-        made = Site(broker, open_port(broker), Registry(broker))
-        for _ in serve(request.config, broker):
-            yield made
+def site(request: pytest.FixtureRequest) -> Site:
+    broker = ChronikBroker(scratch(request), dict(SMALL))
+    made = Site(broker, open_port(broker), Registry(broker))
+    serve(request, broker)
+    return made
 
 
 @pytest.fixture

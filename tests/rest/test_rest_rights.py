@@ -36,18 +36,18 @@ class Guarded(NamedTuple):
 
 
 @pytest.fixture(scope="module")
-def guarded(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
-    with scratch(request.session, tmp_path_factory, "rest-rights") as root:
-        server, issuer = ChronikBroker(root, AUTHORIZER | SMALL), Issuer(root / "issuer")
-        server.properties |= sasl_listener(server, *MECHANISMS) | plain_users({"bob": "of-bob"}) | issuer.properties()
-        bootstrap(server)
-        url = open_port(server).url
-        logins = ((ADMIN.user, ADMIN.secret), (ANN.user, ANN.secret), ("bob", "of-bob"))
-        for _ in serve(request.config, server):
-            with closing(Session(server)) as session:
-                session.add_user(ANN)
-                yield Guarded(server, session, issuer, *(Proxy(url, basic(*it)) for it in logins))
-            assert ANN.secret not in server.stderr()
+def guarded(request: pytest.FixtureRequest) -> Iterator[Guarded]:
+    root = scratch(request)
+    server, issuer = ChronikBroker(root, AUTHORIZER | SMALL), Issuer(root / "issuer")
+    server.properties |= sasl_listener(server, *MECHANISMS) | plain_users({"bob": "of-bob"}) | issuer.properties()
+    bootstrap(server)
+    url = open_port(server).url
+    logins = ((ADMIN.user, ADMIN.secret), (ANN.user, ANN.secret), ("bob", "of-bob"))
+    serve(request, server)
+    with closing(Session(server)) as session:
+        session.add_user(ANN)
+        yield Guarded(server, session, issuer, *(Proxy(url, basic(*it)) for it in logins))
+    assert ANN.secret not in server.stderr()
 
 
 def test_every_route_needs_a_login(guarded: Guarded):

@@ -22,14 +22,13 @@ from security.acls import AUTHORIZER, Acl, grant
 from security.certificates import Authority
 from security.logins import ADMIN, Session, bootstrap, plain_users, sasl_listener
 from support.deadline import wait_until
-from support.harness import ChronikBroker, server_binary
+from support.harness import SMALL_JOURNAL, ChronikBroker, server_binary
 from support.metrics import scrape
 from support.reading import create_topic
 from support.serving import BrokerFactory
 
 pytestmark = pytest.mark.chronik_only
 
-SMALL = {"chronik.journal.bytes": str(32 << 20)}
 PASSWORD = "0pen-5e5ame"
 CUSTOMER = {"type": "record", "name": "Customer", "fields": [{"name": "name", "type": "string"}]}
 ORDER = {
@@ -52,7 +51,7 @@ class Gate:
 
 @pytest.fixture
 def gate(new_broker: BrokerFactory, tmp_path: Path) -> Iterator[Gate]:
-    gate = Gate(Registry(new_broker(properties=SMALL)))
+    gate = Gate(Registry(new_broker(properties=SMALL_JOURNAL)))
     gate.registry.broker.start()
     gate.registry.register("customer", {"schema": json.dumps(CUSTOMER)})
     assert gate.registry.register("orders-value", ORDER) == 2
@@ -84,7 +83,7 @@ def gate(new_broker: BrokerFactory, tmp_path: Path) -> Iterator[Gate]:
         server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, daemon=True).start()
         gate.is_open.set()
-        gate.settings = SMALL | {
+        gate.settings = SMALL_JOURNAL | {
             "registry.url": f"https://node:{PASSWORD}@127.0.0.1:{server.server_port}",
             "registry.ssl.truststore.type": "PEM",
             "registry.ssl.truststore.location": authority.path,
@@ -101,9 +100,8 @@ def run(broker: ChronikBroker, *words: str | Path, given: str = "") -> str:
     return done.stdout + done.stderr
 
 
-def test_commands_and_validation_get_their_schemas_from_it(gate: Gate, new_broker: BrokerFactory):
-    node = new_broker(properties=gate.settings)
-    node.start()
+def test_commands_and_validation_get_their_schemas_from_it(gate: Gate, start_broker: BrokerFactory):
+    node = start_broker(gate.settings)
     create_topic(node.bootstrap, "orders", 1, {"confluent.value.schema.validation": "true"})
     run(node, "produce", "orders", "--schema", "latest", given=LINE + "\n")
     assert LINE in run(node, "consume", "orders", "--from-beginning", "--count", "1")
@@ -125,9 +123,8 @@ def test_commands_and_validation_get_their_schemas_from_it(gate: Gate, new_broke
     assert PASSWORD not in run(node, "config", "get", "--broker", "1") + node.stderr()
 
 
-def test_search_its_index_and_the_console_get_their_schemas_from_it(gate: Gate, new_broker: BrokerFactory):
-    node = new_broker(properties=gate.settings)
-    node.start()
+def test_search_its_index_and_the_console_get_their_schemas_from_it(gate: Gate, start_broker: BrokerFactory):
+    node = start_broker(gate.settings)
     create_topic(node.bootstrap, "orders", 1, INDEXED)
     order = lambda n: {"key": (n << 24).to_bytes(8), "value": b"\0\0\0\0\x02\x0a" + b"n%04d" % n}
     strangers = [{"value": it} for it in (b"\0\xff\xff\xff\xfb.", b"\0\0\0\0\0.", b"\x01" + b"." * 17)]
@@ -152,9 +149,8 @@ def test_search_its_index_and_the_console_get_their_schemas_from_it(gate: Gate, 
     assert written == {it: it.stat().st_mtime_ns for it in slices(node, "orders")}
 
 
-def test_a_known_id_does_not_wait_while_it_hangs(gate: Gate, new_broker: BrokerFactory):
-    node = new_broker(properties=gate.settings)
-    node.start()
+def test_a_known_id_does_not_wait_while_it_hangs(gate: Gate, start_broker: BrokerFactory):
+    node = start_broker(gate.settings)
     assert call(node, "GET /schemas/ids/2")[0] == 200
     gate.is_open.clear()
     asked, answers = len(gate.heard), []
@@ -169,12 +165,11 @@ def test_a_known_id_does_not_wait_while_it_hangs(gate: Gate, new_broker: BrokerF
     assert PASSWORD not in str(answers) + node.stderr() and "registry.url has failed" in node.stderr()
 
 
-def test_a_wrong_login_is_the_fault_of_the_node_and_denies_no_id(gate: Gate, new_broker: BrokerFactory):
+def test_a_wrong_login_is_the_fault_of_the_node_and_denies_no_id(gate: Gate, start_broker: BrokerFactory):
     url = gate.settings["registry.url"].replace(f"node:{PASSWORD}@", "")
     for password, status in ((PASSWORD, 200), (PASSWORD + "x", 500)):
         login = {"registry.url": url, "registry.basic.auth.user.info": f"node:{password}"}
-        node = new_broker(properties=gate.settings | login)
-        node.start()
+        node = start_broker(gate.settings | login)
         assert call(node, "GET /schemas/ids/2")[0] == status
     told = run(node, "doctor")
     assert "registry.basic.auth.user.info" in told and PASSWORD not in told + node.stderr()
@@ -205,7 +200,7 @@ def test_rights_are_checked_before_it_is_asked(gate: Gate, new_broker: BrokerFac
     ],
 )
 def test_settings_that_can_not_work_end_the_start(new_broker: BrokerFactory, settings: dict[str, str], words: str):
-    node = new_broker(properties=SMALL | settings)
+    node = new_broker(properties=SMALL_JOURNAL | settings)
     node.spawn()
     status, node.process = node.process.wait(PATIENCE_S), None
     assert status > 0 and words in node.tail(3) and PASSWORD not in node.stderr(), node.tail()

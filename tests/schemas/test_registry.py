@@ -17,7 +17,7 @@ from backup.backups import attempt, backup, produce
 from schemas.registries import PATIENCE_S, Registry, call, call_frame, fixed, receive_call
 from support import proc, wire
 from support.deadline import wait_until
-from support.harness import server_binary
+from support.harness import SMALL_JOURNAL, server_binary
 from support.metrics import scrape
 from support.reading import admin, create_topic
 from support.serving import BrokerFactory
@@ -31,7 +31,7 @@ Start = Callable[..., Registry]
 @pytest.fixture
 def start(new_broker: BrokerFactory) -> Start:
     def started(properties: dict[str, str] | None = None) -> Registry:
-        registry = Registry(new_broker(properties={"chronik.journal.bytes": str(32 << 20)} | (properties or {})))
+        registry = Registry(new_broker(properties=SMALL_JOURNAL | (properties or {})))
         registry.broker.start()
         return registry
 

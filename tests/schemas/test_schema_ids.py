@@ -6,12 +6,12 @@ from collections.abc import Callable
 import pytest
 from confluent_kafka import KafkaException, TopicPartition
 
-from backup.backups import SMALL, backup, commit, committed
+from backup.backups import backup, commit, committed
 from differential.scenarios.settings import BROKER, replace_all
 from schemas.registries import PATIENCE_S, call, fixed, register
 from support.deadline import wait_until
 from support.exchange import Peer
-from support.harness import ChronikBroker
+from support.harness import SMALL, ChronikBroker
 from support.reading import admin, create_topic
 from support.statuses import command, output_of
 
@@ -19,13 +19,8 @@ pytestmark = pytest.mark.chronik_only
 
 
 @pytest.fixture
-def started(new_broker) -> Callable[..., ChronikBroker]:
-    def start(properties: dict[str, str] | None = None) -> ChronikBroker:
-        broker = new_broker(properties=SMALL | (properties or {}))
-        broker.start()
-        return broker
-
-    return start
+def started(start_broker) -> Callable[..., ChronikBroker]:
+    return lambda properties=None: start_broker(SMALL | (properties or {}))
 
 
 def fail_over_after_a_lost_schema(source: ChronikBroker, standby: ChronikBroker, copied: int) -> tuple[int, str]:

@@ -28,7 +28,6 @@ from schemas.validating import (
     NOTE,
     PATIENCE_S,
     REQUEST_TIMED_OUT,
-    SMALL,
     VALUES,
     batch,
     command,
@@ -44,7 +43,7 @@ from schemas.validating import (
 )
 from support import raw, wire
 from support.deadline import wait_until
-from support.harness import Broker
+from support.harness import SMALL, Broker
 from support.metrics import scrape
 from support.proc import of_threads
 from support.reading import create_topic, read_partitions
@@ -67,13 +66,12 @@ def start(new_broker: BrokerFactory) -> Start:
 
 
 @pytest.fixture(params=["own", "outside"])
-def either(request: pytest.FixtureRequest, start: Start, new_broker: BrokerFactory) -> tuple[Registry, Broker]:
+def either(request: pytest.FixtureRequest, start: Start, start_broker: BrokerFactory) -> tuple[Registry, Broker]:
     """A registry, and a broker that has its schemas from it."""
     registry = start()
     if request.param == "own":
         return registry, registry.broker
-    broker = new_broker(properties=SMALL | {"registry.url": registry.url})
-    broker.start()
+    broker = start_broker(SMALL | {"registry.url": registry.url})
     return registry, broker
 
 
@@ -271,10 +269,9 @@ def test_an_idempotent_producer_loses_and_doubles_nothing(start: Start, tmp_path
 
 
 @pytest.mark.parametrize("harm", [signal.SIGSTOP, signal.SIGKILL], ids=["silent", "dead"])
-def test_without_its_registry_a_node_takes_only_the_ids_that_it_knows(start: Start, new_broker: BrokerFactory, harm):
+def test_without_its_registry_a_node_takes_only_the_ids_that_it_knows(start: Start, start_broker: BrokerFactory, harm):
     registry = start()
-    broker = new_broker(properties=SMALL | {"registry.url": registry.url})
-    broker.start()
+    broker = start_broker(SMALL | {"registry.url": registry.url})
     number = with_note(registry, "known", level("payload"), broker)
     with_note(registry, "new", VALUES, broker)
     with_note(registry, "audit", level("audit"), broker)

@@ -6,13 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from cluster.conftest import cluster
 from schemas import serializers
 from schemas.registries import Registry
 from schemas.serializers import LIBRARIES, Library, Serializers, order, running
 from support.clusters import Cluster
-
-__all__ = ["cluster"]
 
 pytestmark = pytest.mark.chronik_only
 

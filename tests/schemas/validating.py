@@ -19,7 +19,6 @@ INVALID_RECORD, REQUEST_TIMED_OUT = 87, 7
 VERSION = 8
 ANSWER = [["s", ["i", "h", "q", "q", "q", ["i", "s"], "s"]], "i"]
 VALUES = {"confluent.value.schema.validation": "true"}
-SMALL = {"chronik.journal.bytes": str(32 << 20), "offsets.topic.num.partitions": "3"}
 NOTE = {"schema": json.dumps({"type": "record", "name": "shop.Note", "fields": [{"name": "text", "type": "string"}]})}
 
 

@@ -28,10 +28,8 @@ IDLE_WINDOW_S = 1.5
 
 
 @pytest.fixture
-def server(new_broker) -> ChronikBroker:
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
-    return broker
+def server(start_broker) -> ChronikBroker:
+    return start_broker(PROPERTIES)
 
 
 @pytest.fixture
@@ -103,10 +101,9 @@ def test_a_topic_that_comes_back_has_an_index_of_its_own(filled: ChronikBroker):
     assert not any(path.parent.exists() for path in old)
 
 
-def test_slices_are_merged_and_go_with_their_records(new_broker):
+def test_slices_are_merged_and_go_with_their_records(start_broker):
     # A small budget makes small slices. The default for all topics turns the index on.
-    broker = new_broker(properties=PROPERTIES | {KEY: "true", "chronik.memory.bytes": str(32 << 20)})
-    broker.start()
+    broker = start_broker(PROPERTIES | {KEY: "true", "chronik.memory.bytes": str(32 << 20)})
     create_topic(broker.bootstrap, "t", 1, {KEY: "false", "segment.bytes": str(1 << 20)})
     # Each record brings 700 terms, and a slice holds 262,144 at most: these are nine slices or more.
     rare = " ".join(f"{n:x}" for n in range(700))

@@ -2,7 +2,6 @@
 
 import subprocess
 import unicodedata
-from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import quote
 
@@ -10,10 +9,10 @@ import pytest
 from confluent_kafka import Producer
 from elasticsearch import Elasticsearch
 
-from console.consoles import SMALL_JOURNAL, Api
+from console.consoles import Api
 from search.indexing import INDEXED, LITTLE_BYTES, assert_looked_up, fetched_bytes, find, slices, wait_indexed
 from search.searching import Port, run, search
-from support.harness import ChronikBroker
+from support.harness import SMALL_JOURNAL, ChronikBroker
 from support.nodes import PATIENCE_S
 from support.reading import create_topic
 from support.serving import scratch, serve
@@ -33,11 +32,10 @@ VERSION_BYTE = -8
 
 
 @pytest.fixture(scope="module")
-def port(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Port]:
-    with scratch(request.session, tmp_path_factory, "search-misses") as root:
-        made = Port(ChronikBroker(root, SMALL_JOURNAL | {"transaction.state.log.num.partitions": "1"}))
-        for _ in serve(request.config, made.broker):
-            yield made
+def port(request: pytest.FixtureRequest) -> Port:
+    made = Port(ChronikBroker(scratch(request), SMALL_JOURNAL | {"transaction.state.log.num.partitions": "1"}))
+    serve(request, made.broker)
+    return made
 
 
 def fill(port: Port, topic: str, values: list[bytes], config: dict[str, str] | None = None) -> None:

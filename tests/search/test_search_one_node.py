@@ -4,7 +4,6 @@ import json
 import random
 import re
 import subprocess
-from collections.abc import Iterator
 
 import pytest
 from confluent_kafka import Producer
@@ -31,12 +30,11 @@ CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
 @pytest.fixture(scope="module")
-def port(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Port]:
-    with scratch(request.session, tmp_path_factory, "search") as root:
-        made = Port(ChronikBroker(root))
-        for broker in serve(request.config, made.broker):
-            write_orders(broker.bootstrap)
-            yield made
+def port(request: pytest.FixtureRequest) -> Port:
+    made = Port(ChronikBroker(scratch(request)))
+    serve(request, made.broker)
+    write_orders(made.broker.bootstrap)
+    return made
 
 
 @pytest.fixture(scope="module")

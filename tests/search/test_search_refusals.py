@@ -8,13 +8,14 @@ from search.searching import Port
 from security.acls import AUTHORIZER, Acl, grant
 from security.logins import round_trip
 from support.exchange import Peer
+from support.harness import SMALL_JOURNAL
 
 pytestmark = pytest.mark.chronik_only
 
 
 def test_a_topic_that_the_caller_may_only_describe_is_forbidden(new_broker):
     rules = {"super.users": "User:root", "allow.everyone.if.no.acl.found": "true"}
-    port = Port(new_broker(properties=AUTHORIZER | rules | {"chronik.journal.bytes": str(32 << 20)}))
+    port = Port(new_broker(properties=AUTHORIZER | rules | SMALL_JOURNAL))
     port.broker.start()
     for name in ("open", "shut"):
         round_trip(port.broker.bootstrap, name, [b"needle"], {})

@@ -2,13 +2,12 @@
 
 import json
 import subprocess
-from collections.abc import Iterator
 from typing import NamedTuple
 from urllib.parse import quote
 
 import pytest
 
-from console.consoles import SMALL_JOURNAL, Api
+from console.consoles import Api
 from schemas.registries import Registry, as_dict
 from search.indexing import INDEXED, set_config, slices
 from search.orders import (
@@ -28,7 +27,7 @@ from search.orders import (
 )
 from search.searching import Port, run, search
 from support.deadline import wait_until
-from support.harness import ChronikBroker, free_port, server_binary
+from support.harness import SMALL_JOURNAL, ChronikBroker, free_port, server_binary
 from support.nodes import PATIENCE_S
 from support.reading import create_topic
 from support.serving import scratch, serve
@@ -48,12 +47,11 @@ class Served(NamedTuple):
 
 
 @pytest.fixture(scope="module")
-def node(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
-    with scratch(request.session, tmp_path_factory, "search-schemas") as root:
-        broker = ChronikBroker(root, dict(SMALL_JOURNAL))
-        made = Served(broker, Port(broker), Registry(broker))
-        for _ in serve(request.config, broker):
-            yield made
+def node(request: pytest.FixtureRequest) -> Served:
+    broker = ChronikBroker(scratch(request), dict(SMALL_JOURNAL))
+    made = Served(broker, Port(broker), Registry(broker))
+    serve(request, broker)
+    return made
 
 
 def consumed(node: Served, topic: str, *flags: str) -> dict:
@@ -156,10 +154,9 @@ def test_each_leaf_of_a_decoded_key_is_a_key(node: Served, topic: str):
     assert hit["fields"]["_key_decoded"] == ['{"n":1234,"status":"paid"}']
 
 
-def test_an_outside_registry_decodes_and_fails_the_partition_when_it_is_gone(node: Served, new_broker, topic: str):
+def test_an_outside_registry_decodes_and_fails_the_partition_when_it_is_gone(node: Served, start_broker, topic: str):
     """The node's own registry knows nothing, so its index has the bytes."""
-    broker = new_broker(properties=dict(SMALL_JOURNAL))
-    broker.start()
+    broker = start_broker(dict(SMALL_JOURNAL))
     create_topic(broker.bootstrap, topic, 1, INDEXED)
     write_orders(broker.bootstrap, topic, node.registry.register(f"{topic}-value", body(ORDER)))
     assert_indexed([broker], topic, "status:failed", [])

@@ -9,11 +9,10 @@ from confluent_kafka import OFFSET_BEGINNING, Producer, TopicPartition
 from security.certificates import Authority, Certificate
 from support import wire
 from support.deadline import wait_until
-from support.harness import Broker, ChronikBroker, free_port
+from support.harness import SMALL_JOURNAL, Broker, ChronikBroker, free_port
 from support.reading import messages
 
 PATIENCE_S = 60.0
-SMALL_JOURNAL = {"chronik.journal.bytes": str(32 << 20)}
 
 
 def add_listeners(broker: Broker, listeners: dict[str, dict[str, str]]) -> dict[str, int]:

@@ -3,9 +3,9 @@
 from pathlib import Path
 
 from security.certificates import Authority, Certificate
-from security.encrypted import PATIENCE_S, SMALL_JOURNAL, replace
+from security.encrypted import PATIENCE_S, replace
 from support.deadline import wait_until
-from support.harness import free_port
+from support.harness import SMALL_JOURNAL, free_port
 from support.nodes import Node, make_nodes
 
 

@@ -5,7 +5,6 @@ import os
 import pty
 import select
 import subprocess
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -84,14 +83,12 @@ class Commands:
 
 
 @pytest.fixture(scope="module")
-def admin(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Commands]:
-    with scratch(request.session, tmp_path_factory, "access") as root:
-        server = ChronikBroker(root, dict(AUTHORIZER))
-        server.properties |= sasl_listener(server, SHA_256, SHA_512)
-        bootstrap(server)
-        for started in serve(request.config, server):
-            assert started is server
-            yield Commands(server)
+def admin(request: pytest.FixtureRequest) -> Commands:
+    server = ChronikBroker(scratch(request), dict(AUTHORIZER))
+    server.properties |= sasl_listener(server, SHA_256, SHA_512)
+    bootstrap(server)
+    serve(request, server)
+    return Commands(server)
 
 
 @pytest.mark.gate

@@ -2,7 +2,6 @@
 
 import json
 import urllib.request
-from collections.abc import Iterator
 from contextlib import ExitStack, closing
 
 import pytest
@@ -40,12 +39,12 @@ from security.logins import plain_users as users_with_own
 from support.batches import Batch
 from support.deadline import wait_until
 from support.exchange import Request
-from support.harness import free_port
+from support.harness import HOST, free_port
 from support.metrics import scrape
-from support.nodes import HOST, PATIENCE_S, Node, make_nodes
+from support.nodes import PATIENCE_S, Node, make_nodes
 from support.requests import ask, fetch, offsets_at, produce, topic
 from support.routes import CALM
-from support.serving import RUNNING, scratch
+from support.serving import adopt, adopt_all, scratch
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 
@@ -72,22 +71,16 @@ TRANSACTIONAL = 16
 
 
 @pytest.fixture
-def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
+def nodes(request: pytest.FixtureRequest) -> list[Node]:
     """Not started. Each forwards for the clients of its `outside` port."""
-    with scratch(request.session, tmp_path_factory, "acl-nodes") as root:
-        made = make_nodes(root, SETTINGS)
-        for node in made:
-            node.outside = free_port()
-            del node.addresses["kafka"]
-            node.peers[node.node_id].pop("kafka")
-            listeners = f"LOGIN://{node.bootstrap},OUTSIDE://{HOST}:{node.outside}"
-            node.properties |= {"listeners": listeners, "advertised.listeners": listeners}
-        request.config.stash[RUNNING].extend(made)
-        yield made
-        for node in made:
-            request.config.stash[RUNNING].remove(node)
-            if node.process is not None:
-                node.kill9()
+    made = make_nodes(scratch(request), SETTINGS)
+    for node in made:
+        node.outside = free_port()
+        del node.addresses["kafka"]
+        node.peers[node.node_id].pop("kafka")
+        listeners = f"LOGIN://{node.bootstrap},OUTSIDE://{HOST}:{node.outside}"
+        node.properties |= {"listeners": listeners, "advertised.listeners": listeners}
+    return adopt_all(request, made)
 
 
 def start(nodes: list[Node]) -> None:
@@ -192,49 +185,47 @@ def test_a_node_that_its_peers_would_refuse_says_which_line_is_missing(nodes: li
     assert "super.users=User:root;User:ANONYMOUS" in nodes[0].stderr()
 
 
-def test_certificates_name_nodes_and_those_who_search(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-):
-    with scratch(request.session, tmp_path_factory, "acl-certificates") as root, ExitStack() as stack:
-        ca = Authority(root / "certificates")
-        nodes = make_encrypted_nodes(root, ca)
-        users = ";".join(f"User:CN={name}" for name in ("root", "node-1", "node-2", "node-3"))
-        for one in nodes:
-            one.node.properties |= AUTHORIZER | {"super.users": users, "ssl.client.auth": "required"}
-            one.node.properties["transaction.state.log.num.partitions"] = "1"
-            stack.callback(lambda node=one.node: node.process and node.kill9())
-        start_encrypted(nodes)
-        first, (admin, ann) = nodes[0], (ca.issue(f"/CN={name}") for name in ("root", "ann"))
+def test_certificates_name_nodes_and_those_who_search(request: pytest.FixtureRequest):
+    root = scratch(request)
+    ca = Authority(root / "certificates")
+    nodes = make_encrypted_nodes(root, ca)
+    users = ";".join(f"User:CN={name}" for name in ("root", "node-1", "node-2", "node-3"))
+    for one in nodes:
+        one.node.properties |= AUTHORIZER | {"super.users": users, "ssl.client.auth": "required"}
+        one.node.properties["transaction.state.log.num.partitions"] = "1"
+        adopt(request, one.node)
+    start_encrypted(nodes)
+    first, (admin, ann) = nodes[0], (ca.issue(f"/CN={name}") for name in ("root", "ann"))
 
-        # A certificate of the same authority does not make a node. These are a Ping and an introduction.
-        for kind, key in (("raft", 10_000), ("wal", 10_020)):
-            with connect(first.ports[kind], ca.context(ann)) as connection:
-                connection.send(key, 0, 1, b"\x05User\x08CN=root\x02x")
-                assert connection.closed_by_peer()
-        logged(first.node, "User:CN=ann lacks ClusterAction")
-        logged(first.node, "User:CN=ann may not forward requests")
+    # A certificate of the same authority does not make a node. These are a Ping and an introduction.
+    for kind, key in (("raft", 10_000), ("wal", 10_020)):
+        with connect(first.ports[kind], ca.context(ann)) as connection:
+            connection.send(key, 0, 1, b"\x05User\x08CN=root\x02x")
+            assert connection.closed_by_peer()
+    logged(first.node, "User:CN=ann lacks ClusterAction")
+    logged(first.node, "User:CN=ann may not forward requests")
 
-        client = AdminClient(ca.librdkafka(admin) | {"bootstrap.servers": first.node.bootstrap})
-        made = client.create_topics([NewTopic(name, 1, replica_assignment=[[2, 3, 1]]) for name in ("open", "shut")])
-        for name, done in made.items():
-            done.result(PATIENCE_S)
-            round_trip(first.node.bootstrap, name, [b"needle"], ca, admin)
-        rule = (ResourcePatternType.LITERAL, "User:CN=ann", HOST, AclOperation.READ, AclPermissionType.ALLOW)
-        (done,) = client.create_acls([AclBinding(ResourceType.TOPIC, "open", *rule)]).values()
+    client = AdminClient(ca.librdkafka(admin) | {"bootstrap.servers": first.node.bootstrap})
+    made = client.create_topics([NewTopic(name, 1, replica_assignment=[[2, 3, 1]]) for name in ("open", "shut")])
+    for name, done in made.items():
         done.result(PATIENCE_S)
+        round_trip(first.node.bootstrap, name, [b"needle"], ca, admin)
+    rule = (ResourcePatternType.LITERAL, "User:CN=ann", HOST, AclOperation.READ, AclPermissionType.ALLOW)
+    (done,) = client.create_acls([AclBinding(ResourceType.TOPIC, "open", *rule)]).values()
+    done.result(PATIENCE_S)
 
-        def found(own: Certificate) -> set[str]:
-            url = f"https://localhost:{first.ports['search']}/*/_search?q=needle"
-            with urllib.request.urlopen(url, context=ca.context(own), timeout=PATIENCE_S) as answer:
-                return {hit["_index"] for hit in json.load(answer)["hits"]["hits"]}
+    def found(own: Certificate) -> set[str]:
+        url = f"https://localhost:{first.ports['search']}/*/_search?q=needle"
+        with urllib.request.urlopen(url, context=ca.context(own), timeout=PATIENCE_S) as answer:
+            return {hit["_index"] for hit in json.load(answer)["hits"]["hits"]}
 
-        assert found(admin) == {"open", "shut"}
-        wait_until("ann to find her topic only", PATIENCE_S, lambda: found(ann) == {"open"})
+    assert found(admin) == {"open", "shut"}
+    wait_until("ann to find her topic only", PATIENCE_S, lambda: found(ann) == {"open"})
 
-        # Questions and markers cross the encrypted links.
-        (done,) = client.create_topics([NewTopic("spread", 3, replica_assignment=[[1], [2], [3]])]).values()
-        done.result(PATIENCE_S)
-        commit_twice(ca.librdkafka(admin) | {"bootstrap.servers": first.node.bootstrap}, "spread", 3)
+    # Questions and markers cross the encrypted links.
+    (done,) = client.create_topics([NewTopic("spread", 3, replica_assignment=[[1], [2], [3]])]).values()
+    done.result(PATIENCE_S)
+    commit_twice(ca.librdkafka(admin) | {"bootstrap.servers": first.node.bootstrap}, "spread", 3)
 
 
 def test_each_node_writes_schemas_in_its_own_name_for_callers_with_the_right(nodes: list[Node]):

@@ -57,17 +57,16 @@ TRANSACTIONAL = 0x10
 
 
 @pytest.fixture(scope="module")
-def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ChronikBroker]:
+def server(request: pytest.FixtureRequest) -> ChronikBroker:
     """Users log in at `login_port`. Whoever comes to the first listener is a super user."""
-    with scratch(request.session, tmp_path_factory, "acls") as root:
-        made = ChronikBroker(root, QUICK | AUTHORIZER | plain_users("LOGIN", USERS))
-        made.login_port = free_port()
-        made.properties |= {
-            "listeners": f"PLAINTEXT://{made.bootstrap},LOGIN://{made.host}:{made.login_port}",
-            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT",
-            "super.users": "User:CN=somebody,O=else;User:ANONYMOUS",
-        }
-        yield from serve(request.config, made)
+    made = ChronikBroker(scratch(request), QUICK | AUTHORIZER | plain_users("LOGIN", USERS))
+    made.login_port = free_port()
+    made.properties |= {
+        "listeners": f"PLAINTEXT://{made.bootstrap},LOGIN://{made.host}:{made.login_port}",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT",
+        "super.users": "User:CN=somebody,O=else;User:ANONYMOUS",
+    }
+    return serve(request, made)
 
 
 @pytest.fixture

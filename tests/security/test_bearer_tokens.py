@@ -66,18 +66,17 @@ def keys(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KeyServer]:
 
 
 @pytest.fixture(scope="module")
-def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, keys) -> Iterator[ChronikBroker]:
-    with scratch(request.session, tmp_path_factory, "bearer") as root:
-        broker = ChronikBroker(root)
-        broker.properties = sasl_listener(broker, BEARER) | keys.issuer.properties(f"{keys.url}/keys")
-        broker.properties |= {
-            "listener.name.clients.oauthbearer.sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms": "100",
-            "listener.name.clients.oauthbearer.sasl.server.callback.handler.class": (
-                "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"
-            ),
-            "connection.failed.authentication.delay.ms": "0",
-        }
-        yield from serve(request.config, broker)
+def server(request: pytest.FixtureRequest, keys) -> ChronikBroker:
+    broker = ChronikBroker(scratch(request))
+    broker.properties = sasl_listener(broker, BEARER) | keys.issuer.properties(f"{keys.url}/keys")
+    broker.properties |= {
+        "listener.name.clients.oauthbearer.sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms": "100",
+        "listener.name.clients.oauthbearer.sasl.server.callback.handler.class": (
+            "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"
+        ),
+        "connection.failed.authentication.delay.ms": "0",
+    }
+    return serve(request, broker)
 
 
 def test_every_algorithm_logs_in(server: ChronikBroker, keys: KeyServer):

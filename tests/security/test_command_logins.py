@@ -5,9 +5,7 @@ import itertools
 import json
 import os
 import subprocess
-import threading
 import time
-from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -27,7 +25,8 @@ from support.deadline import wait_until
 from support.exchange import Peer
 from support.harness import Broker, server_binary
 from support.reading import admin, create_topic
-from support.serving import scratch, serve
+from support.serving import enter, scratch, serve
+from support.web import serving_http
 
 pytestmark = pytest.mark.kafka_tools
 
@@ -145,50 +144,47 @@ class Site:
 
 
 @pytest.fixture(scope="module")
-def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    with scratch(request.session, tmp_path_factory, "logins") as root, pytest.MonkeyPatch.context() as environment:
-        authority, provider = Authority(root / "certificates"), Provider(root)
-        threading.Thread(target=provider.serve_forever, daemon=True).start()
-        keys = f"{provider.url}/keys"
-        # Kafka takes this list from a property of the JVM only.
-        environment.setenv("JAVA_TOOL_OPTIONS", f"-D{ALLOWED_URLS}={keys}")
-        scram = {f"scram-sha-{bits}.sasl.jaas.config": f"{SCRAM_MODULE} required;" for bits in (256, 512)}
-        both = scram | {
-            "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
-            "plain.sasl.jaas.config": f'{PLAIN_MODULE} required user_alice="{SECRET}" user_bob="{SECRET}";',
-            "oauthbearer.sasl.jaas.config": f"{OAUTH_MODULE} required;",
-            "oauthbearer.sasl.server.callback.handler.class": VALIDATOR,
-        }
-        properties = AUTHORIZER | authority.broker_properties(authority.server(names="IP:127.0.0.1"))
-        properties |= {
-            "super.users": "User:ANONYMOUS;User:alice;User:CN=alice",
-            "connections.max.reauth.ms": str(SESSION_S * 1_000),
-            "sasl.oauthbearer.jwks.endpoint.url": keys,
-            ALLOWED_URLS: keys,
-            "sasl.oauthbearer.expected.audience": "kafka",
-            "sasl.oauthbearer.expected.issuer": "tests",
-            "group.initial.rebalance.delay.ms": "0",
-            "offsets.topic.num.partitions": "1",
-        }
-        broker = harness.make_broker(root, properties, owned=True)
-        open_keys = scram | {"sasl.enabled.mechanisms": "SCRAM-SHA-256"}
-        ports = add_listeners(broker, {"MUTUAL": {"ssl.client.auth": "required"}, "BOTH": both, "OPEN": open_keys})
-        protocols = broker.properties["listener.security.protocol.map"]
-        protocols = protocols.replace("BOTH:SSL", "BOTH:SASL_SSL").replace("OPEN:SSL", "OPEN:SASL_PLAINTEXT")
-        broker.properties["listener.security.protocol.map"] = protocols
-        for running in serve(request.config, broker):
-            client = admin(running.bootstrap)
-            for mechanism in (ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512):
-                user = UserScramCredentialUpsertion("alice", ScramCredentialInfo(mechanism, 4096), SECRET.encode())
-                client.alter_user_scram_credentials([user])["alice"].result(PATIENCE_S)
-            made = Site(running, ports | {"PLAINTEXT": running.port}, authority, provider)
-            listing = made.command("BOTH", made.password(), "topic", "list")
-            wait_until(
-                "the user", PATIENCE_S, lambda words=listing: not subprocess.run(words, capture_output=True).returncode
-            )
-            yield made
-        provider.shutdown()
-        provider.server_close()
+def site(request: pytest.FixtureRequest) -> Site:
+    root = scratch(request)
+    environment = enter(request, pytest.MonkeyPatch.context())
+    authority, provider = Authority(root / "certificates"), Provider(root)
+    enter(request, serving_http(provider))
+    keys = f"{provider.url}/keys"
+    # Kafka takes this list from a property of the JVM only.
+    environment.setenv("JAVA_TOOL_OPTIONS", f"-D{ALLOWED_URLS}={keys}")
+    scram = {f"scram-sha-{bits}.sasl.jaas.config": f"{SCRAM_MODULE} required;" for bits in (256, 512)}
+    both = scram | {
+        "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
+        "plain.sasl.jaas.config": f'{PLAIN_MODULE} required user_alice="{SECRET}" user_bob="{SECRET}";',
+        "oauthbearer.sasl.jaas.config": f"{OAUTH_MODULE} required;",
+        "oauthbearer.sasl.server.callback.handler.class": VALIDATOR,
+    }
+    properties = AUTHORIZER | authority.broker_properties(authority.server(names="IP:127.0.0.1"))
+    properties |= {
+        "super.users": "User:ANONYMOUS;User:alice;User:CN=alice",
+        "connections.max.reauth.ms": str(SESSION_S * 1_000),
+        "sasl.oauthbearer.jwks.endpoint.url": keys,
+        ALLOWED_URLS: keys,
+        "sasl.oauthbearer.expected.audience": "kafka",
+        "sasl.oauthbearer.expected.issuer": "tests",
+        "group.initial.rebalance.delay.ms": "0",
+        "offsets.topic.num.partitions": "1",
+    }
+    broker = harness.make_broker(root, properties, owned=True)
+    open_keys = scram | {"sasl.enabled.mechanisms": "SCRAM-SHA-256"}
+    ports = add_listeners(broker, {"MUTUAL": {"ssl.client.auth": "required"}, "BOTH": both, "OPEN": open_keys})
+    protocols = broker.properties["listener.security.protocol.map"]
+    protocols = protocols.replace("BOTH:SSL", "BOTH:SASL_SSL").replace("OPEN:SSL", "OPEN:SASL_PLAINTEXT")
+    broker.properties["listener.security.protocol.map"] = protocols
+    serve(request, broker)
+    client = admin(broker.bootstrap)
+    for mechanism in (ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512):
+        user = UserScramCredentialUpsertion("alice", ScramCredentialInfo(mechanism, 4096), SECRET.encode())
+        client.alter_user_scram_credentials([user])["alice"].result(PATIENCE_S)
+    made = Site(broker, ports | {"PLAINTEXT": broker.port}, authority, provider)
+    listing = made.command("BOTH", made.password(), "topic", "list")
+    wait_until("the user", PATIENCE_S, lambda words=listing: not subprocess.run(words, capture_output=True).returncode)
+    return made
 
 
 def test_every_way_in_with_the_names_of_java_and_of_librdkafka(site: Site, topic: str):

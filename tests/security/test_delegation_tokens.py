@@ -2,7 +2,6 @@
 
 import base64
 import re
-from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -26,16 +25,15 @@ TOKENS = "org.apache.kafka.tools.DelegationTokenCommand"
 
 
 @pytest.fixture(scope="module")
-def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ChronikBroker]:
-    with scratch(request.session, tmp_path_factory, "tokens") as root:
-        broker = ChronikBroker(root)
-        broker.properties = sasl_listener(broker, SHA_256, SHA_512) | AUTHORIZER | {SECRET_KEY: "key-of-tests"}
-        broker.properties["connection.failed.authentication.delay.ms"] = "0"
-        bootstrap(broker)
-        for running in serve(request.config, broker):
-            for user in (ANN, BEN, CAT):
-                Session(running).add_user(user)
-            yield running
+def server(request: pytest.FixtureRequest) -> ChronikBroker:
+    broker = ChronikBroker(scratch(request))
+    broker.properties = sasl_listener(broker, SHA_256, SHA_512) | AUTHORIZER | {SECRET_KEY: "key-of-tests"}
+    broker.properties["connection.failed.authentication.delay.ms"] = "0"
+    bootstrap(broker)
+    serve(request, broker)
+    for user in (ANN, BEN, CAT):
+        Session(broker).add_user(user)
+    return broker
 
 
 def principal(login: Login, kind: str = "User") -> dict[str, str]:

@@ -5,7 +5,6 @@ import struct
 import subprocess
 import time
 import uuid
-from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -88,9 +87,8 @@ class Server(ChronikBroker):
 
 
 @pytest.fixture(scope="module")
-def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    with scratch(request.session, tmp_path_factory, "logins") as root:
-        yield from serve(request.config, Server(root))
+def server(request: pytest.FixtureRequest) -> Server:
+    return serve(request, Server(scratch(request)))
 
 
 def ask_metadata(connection: wire.Connection) -> None:

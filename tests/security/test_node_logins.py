@@ -1,14 +1,13 @@
 """SASL between nodes."""
 
 import socket
-from collections.abc import Iterator
 
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from security.acls import AUTHORIZER
 from security.certificates import Authority
-from security.encrypted import SMALL_JOURNAL, logged
+from security.encrypted import logged
 from security.logins import (
     ADMIN,
     FAILED,
@@ -25,10 +24,10 @@ from security.logins import (
 )
 from support import wire
 from support.deadline import wait_until
-from support.harness import free_port
+from support.harness import SMALL_JOURNAL, free_port
 from support.metrics import scrape
 from support.nodes import Node, make_nodes
-from support.serving import RUNNING, scratch
+from support.serving import adopt_all, scratch
 
 pytestmark = pytest.mark.chronik_only
 
@@ -54,16 +53,10 @@ SETTINGS = (
 
 
 @pytest.fixture
-def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
-    with scratch(request.session, tmp_path_factory, "sasl-nodes") as root:
-        # Cluster files have their values in double quotes.
-        made = make_nodes(root, {key: value.replace('"', "'") for key, value in SETTINGS.items()})
-        request.config.stash[RUNNING].extend(made)
-        yield made
-        for node in made:
-            request.config.stash[RUNNING].remove(node)
-            if node.process is not None:
-                node.kill9()
+def nodes(request: pytest.FixtureRequest) -> list[Node]:
+    # Cluster files have their values in double quotes.
+    made = make_nodes(scratch(request), {key: value.replace('"', "'") for key, value in SETTINGS.items()})
+    return adopt_all(request, made)
 
 
 def create(address: str, config: dict, topic: str, replicas: list[int]) -> None:

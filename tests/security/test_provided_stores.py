@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from security.certificates import Authority, Certificate
-from security.encrypted import PATIENCE_S, SMALL_JOURNAL, add_listeners, der, logged, replace, shown
+from security.encrypted import PATIENCE_S, add_listeners, der, logged, replace, shown
 from support.deadline import wait_until
-from support.harness import ChronikBroker
+from support.harness import SMALL_JOURNAL, ChronikBroker
 from support.metrics import scrape
 from support.reading import create_topic
 
@@ -147,9 +147,8 @@ def test_the_file_of_a_variable_is_read_again(new_broker, tmp_path: Path, monkey
 
 
 @pytest.mark.gate
-def test_a_server_without_tls_outlives_sighup(new_broker):
-    server = new_broker(properties=dict(SMALL_JOURNAL))
-    server.start()
+def test_a_server_without_tls_outlives_sighup(start_broker):
+    server = start_broker(dict(SMALL_JOURNAL))
     os.kill(server.pid, signal.SIGHUP)
     server.restart()
     os.kill(server.pid, signal.SIGHUP)

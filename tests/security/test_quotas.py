@@ -30,9 +30,8 @@ INVALID_REQUEST = 42
 
 
 @pytest.fixture(scope="module")
-def broker(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    with scratch(request.session, tmp_path_factory, "broker") as root:
-        yield from serve(request.config, harness.make_broker(root, PROPERTIES))
+def broker(request: pytest.FixtureRequest) -> Broker:
+    return serve(request, harness.make_broker(scratch(request), PROPERTIES))
 
 
 @pytest.fixture
@@ -247,9 +246,8 @@ def test_each_entity_changes_as_a_whole_or_not_at_all(admin: Peer):
     wait_until("no quotas", PATIENCE_S, lambda: not described(admin))
 
 
-def test_kafka_configs_sets_quotas_that_outlive_a_kill(new_broker):
-    broker = new_broker()
-    broker.start()
+def test_kafka_configs_sets_quotas_that_outlive_a_kill(start_broker):
+    broker = start_broker()
     tool = lambda *words: kafka_tools.run_tool(kafka_tools.CONFIGS, "--bootstrap-server", broker.bootstrap, *words)
     entity = ("--entity-type", "users", "--entity-name", "CN=a b", "--entity-type", "clients", "--entity-default")
     tool("--alter", "--add-config", "producer_byte_rate=1024,request_percentage=12.5", *entity)

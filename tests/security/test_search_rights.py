@@ -4,7 +4,6 @@ import base64
 import json
 import urllib.error
 import urllib.request
-from collections.abc import Iterator
 from contextlib import closing
 from typing import Any
 
@@ -29,7 +28,7 @@ from security.logins import (
     sasl_listener,
 )
 from support.exchange import Peer
-from support.harness import ChronikBroker, free_port
+from support.harness import SMALL_JOURNAL, ChronikBroker, free_port
 from support.requests import topic
 from support.serving import scratch, serve
 
@@ -39,13 +38,12 @@ ANN, BOB = Login(SHA_512, "ann", "password:of-ann"), Login(PLAIN, "bob", "passwo
 
 
 @pytest.fixture
-def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ChronikBroker]:
+def server(request: pytest.FixtureRequest) -> ChronikBroker:
     """Not started."""
-    with scratch(request.session, tmp_path_factory, "search-rights") as root:
-        made = ChronikBroker(root, AUTHORIZER | {"chronik.journal.bytes": str(32 << 20)})
-        made.search_port = free_port()
-        made.properties["search.listener"] = f"127.0.0.1:{made.search_port}"
-        yield made
+    made = ChronikBroker(scratch(request), AUTHORIZER | SMALL_JOURNAL)
+    made.search_port = free_port()
+    made.properties["search.listener"] = f"127.0.0.1:{made.search_port}"
+    return made
 
 
 def search(server: ChronikBroker, topics: str, who: Login | str | None = None) -> tuple[int, Any]:
@@ -70,27 +68,27 @@ def test_callers_log_in_and_find_only_what_they_may_read(request: pytest.Fixture
     issuer = Issuer(server.root / "issuer")
     server.properties |= sasl_listener(server, *MECHANISMS) | plain_users({BOB.user: BOB.secret}) | issuer.properties()
     bootstrap(server)
-    for _ in serve(request.config, server):
-        with closing(Session(server)) as admin:
-            admin.add_user(ANN)
-            indexed = [{"name": "chronik.search.enable", "value": "true"}]
-            admin.ask("CreateTopics", topics=[topic("open"), topic("shut", configs=indexed)])
-            grant(admin, *(Acl(name, "Read", "Topic", "open", host="127.0.0.1") for name in ("ann", "bob", "cat")))
-            grant(admin, Acl("ann", "Describe", "Topic", "shut"))
-        for name in ("open", "shut"):
-            round_trip(server.bootstrap, name, [b"needle"], ADMIN.librdkafka())
+    serve(request, server)
+    with closing(Session(server)) as admin:
+        admin.add_user(ANN)
+        indexed = [{"name": "chronik.search.enable", "value": "true"}]
+        admin.ask("CreateTopics", topics=[topic("open"), topic("shut", configs=indexed)])
+        grant(admin, *(Acl(name, "Read", "Topic", "open", host="127.0.0.1") for name in ("ann", "bob", "cat")))
+        grant(admin, Acl("ann", "Describe", "Topic", "shut"))
+    for name in ("open", "shut"):
+        round_trip(server.bootstrap, name, [b"needle"], ADMIN.librdkafka())
 
-        assert search(server, "*", ADMIN) == (200, {"open", "shut"})
-        for user in (ANN, BOB, issuer.login("cat")):
-            assert search(server, "*", user) == (200, {"open"}), user.user
-        assert search(server, "shut", BOB)[0] == search(server, "missing", BOB)[0] == 404
-        assert "needle" not in str(search(server, "shut", ANN))
-        logged(server, '"refused"', "User:ann", "Read on Topic:shut")
+    assert search(server, "*", ADMIN) == (200, {"open", "shut"})
+    for user in (ANN, BOB, issuer.login("cat")):
+        assert search(server, "*", user) == (200, {"open"}), user.user
+    assert search(server, "shut", BOB)[0] == search(server, "missing", BOB)[0] == 404
+    assert "needle" not in str(search(server, "shut", ANN))
+    logged(server, '"refused"', "User:ann", "Read on Topic:shut")
 
-        wrong = [Login(PLAIN, name, "wrong") for name in ("ann", "bob", "nobody")] + [Login(BEARER, "", "a.b.c")]
-        for who in (None, "Basic", "Basic !", "Basic YW5u", "ApiKey abc", *wrong):
-            assert search(server, "open", who)[0] == 401, who
-        assert not any(login.secret in server.stderr() for login in (ADMIN, ANN, BOB))
+    wrong = [Login(PLAIN, name, "wrong") for name in ("ann", "bob", "nobody")] + [Login(BEARER, "", "a.b.c")]
+    for who in (None, "Basic", "Basic !", "Basic YW5u", "ApiKey abc", *wrong):
+        assert search(server, "open", who)[0] == 401, who
+    assert not any(login.secret in server.stderr() for login in (ADMIN, ANN, BOB))
 
 
 @pytest.mark.parametrize(("super_users", "status"), [("User:ANONYMOUS", 401), ("User:root", 200)])
@@ -98,14 +96,14 @@ def test_a_caller_without_a_name_is_never_a_super_user(
     request: pytest.FixtureRequest, server: ChronikBroker, super_users: str, status: int
 ):
     server.properties |= {"super.users": super_users, "allow.everyone.if.no.acl.found": "true"}
-    for _ in serve(request.config, server):
-        for name in ("open", "shut"):
-            round_trip(server.bootstrap, name, [b"needle"], {})
-        with closing(Peer(server)) as peer:
-            peer.learn_versions()
-            grant(peer, Acl("somebody", "Read", "Topic", "shut"))
-        answer = search(server, "*")
-        assert answer[0] == status and (status == 401 or answer[1] == {"open"}), answer
+    serve(request, server)
+    for name in ("open", "shut"):
+        round_trip(server.bootstrap, name, [b"needle"], {})
+    with closing(Peer(server)) as peer:
+        peer.learn_versions()
+        grant(peer, Acl("somebody", "Read", "Topic", "shut"))
+    answer = search(server, "*")
+    assert answer[0] == status and (status == 401 or answer[1] == {"open"}), answer
 
 
 def test_an_open_listener_on_loopback_does_not_open_search_to_the_network(
@@ -114,5 +112,5 @@ def test_an_open_listener_on_loopback_does_not_open_search_to_the_network(
     ca = Authority(server.root / "certificates")
     server.properties |= ca.broker_properties(ca.server()) | {"search.listener": f"0.0.0.0:{server.search_port}"}
     add_listeners(server, {"MUTUAL": {"ssl.client.auth": "required"}})
-    for _ in serve(request.config, server):
-        assert search(server, "*")[0] == 401
+    serve(request, server)
+    assert search(server, "*")[0] == 401

@@ -8,8 +8,8 @@ import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from security.certificates import LOCAL_NAMES, Authority
-from security.encrypted import PATIENCE_S, SMALL_JOURNAL, logged, round_trip
-from support.harness import free_port
+from security.encrypted import PATIENCE_S, logged, round_trip
+from support.harness import SMALL_JOURNAL, free_port
 
 pytestmark = pytest.mark.chronik_only
 

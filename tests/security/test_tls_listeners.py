@@ -7,7 +7,6 @@ import ssl
 import struct
 import subprocess
 import urllib.request
-from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -55,31 +54,31 @@ def one_line(text: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    with scratch(request.session, tmp_path_factory, "tls") as root:
-        ca = Authority(root / "certificates")
-        own, pinned = ca.server(), make(ca.folder, "/CN=pinned", "basicConstraints=CA:FALSE")
-        trust = ca.folder / "trust.pem"
-        trust.write_text(ca.root.certificate.read_text() + pinned.certificate.read_text())
-        text = {"ssl.keystore.location": "", "ssl.keystore.certificate.chain": one_line(own.certificate.read_text())}
-        store = lambda path: {"ssl.keystore.location": str(path), "ssl.keystore.password": PASSWORD}
-        broker = ChronikBroker(root, ca.broker_properties(own) | {"ssl.truststore.location": str(trust)})
-        listeners = {
-            "OPEN": {},
-            "MUTUAL": {"ssl.client.auth": "required", "ssl.principal.mapping.rules": RULES},
-            "OPTIONAL": {"ssl.client.auth": "requested"},
-            "NARROW": {"ssl.enabled.protocols": "TLSv1.3", "ssl.cipher.suites": "TLS_AES_256_GCM_SHA384"},
-            "TEXT": text | {"ssl.keystore.key": one_line(own.key.read_text())},
-            "LOCKED": text | {"ssl.keystore.key": one_line(own.encrypted_key()), "ssl.key.password": PASSWORD},
-            "P12": store(own.pkcs12()) | {"ssl.keystore.type": "JKS"},
-            "LEGACY": store(own.pkcs12("-legacy")) | {"ssl.keystore.type": "PKCS12"},
-            "RSA": {"ssl.keystore.location": str(ca.server(key=RSA).pem)},
-        }
-        ports = add_listeners(broker, listeners) | {"SEARCH": free_port()}
-        broker.properties["listener.security.protocol.map"] += ",SEARCH:SSL"
-        broker.properties["search.listener"] = f"127.0.0.1:{ports['SEARCH']}"
-        for _ in serve(request.config, broker):
-            yield Site(broker, ports, ca, own, pinned)
+def site(request: pytest.FixtureRequest) -> Site:
+    root = scratch(request)
+    ca = Authority(root / "certificates")
+    own, pinned = ca.server(), make(ca.folder, "/CN=pinned", "basicConstraints=CA:FALSE")
+    trust = ca.folder / "trust.pem"
+    trust.write_text(ca.root.certificate.read_text() + pinned.certificate.read_text())
+    text = {"ssl.keystore.location": "", "ssl.keystore.certificate.chain": one_line(own.certificate.read_text())}
+    store = lambda path: {"ssl.keystore.location": str(path), "ssl.keystore.password": PASSWORD}
+    broker = ChronikBroker(root, ca.broker_properties(own) | {"ssl.truststore.location": str(trust)})
+    listeners = {
+        "OPEN": {},
+        "MUTUAL": {"ssl.client.auth": "required", "ssl.principal.mapping.rules": RULES},
+        "OPTIONAL": {"ssl.client.auth": "requested"},
+        "NARROW": {"ssl.enabled.protocols": "TLSv1.3", "ssl.cipher.suites": "TLS_AES_256_GCM_SHA384"},
+        "TEXT": text | {"ssl.keystore.key": one_line(own.key.read_text())},
+        "LOCKED": text | {"ssl.keystore.key": one_line(own.encrypted_key()), "ssl.key.password": PASSWORD},
+        "P12": store(own.pkcs12()) | {"ssl.keystore.type": "JKS"},
+        "LEGACY": store(own.pkcs12("-legacy")) | {"ssl.keystore.type": "PKCS12"},
+        "RSA": {"ssl.keystore.location": str(ca.server(key=RSA).pem)},
+    }
+    ports = add_listeners(broker, listeners) | {"SEARCH": free_port()}
+    broker.properties["listener.security.protocol.map"] += ",SEARCH:SSL"
+    broker.properties["search.listener"] = f"127.0.0.1:{ports['SEARCH']}"
+    serve(request, broker)
+    return Site(broker, ports, ca, own, pinned)
 
 
 def context(site: Site, own: Certificate | None, version: ssl.TLSVersion) -> ssl.SSLContext:

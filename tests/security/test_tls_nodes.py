@@ -4,20 +4,18 @@ import json
 import ssl
 import subprocess
 import urllib.request
-from collections.abc import Iterator
 
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from security.certificates import Authority
-from security.encrypted import PATIENCE_S, SMALL_JOURNAL, connect, der, handshake, logged, read, round_trip, stalled
+from security.encrypted import PATIENCE_S, connect, der, handshake, logged, read, round_trip, stalled
 from security.encrypted_nodes import EncryptedNode, make_encrypted_nodes, start
 from support import wire
 from support.deadline import wait_until
-from support.harness import free_port
-from support.nodes import HOST
+from support.harness import HOST, SMALL_JOURNAL, free_port
 from support.routes import add_forwarding_listener
-from support.serving import RUNNING, scratch
+from support.serving import adopt_all, scratch
 
 pytestmark = pytest.mark.chronik_only
 
@@ -25,15 +23,11 @@ VALUES = [bytes([number]) * size for number, size in enumerate([10, 20_000, 900_
 
 
 @pytest.fixture
-def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[EncryptedNode]]:
-    with scratch(request.session, tmp_path_factory, "tls-nodes") as root:
-        made = make_encrypted_nodes(root, Authority(root / "certificates"))
-        request.config.stash[RUNNING].extend(one.node for one in made)
-        yield made
-        for one in made:
-            request.config.stash[RUNNING].remove(one.node)
-            if one.node.process is not None:
-                one.node.kill9()
+def nodes(request: pytest.FixtureRequest) -> list[EncryptedNode]:
+    root = scratch(request)
+    made = make_encrypted_nodes(root, Authority(root / "certificates"))
+    adopt_all(request, [one.node for one in made])
+    return made
 
 
 def create(bootstrap: str, ca: Authority, topic: str, replicas: list[int]) -> AdminClient:

@@ -4,7 +4,7 @@ import os
 import signal
 import ssl
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -62,25 +62,25 @@ def mount(volume: Path, version: str, certificate: Certificate) -> None:
 
 
 @pytest.fixture(scope="module")
-def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    with scratch(request.session, tmp_path_factory, "renewal") as root:
-        ca = Authority(root / "certificates")
-        first, stores = ca.server(), {name: root / name / "own.pem" for name in LISTENERS}
-        for name, store in stores.items():
-            store.parent.mkdir()
-            if name == "VOLUME":
-                mount(store.parent, "..1", first)
-                store.symlink_to("..data/own.pem")
-            else:
-                store.write_bytes(first.pem.read_bytes())
-        trust = stores["TRUST"].with_name("trust.pem")
-        trust.write_bytes(ca.root.certificate.read_bytes())
-        listeners = {name: {"ssl.keystore.location": str(store)} for name, store in stores.items()}
-        listeners["TRUST"] |= {"ssl.client.auth": "required", "ssl.truststore.location": str(trust)}
-        broker = ChronikBroker(root / "broker")
-        ports = add_listeners(broker, listeners)
-        for _ in serve(request.config, broker):
-            yield Site(broker, ports, ca, first, stores)
+def site(request: pytest.FixtureRequest) -> Site:
+    root = scratch(request)
+    ca = Authority(root / "certificates")
+    first, stores = ca.server(), {name: root / name / "own.pem" for name in LISTENERS}
+    for name, store in stores.items():
+        store.parent.mkdir()
+        if name == "VOLUME":
+            mount(store.parent, "..1", first)
+            store.symlink_to("..data/own.pem")
+        else:
+            store.write_bytes(first.pem.read_bytes())
+    trust = stores["TRUST"].with_name("trust.pem")
+    trust.write_bytes(ca.root.certificate.read_bytes())
+    listeners = {name: {"ssl.keystore.location": str(store)} for name, store in stores.items()}
+    listeners["TRUST"] |= {"ssl.client.auth": "required", "ssl.truststore.location": str(trust)}
+    broker = ChronikBroker(root / "broker")
+    ports = add_listeners(broker, listeners)
+    serve(request, broker)
+    return Site(broker, ports, ca, first, stores)
 
 
 def test_a_replaced_or_rewritten_file_is_served_and_old_connections_go_on(site: Site):

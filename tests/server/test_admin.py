@@ -204,9 +204,8 @@ def test_asking_does_not_create_an_unknown_topic(broker: Broker, client: AdminCl
     assert topic not in client.list_topics(timeout=ADMIN_DEADLINE_S).topics
 
 
-def test_nothing_is_created_when_the_broker_is_told_not_to(new_broker, topic: str):
-    broker = new_broker(properties={"auto.create.topics.enable": "false"})
-    broker.start()
+def test_nothing_is_created_when_the_broker_is_told_not_to(start_broker, topic: str):
+    broker = start_broker({"auto.create.topics.enable": "false"})
 
     assert delivery_error(broker, topic, message_timeout_ms=5_000, topic_metadata_propagation_max_ms=500) in (
         KafkaError.UNKNOWN_TOPIC_OR_PART,

@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 from confluent_kafka import Producer
 
-from cluster.conftest import cluster
 from queues.sharing import Line
 from support import kafka_tools, otlp
 from support.clusters import Cluster
@@ -21,8 +20,6 @@ from support.metrics import scrape
 from support.nodes import PATIENCE_S
 from support.reading import create_topic
 from support.tools import require_tool
-
-__all__ = ["cluster"]
 
 pytestmark = pytest.mark.chronik_only
 needs_jars = pytest.mark.skipif(
@@ -36,10 +33,8 @@ INVALID_RECORD, UNKNOWN_SUBSCRIPTION_ID, TELEMETRY_TOO_LARGE = 87, 117, 118
 
 
 @pytest.fixture
-def server(new_broker) -> ChronikBroker:
-    made = new_broker(properties=SMALL)
-    made.start()
-    return made
+def server(start_broker) -> ChronikBroker:
+    return start_broker(SMALL)
 
 
 def config(server: ChronikBroker, *words: str) -> subprocess.CompletedProcess[str]:
@@ -193,9 +188,8 @@ def test_any_node_takes_a_push_on_the_terms_of_another(cluster: Cluster):
         assert push(pushing, b"", other) == UNKNOWN_SUBSCRIPTION_ID
 
 
-def test_a_subscription_needs_level_1_and_has_a_history(new_broker):
-    server = new_broker(properties=SMALL | {"chronik.version.initial": "0"})
-    server.start()
+def test_a_subscription_needs_level_1_and_has_a_history(start_broker):
+    server = start_broker(SMALL | {"chronik.version.initial": "0"})
     assert "needs chronik.version 1" in config(server, "set", "--client-metrics", "all", "metrics=*").stderr
     finalize = [server_binary(), "--brokers", server.bootstrap, "cluster", "upgrade", "--finalize"]
     subprocess.run(finalize, check=True, capture_output=True, timeout=PATIENCE_S)

@@ -52,9 +52,8 @@ def topics(broker: Broker, *arguments: str) -> str:
 
 
 @pytest.mark.gate
-def test_dump_log_reads_segments_of_every_codec(new_broker, topic: str):
-    broker = new_broker()
-    broker.start()
+def test_dump_log_reads_segments_of_every_codec(start_broker, topic: str):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic)
     for codec in CODECS:
         produce(broker, topic, codec)
@@ -79,9 +78,8 @@ def test_dump_log_reads_segments_of_every_codec(new_broker, topic: str):
     assert [record[1:] for record in records] == expected
 
 
-def test_dump_log_reads_the_indexes(new_broker, topic: str):
-    broker = new_broker()
-    broker.start()
+def test_dump_log_reads_the_indexes(start_broker, topic: str):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic, config={"index.interval.bytes": "100"})
     for _ in range(5):
         produce(broker, topic)
@@ -144,9 +142,8 @@ def test_topic_configs_are_described_and_altered(broker: Broker, topic: str):
     assert "cleanup.policy=delete" in everything and "DEFAULT_CONFIG:" in everything
 
 
-def test_broker_configs_are_described_and_altered(new_broker):
-    broker = new_broker()
-    broker.start()
+def test_broker_configs_are_described_and_altered(start_broker):
+    broker = start_broker()
     to_broker = ["--bootstrap-server", broker.bootstrap, "--entity-type", "brokers"]
 
     every = run_tool(kafka_tools.CONFIGS, *to_broker, "--describe", "--all")
@@ -159,9 +156,8 @@ def test_broker_configs_are_described_and_altered(new_broker):
     assert "123456" not in run_tool(kafka_tools.CONFIGS, *to_broker, "--entity-default", "--describe")
 
 
-def test_loggers_are_described_and_told_to_say_more(new_broker):
-    broker = new_broker()
-    broker.start()
+def test_loggers_are_described_and_told_to_say_more(start_broker):
+    broker = start_broker()
     of_broker = ["--bootstrap-server", broker.bootstrap, "--entity-type", "broker-loggers", "--entity-name", "1"]
 
     def levels() -> list[str]:

@@ -31,9 +31,8 @@ def wait_for_metrics(broker: Broker, expected: dict[str, float | None]) -> None:
     wait_until(f"{expected}", PATIENCE_S, lambda: expected == {name: scrape(broker).get(name) for name in expected})
 
 
-def test_a_late_transaction_is_listed_until_it_ends(new_broker):
-    broker = new_broker(properties={"transaction.state.log.num.partitions": "1"})
-    broker.start()
+def test_a_late_transaction_is_listed_until_it_ends(start_broker):
+    broker = start_broker({"transaction.state.log.num.partitions": "1"})
     create_topic(broker.bootstrap, "orders", 1)
     config = {"bootstrap.servers": broker.bootstrap, "transactional.id": "t", "transaction.timeout.ms": 600_000}
     producer = Producer(config)

@@ -91,9 +91,8 @@ def has_something_to_read(sock: socket.socket) -> bool:
 
 
 @pytest.mark.parametrize("batch_bytes", [LARGE_BATCH_BYTES, SMALL_BATCH_BYTES])
-def test_consumers_that_never_read_cost_others_nothing(new_broker, topic: str, batch_bytes: int, record_property):
-    broker = new_broker()
-    broker.start()
+def test_consumers_that_never_read_cost_others_nothing(start_broker, topic: str, batch_bytes: int, record_property):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic, PARTITIONS)
     batch = raw.record_batch(os.urandom(batch_bytes))
     store(broker, topic, batch, STORED_BYTES // batch_bytes)
@@ -113,9 +112,8 @@ def test_consumers_that_never_read_cost_others_nothing(new_broker, topic: str, b
     wait_until("their memory to come back", PATIENCE_S, lambda: held_bytes(broker)["cold_reads"] == 0)
 
 
-def test_many_large_batches_at_once_are_all_stored(new_broker, topic: str, record_property):
-    broker = new_broker()
-    broker.start()
+def test_many_large_batches_at_once_are_all_stored(start_broker, topic: str, record_property):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic, PARTITIONS)
     batch = raw.record_batch(os.urandom(LARGE_BATCH_BYTES))
     failures: list[object] = []
@@ -144,10 +142,9 @@ def test_many_large_batches_at_once_are_all_stored(new_broker, topic: str, recor
     assert peak < RSS_BOUND_MIB
 
 
-def test_senders_that_stop_half_way_give_way(new_broker, topic: str):
+def test_senders_that_stop_half_way_give_way(start_broker, topic: str):
     """Each holds a place for 1 MB of the budget and never sends the rest."""
-    broker = new_broker()
-    broker.start()
+    broker = start_broker()
     create_topic(broker.bootstrap, topic, PARTITIONS)
     batch = raw.record_batch(os.urandom(LARGE_BATCH_BYTES))
     half = raw.produce_request(topic, 0, batch)[: LARGE_BATCH_BYTES // 2]
@@ -174,10 +171,9 @@ def send_if_open(sock: socket.socket, content: bytes) -> None:
         sock.sendall(content)
 
 
-def test_a_large_request_that_trickles_in_holds_nobody_up(new_broker, topic: str):
+def test_a_large_request_that_trickles_in_holds_nobody_up(start_broker, topic: str):
     """More than all requests together may take is announced, and comes byte by byte."""
-    broker = new_broker()
-    broker.start()
+    broker = start_broker()
     create_topic(broker.bootstrap, topic, PARTITIONS)
     huge = raw.produce_request(topic, 0, raw.record_batch(bytes(60_000_000)))
     over = threading.Event()
@@ -202,9 +198,8 @@ def test_a_large_request_that_trickles_in_holds_nobody_up(new_broker, topic: str
             sender.join()
 
 
-def test_a_request_as_large_as_the_limit_is_served_alone(new_broker, topic: str):
-    broker = new_broker()
-    broker.start()
+def test_a_request_as_large_as_the_limit_is_served_alone(start_broker, topic: str):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic, partitions=100)
     batch = raw.record_batch(os.urandom(LARGE_BATCH_BYTES))
     large = raw.produce_requests(topic, dict.fromkeys(range(100), batch))
@@ -217,9 +212,8 @@ def test_a_request_as_large_as_the_limit_is_served_alone(new_broker, topic: str)
                 assert raw.produce_error(one.receive()[1]) == wire.ERROR_NONE
 
 
-def test_a_request_beyond_the_budget_is_refused(new_broker, topic: str):
-    broker = new_broker(properties={"chronik.memory.bytes": str(64 << 20)})
-    broker.start()
+def test_a_request_beyond_the_budget_is_refused(start_broker, topic: str):
+    broker = start_broker({"chronik.memory.bytes": str(64 << 20)})
     create_topic(broker.bootstrap, topic, 1, {"max.message.bytes": "60000000"})
 
     with wire.Connection(broker.port, PATIENCE_S) as connection:
@@ -229,9 +223,8 @@ def test_a_request_beyond_the_budget_is_refused(new_broker, topic: str):
     wait_until("a line about it", PATIENCE_S, lambda: f"the limit is {64 << 20}" in broker.stderr())
 
 
-def test_batches_are_as_large_as_the_settings_say(new_broker, topic: str, record_property):
-    broker = new_broker(properties={"socket.request.max.bytes": str(HUGE_BATCH_BYTES + 1_000)})
-    broker.start()
+def test_batches_are_as_large_as_the_settings_say(start_broker, topic: str, record_property):
+    broker = start_broker({"socket.request.max.bytes": str(HUGE_BATCH_BYTES + 1_000)})
     create_topic(broker.bootstrap, topic, 1, {"max.message.bytes": str(HUGE_BATCH_BYTES + 100)})
     batch = raw.record_batch(os.urandom(HUGE_BATCH_BYTES))
 
@@ -249,13 +242,12 @@ def test_batches_are_as_large_as_the_settings_say(new_broker, topic: str, record
     assert peak < RSS_BOUND_MIB + 2 * HUGE_BATCH_BYTES / 2**20
 
 
-def test_an_idle_connection_costs_little(new_broker, record_property):
+def test_an_idle_connection_costs_little(start_broker, record_property):
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(
         resource.RLIMIT_NOFILE, (min(hard, max(soft, FIRST_CONNECTIONS + IDLE_CONNECTIONS + 1_000)), hard)
     )
-    broker = new_broker()
-    broker.start()
+    broker = start_broker()
     sockets: list[socket.socket] = []
 
     def connect(count: int) -> None:

@@ -38,11 +38,10 @@ COMMAND_DEADLINE_S = 20.0
 
 
 @pytest.mark.gate
-def test_nothing_is_lost_or_doubled_by_kills(new_broker, topic: str, record_property):
+def test_nothing_is_lost_or_doubled_by_kills(start_broker, topic: str, record_property):
     """SIGKILL, round after round, always with unacknowledged batches of an idempotent producer in flight."""
     chance = random.Random(SEED)
-    broker = new_broker()
-    broker.start()
+    broker = start_broker()
     create_topic(broker.bootstrap, topic, KILL_PARTITIONS)
     producer = RecordingProducer(broker.bootstrap, topic, Deadline(ROUND_DEADLINE_S * (ROUNDS + 1)))
     recoveries = []
@@ -70,9 +69,8 @@ def send_until_in_flight(producer: RecordingProducer, round_number: int, count: 
         sent += 1
 
 
-def test_everything_survives_kills_of_an_idle_server(new_broker, topic: str):
-    broker = new_broker()
-    broker.start()
+def test_everything_survives_kills_of_an_idle_server(start_broker, topic: str):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic, KILL_PARTITIONS)
     producer = RecordingProducer(broker.bootstrap, topic, Deadline(ROUND_DEADLINE_S))
     for number in range(1_000):
@@ -98,9 +96,8 @@ def test_an_empty_directory_is_ready_soon(new_broker, record_property):
 
 @pytest.mark.chronik_only
 @pytest.mark.gate
-def test_sigterm_ends_gracefully_with_clients_connected(new_broker):
-    broker = new_broker()
-    broker.start()
+def test_sigterm_ends_gracefully_with_clients_connected(start_broker):
+    broker = start_broker()
     with wire.Connection(broker.port) as idle, wire.Connection(broker.port) as half_sent:
         idle.send(wire.API_VERSIONS, 0, 1)
         idle.receive()
@@ -151,9 +148,8 @@ def test_without_arguments_only_cargo_run_starts_a_server(tmp_path: Path):
 
 
 @pytest.mark.gate
-def test_a_second_server_on_the_same_directory_is_refused(new_broker, tmp_path: Path):
-    first = new_broker()
-    first.start()
+def test_a_second_server_on_the_same_directory_is_refused(start_broker, tmp_path: Path):
+    first = start_broker()
     second = ChronikBroker(tmp_path)
     second.data_dir = first.data_dir
 
@@ -166,9 +162,8 @@ def test_a_second_server_on_the_same_directory_is_refused(new_broker, tmp_path: 
 
 @pytest.mark.chronik_only
 @pytest.mark.gate
-def test_a_port_in_use_is_refused(new_broker, tmp_path: Path):
-    first = new_broker()
-    first.start()
+def test_a_port_in_use_is_refused(start_broker, tmp_path: Path):
+    first = start_broker()
     second = ChronikBroker(tmp_path)
     second.port = first.port
 
@@ -203,9 +198,8 @@ def test_an_unknown_config_key_is_refused_with_a_suggestion(tmp_path: Path):
 
 @pytest.mark.chronik_only
 @pytest.mark.gate
-def test_a_directory_of_another_cluster_is_refused(new_broker):
-    broker = new_broker(properties={"cluster.id": "c2VydmVyIG9mIG9yZGVycw"})
-    broker.start()
+def test_a_directory_of_another_cluster_is_refused(start_broker):
+    broker = start_broker({"cluster.id": "c2VydmVyIG9mIG9yZGVycw"})
     broker.stop()
     broker.properties["cluster.id"] = "c2VydmVyIG9mIHJldHVybg"
 
@@ -215,9 +209,8 @@ def test_a_directory_of_another_cluster_is_refused(new_broker):
 
 
 @pytest.mark.chronik_only
-def test_connections_beyond_the_limits_are_closed(new_broker):
-    broker = new_broker(properties={"max.connections.per.ip": "3"})
-    broker.start()
+def test_connections_beyond_the_limits_are_closed(start_broker):
+    broker = start_broker({"max.connections.per.ip": "3"})
 
     def served() -> bool:
         with wire.Connection(broker.port) as connection:
@@ -249,10 +242,9 @@ def run_refused(command: list[str]) -> str:
 
 
 @pytest.mark.chronik_only
-def test_an_idle_server_does_nothing(new_broker, topic: str, record_property):
+def test_an_idle_server_does_nothing(start_broker, topic: str, record_property):
     """1,000 partitions, every one written to once, then no request: no write, no log line, no CPU."""
-    broker = new_broker()
-    broker.start()
+    broker = start_broker()
     names = [f"{topic}-{number}" for number in range(IDLE_TOPICS)]
     for name in names:
         create_topic(broker.bootstrap, name, IDLE_PARTITIONS_PER_TOPIC)
@@ -345,10 +337,9 @@ def samples(text: str) -> dict[str, str]:
 
 
 @pytest.mark.gate
-def test_the_first_request_after_the_start_is_served(new_broker, topic: str):
+def test_the_first_request_after_the_start_is_served(start_broker, topic: str):
     """An answer to ApiVersions means ready: no first request that has to be tried again."""
     for _ in range(3):
-        broker = new_broker()
-        broker.start()
+        broker = start_broker()
         create_topic(broker.bootstrap, topic)
         broker.stop()

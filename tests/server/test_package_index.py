@@ -35,9 +35,8 @@ def index() -> list[Package]:
     return packages.read_index()
 
 
-def test_kcat_writes_the_index_through_kills(new_broker, topic: str, kcat: str, index: list[Package]):
-    broker = new_broker()
-    broker.start()
+def test_kcat_writes_the_index_through_kills(start_broker, topic: str, kcat: str, index: list[Package]):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic, PARTITIONS)
 
     produce_with_kcat(kcat, broker, topic, index)
@@ -45,9 +44,8 @@ def test_kcat_writes_the_index_through_kills(new_broker, topic: str, kcat: str, 
     assert_whole(index, read_with_kcat(kcat, broker, topic))
 
 
-def test_library_writes_the_index_through_kills(new_broker, topic: str, index: list[Package]):
-    broker = new_broker()
-    broker.start()
+def test_library_writes_the_index_through_kills(start_broker, topic: str, index: list[Package]):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic, PARTITIONS)
 
     producer = produce_with_library(broker, topic, index)
@@ -57,9 +55,8 @@ def test_library_writes_the_index_through_kills(new_broker, topic: str, index: l
     producer.assert_stored(partitions)
 
 
-def test_index_survives_a_graceful_restart(new_broker, topic: str, index: list[Package]):
-    broker = new_broker()
-    broker.start()
+def test_index_survives_a_graceful_restart(start_broker, topic: str, index: list[Package]):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic, PARTITIONS)
     producer = produce_with_library(broker, topic, index, kills=0)
 

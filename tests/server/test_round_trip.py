@@ -253,9 +253,8 @@ def test_a_large_record_comes_back_whole(broker: Broker, topic: str):
 
 
 @pytest.mark.gate
-def test_records_survive_a_graceful_restart(new_broker, topic: str):
-    broker = new_broker()
-    broker.start()
+def test_records_survive_a_graceful_restart(start_broker, topic: str):
+    broker = start_broker()
     create_topic(broker.bootstrap, topic)
     produce_with_librdkafka(broker.bootstrap, topic, compression_type="lz4")
 

@@ -107,10 +107,9 @@ def test_the_directory_of_a_kafka_is_not_touched(new_broker):
     assert meta.read_text() == before
 
 
-def test_a_server_is_for_this_machine_unless_it_is_told_otherwise(new_broker):
+def test_a_server_is_for_this_machine_unless_it_is_told_otherwise(start_broker):
     """A container is told otherwise: whoever publishes its ports decides who comes in."""
-    broker = new_broker()
-    broker.start()
+    broker = start_broker()
 
     assert answers("127.0.0.1", broker.metrics_port)
     assert answers(OTHER_ADDRESS, broker.port) == IN_CONTAINER

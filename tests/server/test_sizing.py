@@ -10,7 +10,7 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
 from support import raw, wire
 from support.deadline import wait_until
-from support.harness import ChronikBroker
+from support.harness import SMALL_JOURNAL, ChronikBroker
 from support.metrics import scrape
 from support.proc import of_threads
 from support.reading import admin, create_topic, read_partitions
@@ -21,7 +21,6 @@ pytestmark = pytest.mark.chronik_only
 MIB = 1 << 20
 PATIENCE_S = 30.0
 BUDGET = "chronik_memory_limit_bytes"
-SMALL_JOURNAL = {"chronik.journal.bytes": str(32 * MIB)}
 # The line of /proc/self/cgroup, the end of that of mountinfo, the file of the limit, and its word for none.
 VERSIONS = {
     1: ("4:memory:/pods/pod/own\n0::/", "cgroup cgroup rw,memory", "memory.limit_in_bytes", "9223372036854771712"),

@@ -31,9 +31,8 @@ def client_hello() -> bytes:
     [(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n", "it spoke HTTP"), (client_hello(), "it spoke TLS")],
     ids=["http", "tls"],
 )
-def test_other_protocols_on_the_kafka_port_are_named(new_broker, greeting: bytes, told: str):
-    broker = new_broker()
-    broker.start()
+def test_other_protocols_on_the_kafka_port_are_named(start_broker, greeting: bytes, told: str):
+    broker = start_broker()
     host, port = broker.bootstrap.rsplit(":", 1)
     with socket.create_connection((host, int(port)), DEADLINE_S) as client:
         address = "{}:{}".format(*client.getsockname()[:2])
@@ -46,9 +45,8 @@ def test_other_protocols_on_the_kafka_port_are_named(new_broker, greeting: bytes
 
 
 @pytest.mark.parametrize("level", ["info", "debug"])
-def test_requests_are_logged_at_level_debug_only(new_broker, level: str):
-    broker = new_broker(properties={"log.level": f"info,chronik_server::event_loop={level}"})
-    broker.start()
+def test_requests_are_logged_at_level_debug_only(start_broker, level: str):
+    broker = start_broker({"log.level": f"info,chronik_server::event_loop={level}"})
     broker.stop()
     assert ('"api":"ApiVersions"' in broker.stderr()) == (level == "debug")
 

@@ -50,10 +50,9 @@ def test_a_cluster_of_an_earlier_version_has_all_that_it_stored_and_goes_on(vers
         wait_for_all("a new transaction of the stored id", PATIENCE_S, lambda: ledger(BROKERS), longer)
 
 
-def test_a_backup_of_an_earlier_version_is_restored(new_broker, version: Path, root: Path):
+def test_a_backup_of_an_earlier_version_is_restored(start_broker, version: Path, root: Path):
     expected = json.loads((version / "cluster.json").read_text())
-    broker = new_broker(properties=stock.LATER)
-    broker.start()
+    broker = start_broker(stock.LATER)
     run("backup", "restore", root / "backup", "--replicas", "1", brokers=broker.bootstrap)
     restored = stock.state(broker.bootstrap)
     assert ledger(broker.bootstrap) == expected["ledger as ann"]

@@ -2,7 +2,7 @@
 
 import signal
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 from confluent_kafka import KafkaError
 from confluent_kafka.admin import NewTopic
@@ -44,7 +44,7 @@ class Cluster:
         self.nodes = nodes
         self.bootstrap = ",".join(node.bootstrap for node in nodes)
 
-    def start(self, properties: dict[str, str] | None = None) -> None:
+    def start(self, properties: dict[str, str] | None = None) -> Self:
         """Starts the nodes that do not run. None of them serves before others are there."""
         for node in self.nodes:
             node.properties |= properties or {}
@@ -52,6 +52,7 @@ class Cluster:
                 node.spawn()
         for node in self.nodes:
             node.wait_ready()
+        return self
 
     def stop(self) -> None:
         """Stops all running nodes at once; each must end gracefully."""

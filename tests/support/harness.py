@@ -29,6 +29,10 @@ BOOTSTRAP = os.environ.get("CHRONIK_BOOTSTRAP")
 build = "release"
 
 STOP_DEADLINE_S = 30.0
+HOST = "127.0.0.1"
+# A small journal is quick to prepare, and has checkpoints within a test.
+SMALL_JOURNAL = {"chronik.journal.bytes": str(32 << 20)}
+SMALL = SMALL_JOURNAL | {"offsets.topic.num.partitions": "3"}
 # Below Linux's ephemeral range: a client that dials a killed broker again and again could otherwise be
 # given the broker's port as its own source port, connect to itself, and keep the broker from coming back.
 # Tests that run side by side, as pytest-xdist's workers do, take theirs from parts of their own.
@@ -75,7 +79,7 @@ class Broker:
     `start` returns once the broker answers ApiVersions. Output of all its lives is in `log_path`.
     """
 
-    host = "127.0.0.1"
+    host = HOST
     ready_deadline_s = 30.0
     graceful_exit_codes: frozenset[int] = frozenset({0})
 

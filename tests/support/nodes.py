@@ -9,7 +9,6 @@ from support.deadline import wait_until
 from support.harness import ChronikBroker, free_port, server_binary
 from support.metrics import scrape
 
-HOST = "127.0.0.1"
 KINDS = ("kafka", "wal", "raft")
 # For whatever has to happen at all: far above what it takes on a busy machine.
 PATIENCE_S = 90.0

@@ -4,8 +4,8 @@ from contextlib import closing
 from typing import Any
 
 from support.exchange import Peer, Request
-from support.harness import free_port
-from support.nodes import HOST, PATIENCE_S, Node
+from support.harness import HOST, free_port
+from support.nodes import PATIENCE_S, Node
 from support.requests import ask
 
 # For tests that send each request once: a busy machine must not move leaders.

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from typing import Any
 
 from support.deadline import wait_until
-from support.harness import ChronikBroker, server_binary
-from support.nodes import HOST, PATIENCE_S
+from support.harness import HOST, ChronikBroker, server_binary
+from support.nodes import PATIENCE_S
 
 # Exit status of a question whose answer is no.
 NO = 3

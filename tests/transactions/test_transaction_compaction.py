@@ -82,9 +82,8 @@ class Story:
         return {one.value() for one in messages(self.brokers.bootstrap, whole, **settings)}
 
 
-def test_a_new_reader_sees_the_committed_records_and_no_others(new_broker):
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+def test_a_new_reader_sees_the_committed_records_and_no_others(start_broker):
+    broker = start_broker(PROPERTIES)
     create_topic(broker.bootstrap, "plain", config=TINY)
     create_topic(broker.bootstrap, "compacted", config=COMPACTED)
     with closing(Brokers([broker])) as brokers:

@@ -24,10 +24,9 @@ TIMEOUT_MS = 3_000
 
 
 @pytest.fixture
-def brokers(new_broker, topic: str) -> Iterator[Brokers]:
+def brokers(start_broker, topic: str) -> Iterator[Brokers]:
     """One broker, with a topic of two partitions."""
-    broker = new_broker(properties=PROPERTIES)
-    broker.start()
+    broker = start_broker(PROPERTIES)
     create_topic(broker.bootstrap, topic, 2)
     with closing(Brokers([broker])) as made:
         yield made

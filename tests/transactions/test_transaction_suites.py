@@ -22,10 +22,9 @@ SUITES = [pytest.param(name, marks=pytest.mark.xdist_group(name)) for name in su
 
 
 @pytest.mark.parametrize("suite", SUITES)
-def test_one_node(suite: str, new_broker, tmp_path, record_property, subtests: pytest.Subtests):
+def test_one_node(suite: str, start_broker, tmp_path, record_property, subtests: pytest.Subtests):
     suites.build_or_skip(suite)
-    broker = new_broker(properties=suites.BROKER_PROPERTIES)
-    broker.start()
+    broker = start_broker(suites.BROKER_PROPERTIES)
 
     outcome = suites.run(suite, broker, tmp_path, only=checks_of(suite))
     record_property(f"{suite}, one node", outcome.summary())

@@ -1,17 +1,14 @@
-"""Three nodes, as the tests of the cluster have them, and the servers of the old releases."""
+"""The servers of the old releases."""
 
 import filecmp
 from pathlib import Path
 
 import pytest
 
-from cluster.conftest import add_node, cluster
 from support.harness import server_binary
 from support.statuses import NEWEST_LEVEL
 from tiers.tools import released_server_path
 from upgrade.versions import Release
-
-__all__ = ["add_node", "cluster"]
 
 
 @pytest.fixture

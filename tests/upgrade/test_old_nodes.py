@@ -7,7 +7,7 @@ import pytest
 
 from cluster.members import quorum
 from support.clusters import Cluster, partitions_of
-from support.harness import server_binary
+from support.harness import SMALL_JOURNAL, server_binary
 from support.statuses import NEWEST_LEVEL, command
 from upgrade.versions import (
     LATER_KEY,
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.chronik_only
 
 
 def test_a_standalone_server_goes_back_until_its_level_is_raised(new_broker, release: Release):
-    broker = new_broker(properties={"chronik.journal.bytes": str(32 << 20)})
+    broker = new_broker(properties=SMALL_JOURNAL)
     for number, program in enumerate([release.program, server_binary(), release.program, server_binary()]):
         if broker.process:
             broker.kill9()
@@ -48,7 +48,7 @@ def test_a_standalone_server_goes_back_until_its_level_is_raised(new_broker, rel
 
 
 def test_a_setting_that_the_release_did_not_check_is_listed_and_may_block_the_raise(new_broker, old: Path):
-    broker = new_broker(properties={"chronik.journal.bytes": str(32 << 20)})
+    broker = new_broker(properties=SMALL_JOURNAL)
 
     def store(value: str) -> None:
         install(broker, old)

@@ -54,9 +54,8 @@ def test_a_new_cluster_has_the_newest_level_and_an_empty_node_takes_that_of_its_
 
 
 @pytest.mark.kafka_tools
-def test_kafka_features_raises_the_level_and_does_not_lower_it(new_broker):
-    broker = new_broker(properties=LOW)
-    broker.start()
+def test_kafka_features_raises_the_level_and_does_not_lower_it(start_broker):
+    broker = start_broker(LOW)
     at, feature = ("--bootstrap-server", broker.bootstrap), ("--feature", "chronik.version=1")
     kafka_tools.run_tool(FEATURES, *at, "upgrade", *feature, "--dry-run")
     assert mark(broker) == ""

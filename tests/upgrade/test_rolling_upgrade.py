@@ -11,8 +11,8 @@ from support import kafka_tools
 from support.clusters import Cluster
 from support.deadline import wait_until
 from support.exchange import Request
-from support.harness import server_binary
-from support.nodes import HOST, PATIENCE_S, Node
+from support.harness import HOST, server_binary
+from support.nodes import PATIENCE_S, Node
 from support.reader import Reader
 from support.routes import add_forwarding_listener, call
 from support.statuses import NEWEST_LEVEL, WAIT, ask

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from backup.backups import SMALL, produce
+from backup.backups import produce
 from remote.remotes import TIERED, remote, wait_no_trouble, wait_uploaded, watch, with_bucket
 from schemas.registries import call
 from support.clusters import Cluster
-from support.harness import Broker, server_binary
+from support.harness import SMALL, Broker, server_binary
 from support.nodes import PATIENCE_S, Node
 from support.statuses import NEWEST_LEVEL, WAIT, ask, command
 from upgrade.versions import (
