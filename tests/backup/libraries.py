@@ -4,8 +4,7 @@ import kafka
 from confluent_kafka import Consumer
 
 from support import kafka_tools
-from support.deadline import Deadline
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, Deadline
 from support.reading import learn_topics
 
 # Partition and offset.

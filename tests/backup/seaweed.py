@@ -6,9 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import HOST, REPOSITORY, die_with_parent, free_port
-from support.nodes import PATIENCE_S
 from support.serving import scratch
 from support.tools import require_tool
 

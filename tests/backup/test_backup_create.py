@@ -11,11 +11,9 @@ import pytest
 from confluent_kafka import TopicPartition
 
 from backup.backups import (
-    assert_equal,
     backup,
     begin,
     data_files,
-    logs_of,
     orders,
     produce,
     read_snapshot,
@@ -25,11 +23,12 @@ from backup.backups import (
     write_snapshot,
 )
 from support import kafka_tools
-from support.deadline import wait_until
+from support.admin import admin, create_topic, delete_topic
+from support.deadline import PATIENCE_S, wait_until
 from support.disks import make_disk
 from support.harness import free_port, server_binary
-from support.nodes import PATIENCE_S
-from support.reading import admin, create_topic, delete_topic, read_partitions
+from support.logs import assert_equal, logs_of
+from support.reading import read_partitions
 from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only

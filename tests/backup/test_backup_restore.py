@@ -8,29 +8,14 @@ import uuid
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from backup.backups import (
-    CODECS,
-    assert_equal,
-    backup,
-    begin,
-    commit,
-    committed,
-    fetch,
-    logs_of,
-    orders,
-    own_settings,
-    produce,
-    read_snapshot,
-    refusal,
-    segment_bytes,
-    write_snapshot,
-)
+from backup.backups import CODECS, backup, begin, orders, produce, read_snapshot, refusal, write_snapshot
 from support import raw, wire
+from support.admin import admin, commit, committed, create_topic, own_settings
 from support.clusters import partitions_of
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker, server_binary
-from support.nodes import PATIENCE_S
-from support.reading import admin, create_topic, read_partitions
+from support.logs import assert_equal, fetch, logs_of, segment_bytes
+from support.reading import read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

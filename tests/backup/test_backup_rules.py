@@ -8,9 +8,9 @@ import pytest
 from backup.backups import backup, orders, produce
 from security.acls import AUTHORIZER, EVERY_ACL, PREFIXED, Acl, grant
 from security.quotas import alter, described
+from support.admin import create_topic
 from support.exchange import Peer
 from support.harness import SMALL_JOURNAL, Broker
-from support.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools, pytest.mark.gate]
 

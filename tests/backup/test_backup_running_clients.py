@@ -8,12 +8,11 @@ from pathlib import Path
 import pytest
 from confluent_kafka import TopicPartition
 
-from backup.backups import backup, commit, produce
+from backup.backups import backup, produce
 from support import kafka_tools
-from support.deadline import wait_until
+from support.admin import admin, commit, create_topic
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import die_with_parent
-from support.nodes import PATIENCE_S
-from support.reading import admin, create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 

@@ -5,12 +5,13 @@ import signal
 
 import pytest
 
-from backup.backups import assert_equal, backup, begin, logs_of, orders, produce, refusal, wait_for_threads
+from backup.backups import backup, begin, orders, produce, refusal, wait_for_threads
 from backup.seaweed import Seaweed, serve_s3
 from support import raw, wire
+from support.admin import create_topic
+from support.deadline import PATIENCE_S
 from support.harness import HOST, free_port
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
+from support.logs import assert_equal, logs_of
 
 pytestmark = pytest.mark.chronik_only
 

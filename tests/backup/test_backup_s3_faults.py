@@ -12,9 +12,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from backup.backups import backup, begin, orders, produce, refusal
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
+from support.admin import create_topic
+from support.deadline import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.chronik_only
 

@@ -5,9 +5,9 @@ import subprocess
 import pytest
 
 from backup.backups import backup, command, read_snapshot, refusal, snapshot_path, write_snapshot
+from support.admin import create_topic
+from support.deadline import PATIENCE_S
 from support.harness import server_binary
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

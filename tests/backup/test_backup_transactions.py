@@ -6,12 +6,11 @@ import subprocess
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from backup.backups import backup, committed, read_snapshot, refusal
+from backup.backups import backup, read_snapshot, refusal
 from search.searching import search
-from support.deadline import wait_for_all, wait_until
+from support.admin import committed, create_topic
+from support.deadline import PATIENCE_S, wait_for_all, wait_until
 from support.harness import Broker, KafkaBroker, server_binary
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
 from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only

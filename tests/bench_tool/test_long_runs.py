@@ -6,10 +6,10 @@ import pytest
 from confluent_kafka import TopicPartition
 
 from bench_tool.benching import FAILED, OK, USAGE, Bench, bench, measured, wait_for_records
+from support.admin import ADMIN_DEADLINE_S, admin, create_topic
 from support.deadline import wait_until
 from support.harness import Broker
 from support.metrics import scrape
-from support.reading import ADMIN_DEADLINE_S, admin, create_topic
 
 
 @pytest.mark.chronik_only

@@ -8,9 +8,9 @@ import time
 import pytest
 
 from bench_tool.benching import BOUND_MISSED, OK, Bench, bench, measured, wait_for_records
+from support.admin import admin, create_topic
 from support.deadline import wait_until
 from support.harness import Broker
-from support.reading import admin, create_topic
 
 DRIVERS = ["librdkafka", "native"]
 RECORDS = 5_000

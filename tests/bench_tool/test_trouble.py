@@ -17,8 +17,8 @@ from bench_tool.benching import (
     wait_for_records,
     wait_for_silence,
 )
+from support.admin import ADMIN_DEADLINE_S, admin, create_topic
 from support.harness import Broker, ChronikBroker, free_port
-from support.reading import ADMIN_DEADLINE_S, admin, create_topic
 
 DRIVERS = ["librdkafka", "native"]
 TIMEOUT_S = 3

@@ -6,8 +6,8 @@ import pytest
 from confluent_kafka import TopicPartition
 
 from bench_tool.benching import FAILED, OK, Bench, bench, wait_for_records
+from support.admin import ADMIN_DEADLINE_S, admin, create_topic
 from support.harness import Broker
-from support.reading import ADMIN_DEADLINE_S, admin, create_topic
 
 DRIVERS = ["librdkafka", "native"]
 

@@ -23,11 +23,10 @@ from confluent_kafka.admin import NewTopic
 from bench_tool.benching import Bench, wait_for_records
 from chaos.load import JAVA
 from chaos.machines import Machine, dropping, make_machines
+from support.admin import admin
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import die_with_parent
-from support.nodes import PATIENCE_S
-from support.reading import admin
 
 TOPIC = "cut"
 OFFSETS = "__consumer_offsets"

@@ -13,11 +13,11 @@ from confluent_kafka import TopicPartition
 
 from chaos.load import TOPIC, Load
 from chaos.machines import Machine, dropping, narrowed
+from support.batches import BATCH_PREFIX
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.disks import stand_still, write_back_some
 from support.injecting import SYNCS, WRITES, FailingCalls, SlowCalls
-from support.nodes import BATCH_PREFIX, PATIENCE_S
 from support.reading import messages
 
 # Less than a server keeps in reserve.

@@ -12,9 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from chaos.ledger import REPEATS, Ledger
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import KAFKA_LIB, REPOSITORY, die_with_parent
-from support.nodes import PATIENCE_S
 
 TOPIC = "chaos"
 PARTITIONS = 6

@@ -10,14 +10,12 @@ from typing import Any, NamedTuple
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, Message, TopicPartition
 
 from chaos.librdkafka_client import TIMEOUTS
-from remote.remotes import watch
 from security.acls import REFUSALS, Acl
 from support.clusters import Cluster, partitions_of
-from support.deadline import Deadline
-from support.nodes import PATIENCE_S
+from support.commands import command
+from support.deadline import PATIENCE_S, Deadline, watch
 from support.reading import Entry, assert_same, messages
-from support.statuses import command
-from transactions.copying import Working
+from support.threads import Working
 
 # Of each topic that a feature creates: every node leads one.
 LANES = range(3)

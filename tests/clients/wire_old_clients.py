@@ -8,9 +8,9 @@ import pytest
 
 from clients.old_groups import OldMember, Versions
 from support import wire
+from support.admin import create_topic
 from support.deadline import Deadline
 from support.harness import Broker
-from support.reading import create_topic
 from support.wire import Connection, array, decode, nullable_bytes, string
 
 pytestmark = pytest.mark.gate

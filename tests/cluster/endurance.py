@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 from bench_tool.benching import bench_binary, wait_for_records
 from support.clusters import TERM, Cluster
+from support.deadline import PATIENCE_S
 from support.harness import die_with_parent
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
 
 # The topic that chronik-bench takes unless it is told another.
 TOPIC = "chronik-bench"

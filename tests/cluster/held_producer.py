@@ -9,8 +9,7 @@ from ctypes import c_char_p, c_int, c_size_t, c_void_p
 
 from confluent_kafka import cimpl
 
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
 
 LIBRARY = ctypes.CDLL(cimpl.__file__)
 LOGGER = ctypes.CFUNCTYPE(None, c_void_p, c_int, c_char_p, c_char_p)

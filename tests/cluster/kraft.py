@@ -7,8 +7,8 @@ from pathlib import Path
 
 from support import harness, kafka_tools, wire
 from support.clusters import METADATA
+from support.deadline import PATIENCE_S
 from support.harness import HOST, Broker, free_port, server_binary
-from support.nodes import PATIENCE_S
 
 BOTH, BROKER, CONTROLLER = "broker,controller", "broker", "controller"
 VOTERS, BOOTSTRAP = "controller.quorum.voters", "controller.quorum.bootstrap.servers"

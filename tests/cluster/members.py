@@ -5,9 +5,9 @@ import struct
 import subprocess
 
 from support import wire
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import HOST, ChronikBroker, server_binary
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 
 DESCRIBE_QUORUM, UNREGISTER_BROKER = 55, 64
 TIMED_OUT, NOT_CONTROLLER, INVALID_REQUEST, NOT_REGISTERED = 7, 41, 42, 102

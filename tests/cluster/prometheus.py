@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import HOST, REPOSITORY, die_with_parent, free_port
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.tools import require_tool
 
 MONITORING = REPOSITORY / "deploy/monitoring"

@@ -6,8 +6,9 @@ import pytest
 
 from cluster.prometheus import scraping
 from support.clusters import Cluster
+from support.commands import command
 from support.injecting import SYNCS, WRITES, SlowCalls
-from support.statuses import NO, WAIT, ask, command, reasons, row, wait_status
+from support.statuses import NO, WAIT, ask, reasons, row, wait_status
 from support.writer import Writer
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]

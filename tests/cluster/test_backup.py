@@ -10,27 +10,15 @@ import pytest
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
 
-from backup.backups import (
-    CODECS,
-    Log,
-    assert_equal,
-    backup,
-    base_offset,
-    begin,
-    committed,
-    logs_of,
-    orders,
-    own_settings,
-    produce,
-    refusal,
-    segment_bytes,
-)
+from backup.backups import CODECS, backup, begin, orders, produce, refusal
 from backup.libraries import LIBRARIES, assert_all_go_on, read_first
+from support.admin import admin, committed, create_topic, own_settings
+from support.batches import base_offset
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import SMALL, KafkaBroker
-from support.nodes import PATIENCE_S
-from support.reading import admin, create_topic, messages, read_partitions
+from support.logs import Log, assert_equal, logs_of, segment_bytes
+from support.reading import messages, read_partitions
 from support.serving import new_cluster
 from support.tools import require_tool
 from support.writer import Writer

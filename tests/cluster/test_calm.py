@@ -13,10 +13,9 @@ import pytest
 
 from cluster.endurance import TOPIC, endure, median, retention
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import die_with_parent
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
 from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only

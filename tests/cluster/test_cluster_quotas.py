@@ -8,10 +8,9 @@ import pytest
 from security.quotas import alter, described
 from support import raw, wire
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.exchange import Peer
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
 from support.routes import CALM, add_forwarding_listener
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]

@@ -14,9 +14,9 @@ from bench_tool.benching import BOUND_MISSED, OK, Bench, bench, wait_for_records
 from clients import suites
 from support import kafka_tools
 from support.clusters import Cluster, partitions_of
-from support.deadline import Deadline
+from support.deadline import PATIENCE_S, Deadline
 from support.harness import HOST
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.reading import learn_topics
 from support.serving import must_stop, new_cluster
 from support.tools import require_tool

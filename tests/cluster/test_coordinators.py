@@ -10,9 +10,9 @@ from cluster.crowds import call, connect
 from groups import protocol
 from support import wire
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S, Node
-from support.writer import UNHEARD
+from support.deadline import PATIENCE_S, wait_until
+from support.nodes import Node
+from support.producing import UNHEARD
 
 pytestmark = pytest.mark.chronik_only
 

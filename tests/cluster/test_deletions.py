@@ -7,11 +7,11 @@ import pytest
 from confluent_kafka import KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
 
+from support.admin import admin, delete_topic
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.disks import fill_up
-from support.nodes import PATIENCE_S, Node
-from support.reading import admin, delete_topic
+from support.nodes import Node
 
 pytestmark = pytest.mark.chronik_only
 

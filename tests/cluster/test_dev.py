@@ -10,9 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import die_with_parent, server_binary
-from support.nodes import PATIENCE_S
 
 pytestmark = pytest.mark.chronik_only
 

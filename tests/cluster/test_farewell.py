@@ -10,8 +10,8 @@ import pytest
 from support import wire
 from support.clusters import METADATA, Cluster
 from support.codes import UNDECIDED
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S, Node
+from support.deadline import PATIENCE_S, wait_until
+from support.nodes import Node
 
 pytestmark = pytest.mark.chronik_only
 

@@ -7,10 +7,10 @@ from confluent_kafka import KafkaError
 
 from support import raw, wire
 from support.clusters import Cluster
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.injecting import WRITES, HangingCalls
 from support.metrics import scrape
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.producing import RecordingProducer
 from support.writer import Writer
 

@@ -9,8 +9,8 @@ import pytest
 from cluster.members import IMPATIENT, cluster_id, configure_as_kafka, wait_for_quorum
 from support import wire
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S, Node
+from support.deadline import PATIENCE_S, wait_until
+from support.nodes import Node
 from support.statuses import reasons, row, wait_status
 from support.writer import Writer
 

@@ -9,15 +9,14 @@ from confluent_kafka.admin import NewTopic
 from kafka import KafkaConsumer
 
 from support import raw, wire
+from support.admin import admin
 from support.batches import Batch
 from support.clusters import Cluster
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.disks import stand_still
 from support.exchange import error_codes
 from support.harness import HOST
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
-from support.reading import admin
 from support.requests import ask, create, fetch, produce, topic
 from support.routes import CALM, add_forwarding_listener, call, move_lead, partitions
 from support.writer import Writer

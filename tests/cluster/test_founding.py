@@ -8,9 +8,9 @@ import pytest
 
 from cluster.members import IMPATIENT
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S, Node
-from support.statuses import command
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until
+from support.nodes import Node
 
 pytestmark = pytest.mark.chronik_only
 

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import ChronikBroker
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
-from support.statuses import WAIT, ask, command, get, reasons, row, wait_status
+from support.statuses import WAIT, ask, get, reasons, row, wait_status
 from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only

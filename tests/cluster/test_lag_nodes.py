@@ -8,10 +8,10 @@ import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import NewTopic
 
-from remote.remotes import watch
 from support.clusters import Cluster
+from support.deadline import PATIENCE_S, watch
 from support.metrics import scrape
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.statuses import get
 
 pytestmark = pytest.mark.chronik_only

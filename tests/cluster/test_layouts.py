@@ -20,10 +20,9 @@ from cluster.kraft import (
     make_nodes,
 )
 from support import kafka_tools, wire
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until
 from support.serving import adopt_all, scratch
-from support.statuses import command
 
 ONLY_VOTER = Layout([BOTH, BROKER, BROKER], VOTERS, [1])
 FIRST_LISTED = Layout([BOTH] * 3, BOOTSTRAP, [1], [STANDALONE, LATER, LATER])

@@ -16,10 +16,9 @@ from bench_tool.benching import OK, Bench, wait_for_records
 from support import raw, wire
 from support.clusters import Cluster
 from support.codes import final_code, is_moving
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import server_binary
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
 from support.packages import assert_whole, read_index
 from support.producing import RecordingProducer
 from support.reading import consumer

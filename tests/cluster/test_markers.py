@@ -4,9 +4,9 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from support.clusters import Cluster
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import HOST
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.requests import ask
 from support.routes import add_forwarding_listener, call, partitions
 

@@ -25,8 +25,8 @@ from cluster.members import (
 from stored import stock
 from support.clusters import Cluster
 from support.codes import is_moving
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S, Node
+from support.deadline import PATIENCE_S, wait_until
+from support.nodes import Node
 from support.reader import Reader
 from support.writer import Writer
 

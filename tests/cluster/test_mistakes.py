@@ -15,8 +15,9 @@ from confluent_kafka.admin import NewTopic
 from cluster.members import IMPATIENT
 from support import raw, wire
 from support.clusters import Cluster
+from support.deadline import PATIENCE_S
 from support.harness import HOST, free_port
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.tools import require_tool
 from support.writer import Writer
 

@@ -10,10 +10,10 @@ from confluent_kafka.admin import NewTopic
 
 from cluster.prometheus import MONITORING, Prometheus, scraping
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.disks import stand_still
 from support.metrics import scrape
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.reading import consumer
 from support.writer import Writer
 

@@ -13,9 +13,9 @@ import pytest
 from confluent_kafka.admin import NewTopic
 
 from support.clusters import Cluster
+from support.deadline import PATIENCE_S
 from support.disks import stand_still, write_back_some
 from support.injecting import WRITES, FailingCalls
-from support.nodes import PATIENCE_S
 from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only

@@ -14,12 +14,12 @@ from confluent_kafka.admin import NewTopic
 
 from cluster.members import recover, start_standalone, wait_for_quorum, wait_retired
 from support import kafka_tools
+from support.admin import admin
 from support.clusters import Cluster, partitions_of
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import server_binary
 from support.metrics import scrape
-from support.nodes import PATIENCE_S, Node
-from support.reading import admin
+from support.nodes import Node
 from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only

@@ -9,10 +9,10 @@ from confluent_kafka.admin import NewTopic
 from cluster.members import wait_for_quorum
 from cluster.turns import wait_turn
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import HOST, free_port
 from support.metrics import scrape
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.statuses import get, reasons, row, wait_status
 
 pytestmark = pytest.mark.chronik_only

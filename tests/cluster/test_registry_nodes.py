@@ -19,8 +19,7 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 from schemas.registries import Registry, avro, fixed, json_schema, protobuf
 from support.clusters import Cluster
 from support.codes import HTTP_UNAVAILABLE, final_code
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.chronik_only
 

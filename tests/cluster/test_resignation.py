@@ -9,8 +9,9 @@ from confluent_kafka.admin import NewTopic
 
 from support import raw, wire
 from support.clusters import Cluster, partitions_of
+from support.deadline import PATIENCE_S
 from support.disks import stand_still
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.reading import read_partitions
 from support.writer import Writer
 

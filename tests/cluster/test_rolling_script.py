@@ -13,9 +13,8 @@ from confluent_kafka import KafkaError, Message
 
 from cluster.turns import wait_holder, wait_turn
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import REPOSITORY, server_binary
-from support.nodes import PATIENCE_S
 from support.reader import Reader
 from support.writer import Writer
 

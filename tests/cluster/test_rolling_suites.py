@@ -10,8 +10,8 @@ import pytest
 from clients import rolling_page, suites, unretried
 from support import wire
 from support.clusters import METADATA, Cluster
-from support.deadline import Deadline, wait_until
-from support.nodes import PATIENCE_S, Node
+from support.deadline import PATIENCE_S, Deadline, wait_until
+from support.nodes import Node
 
 pytestmark = pytest.mark.chronik_only
 

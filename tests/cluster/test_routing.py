@@ -9,10 +9,10 @@ from confluent_kafka import Consumer, TopicPartition
 from support import wire
 from support.batches import Batch
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.exchange import Request, error_codes
 from support.metrics import scrape
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.requests import ask, create, delete, fetch, produce, topic
 from support.routes import CALM, call, partitions
 

@@ -12,8 +12,7 @@ from confluent_kafka.admin import NewTopic
 
 from search.searching import Port, place, search
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
 from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only

@@ -4,7 +4,7 @@ import pytest
 from confluent_kafka.admin import NewTopic
 
 from schemas.registries import Registry, as_dict
-from search.indexing import INDEXED, set_config, wait_indexed
+from search.indexing import INDEXED, wait_indexed
 from search.orders import (
     FORMATS,
     LITTLE_BYTES,
@@ -18,9 +18,9 @@ from search.orders import (
     write_orders,
 )
 from search.searching import Port, search
+from support.admin import set_config
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.chronik_only
 

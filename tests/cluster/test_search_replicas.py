@@ -5,8 +5,8 @@ from confluent_kafka.admin import NewTopic
 
 from search.indexing import INDEXED, LITTLE_BYTES, assert_looked_up, find, slices, wait_indexed, write
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S, Node
+from support.deadline import PATIENCE_S, wait_until
+from support.nodes import Node
 
 pytestmark = pytest.mark.chronik_only
 

@@ -16,8 +16,8 @@ from security import logins
 from security.acls import AUTHORIZER
 from security.certificates import Authority
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S, Node
+from support.deadline import PATIENCE_S, wait_until
+from support.nodes import Node
 
 pytestmark = pytest.mark.chronik_only
 

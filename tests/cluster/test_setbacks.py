@@ -9,11 +9,10 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
 from cluster.held_producer import HeldProducer
 from support import raw, wire
+from support.admin import admin
 from support.clusters import Cluster
 from support.codes import final_code
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
-from support.reading import admin
+from support.deadline import PATIENCE_S, wait_until
 from support.routes import CALM, move_lead
 from support.writer import Writer
 

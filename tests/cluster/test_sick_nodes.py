@@ -13,10 +13,10 @@ from confluent_kafka import Consumer, KafkaError, Message, TopicPartition
 from confluent_kafka.admin import NewTopic
 
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.disks import LoopDisk
 from support.injecting import SYNCS, WRITES, SlowCalls
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.writer import Writer
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]

@@ -6,10 +6,9 @@ from contextlib import ExitStack
 import pytest
 
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.injecting import SYNCS, WRITES, SlowCalls
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
 from support.writer import Writer
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]

@@ -6,8 +6,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.chronik_only
 

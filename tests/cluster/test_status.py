@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import HOST, ChronikBroker, free_port, server_binary
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
-from support.statuses import NO, WAIT, ask, command, get, reasons, row, wait_status
+from support.statuses import NO, WAIT, ask, get, reasons, row, wait_status
 
 pytestmark = pytest.mark.chronik_only
 

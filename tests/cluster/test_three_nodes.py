@@ -11,10 +11,10 @@ from kafka import KafkaProducer
 
 from support import wire
 from support.clusters import Cluster
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import HOST, server_binary
 from support.metrics import scrape
-from support.nodes import PATIENCE_S, toml_lines
+from support.nodes import toml_lines
 from support.producing import RecordingProducer
 from support.tools import require_tool
 from support.writer import Writer

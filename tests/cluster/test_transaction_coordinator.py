@@ -8,9 +8,8 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from support import wire
 from support.clusters import Cluster
 from support.codes import final_code
-from support.deadline import Deadline
+from support.deadline import PATIENCE_S, Deadline
 from support.harness import HOST
-from support.nodes import PATIENCE_S
 from support.requests import ask, create, topic
 from support.routes import CALM, add_forwarding_listener, call
 

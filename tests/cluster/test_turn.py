@@ -8,8 +8,7 @@ from confluent_kafka.admin import NewTopic
 from cluster.members import configure_as_kafka, wait_for_quorum
 from cluster.turns import wait_holder, wait_turn, waits
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
 from support.statuses import NO, WAIT, ask, wait_status
 from support.writer import Writer
 

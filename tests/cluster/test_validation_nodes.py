@@ -14,9 +14,8 @@ from schemas.registries import Registry, fixed
 from schemas.validating import INVALID_RECORD, NOTE, REQUEST_TIMED_OUT, VALUES, framing, level, note, send, verdict
 from support.clusters import Cluster
 from support.codes import final_code
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
 
 pytestmark = pytest.mark.chronik_only
 

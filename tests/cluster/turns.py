@@ -6,10 +6,11 @@ from contextlib import contextmanager
 from tempfile import TemporaryFile
 from typing import IO
 
-from support.deadline import wait_until
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import server_binary
-from support.nodes import PATIENCE_S, Node
-from support.statuses import command, wait_status
+from support.nodes import Node
+from support.statuses import wait_status
 
 
 class Wait:

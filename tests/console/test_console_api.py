@@ -29,10 +29,10 @@ from security.logins import (
     round_trip,
     sasl_listener,
 )
+from support.admin import create_topic
 from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, ChronikBroker, free_port, server_binary
 from support.proc import of_threads
-from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

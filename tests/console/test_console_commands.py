@@ -5,8 +5,8 @@ import subprocess
 import pytest
 
 from console.consoles import PATIENCE_S, Api, commit, escaped
+from support.admin import create_topic
 from support.harness import ChronikBroker
-from support.reading import create_topic
 from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only

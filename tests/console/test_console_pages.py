@@ -23,11 +23,11 @@ from console.shop import Shop
 from security.acls import AUTHORIZER, Acl, grant
 from security.logins import ADMIN as ADMIN_LOGIN
 from security.logins import PLAIN, Session, bootstrap, plain_users, round_trip, sasl_listener
+from support.admin import create_topic, delete_topic
 from support.clusters import Cluster
 from support.deadline import wait_until
 from support.harness import REPOSITORY, SMALL, SMALL_JOURNAL, ChronikBroker, server_binary
 from support.injecting import SYNCS, WRITES, SlowCalls
-from support.reading import create_topic, delete_topic
 from support.serving import new_cluster
 from support.writer import Writer
 

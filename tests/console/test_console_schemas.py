@@ -15,8 +15,8 @@ from console.consoles import FROM_NETWORK, MARKUP, Api, escaped, write
 from schemas.registries import Registry, avro, basic, protobuf
 from security.acls import AUTHORIZER, Acl, grant
 from security.logins import ADMIN, PLAIN, Session, bootstrap, plain_users, sasl_listener
+from support.admin import create_topic
 from support.harness import SMALL_JOURNAL, ChronikBroker
-from support.reading import create_topic
 from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only

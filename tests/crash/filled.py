@@ -9,10 +9,11 @@ import pytest
 
 from crash.journal import Directory
 from crash.killing import Assassin
+from support.admin import create_topic
 from support.deadline import Deadline
 from support.harness import SMALL_JOURNAL, Broker, ChronikBroker
 from support.producing import QUEUE_RECORDS, RecordingProducer
-from support.reading import create_topic, read_partitions
+from support.reading import read_partitions
 from support.serving import scratch
 
 PROPERTIES = SMALL_JOURNAL

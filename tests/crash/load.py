@@ -22,9 +22,10 @@ from crash.committing import Group
 from crash.senders import HEAVY_BYTES, IDEMPOTENT, KINDS, LIGHT_BYTES, PARTITIONS, SEGMENT_BYTES, Kind, Sender
 from groups.observing import Observer
 from support import wire
+from support.admin import create_topic, delete_topic
 from support.deadline import Deadline, wait_until
 from support.harness import Broker
-from support.reading import Entry, assert_same, consumer, create_topic, delete_topic, messages
+from support.reading import Entry, assert_same, consumer, messages
 
 JOIN_DEADLINE_S = 60.0
 SETTLE_DEADLINE_S = 60.0

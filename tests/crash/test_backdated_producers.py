@@ -4,11 +4,11 @@ import time
 
 import pytest
 
+from support.admin import create_topic
 from support.batches import Batch
 from support.deadline import wait_until
 from support.exchange import Peer
 from support.harness import Broker
-from support.reading import create_topic
 from support.requests import offsets_at, produce
 
 pytestmark = pytest.mark.chronik_only

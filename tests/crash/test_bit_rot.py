@@ -17,9 +17,10 @@ from crash.cuts import flip
 from crash.filled import PARTITIONS, TOPIC, Filled
 from crash.journal import CHECKPOINTS
 from crash.refusing import refusal, refusal_or_start
+from support.admin import admin
 from support.deadline import Deadline
 from support.harness import server_binary
-from support.reading import Entry, admin, consumer
+from support.reading import Entry, consumer
 
 pytestmark = pytest.mark.chronik_only
 

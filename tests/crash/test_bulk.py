@@ -11,12 +11,13 @@ from statistics import median
 
 import pytest
 
+from support.admin import create_topic
 from support.deadline import Deadline
 from support.disks import HARSH, broker_on, cut_power, make_disk
 from support.harness import Broker
 from support.metrics import scrape
 from support.producing import RecordingProducer, assert_kept
-from support.reading import create_topic, read_partitions
+from support.reading import read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

@@ -13,9 +13,10 @@ import pytest
 from confluent_kafka import Producer, TopicPartition
 
 from crash.killing import Assassin
+from support.admin import create_topic
 from support.deadline import Deadline, wait_until
 from support.producing import DURABLE
-from support.reading import create_topic, messages
+from support.reading import messages
 
 pytestmark = pytest.mark.chronik_only
 

@@ -14,10 +14,10 @@ from confluent_kafka import KafkaError, Message, Producer
 from crash.filled import Filled, fill
 from crash.load import PROPERTIES, Load
 from crash.senders import LEADER
+from support.admin import create_topic, delete_topic
 from support.deadline import Deadline
 from support.disks import LoopDisk, broker_on, make_disk
 from support.harness import Broker
-from support.reading import create_topic, delete_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 

@@ -6,9 +6,9 @@ import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
+from support.admin import ADMIN_DEADLINE_S, admin, create_topic
 from support.deadline import wait_until
 from support.injecting import SYNCS, Strace
-from support.reading import ADMIN_DEADLINE_S, admin, create_topic
 
 pytestmark = pytest.mark.chronik_only
 

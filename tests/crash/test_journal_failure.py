@@ -14,12 +14,13 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Produ
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 
 from crash.filled import PARTITIONS, PROPERTIES, TOPIC
+from support.admin import admin, create_topic
 from support.deadline import Deadline, wait_until
 from support.harness import Broker
 from support.injecting import WRITES, FailingCalls, HangingCalls
 from support.metrics import scrape
 from support.producing import Sent, assert_kept
-from support.reading import admin, create_topic, read_partitions
+from support.reading import read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

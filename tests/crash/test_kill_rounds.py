@@ -16,10 +16,11 @@ import pytest
 from crash.cuts import cut_at_random
 from crash.journal import Directory, Frame
 from crash.killing import Assassin
+from support.admin import create_topic
 from support.deadline import Deadline, wait_until
 from support.harness import SMALL_JOURNAL, Broker
 from support.producing import QUEUE_RECORDS, RecordingProducer
-from support.reading import Entry, create_topic, read_partitions
+from support.reading import Entry, read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

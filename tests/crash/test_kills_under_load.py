@@ -13,9 +13,9 @@ import pytest
 
 from crash.killing import Assassin
 from crash.load import PROPERTIES, Load, fingerprint, read_topics
+from support.admin import delete_topic
 from support.deadline import Deadline
 from support.harness import Broker
-from support.reading import delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

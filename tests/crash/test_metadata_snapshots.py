@@ -11,9 +11,9 @@ from confluent_kafka.admin import NewTopic
 
 from crash.killing import Assassin
 from crash.refusing import refusal
+from support.admin import ADMIN_DEADLINE_S, admin, create_topic
 from support.deadline import Deadline, wait_until
 from support.harness import Broker
-from support.reading import ADMIN_DEADLINE_S, admin, create_topic
 
 pytestmark = pytest.mark.chronik_only
 

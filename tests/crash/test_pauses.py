@@ -13,10 +13,11 @@ import pytest
 
 from crash.load import PROPERTIES, Load
 from support import wire
+from support.admin import create_topic
 from support.deadline import Deadline
 from support.harness import Broker
 from support.raw import PRODUCE_VERSION, produce_request, record_batch
-from support.reading import create_topic, read_partitions
+from support.reading import read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

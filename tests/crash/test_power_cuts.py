@@ -19,12 +19,12 @@ import pytest
 
 from crash.load import PROPERTIES, Load, Reader, read_topics
 from crash.senders import IDEMPOTENT, LAZY, LEADER, LIGHT_BYTES, PADDING, PARTITIONS, UNASKED, Sender
+from support.admin import create_topic
 from support.deadline import Deadline, wait_until
 from support.disks import HARSH, LoopDisk, broker_on, cut_power, make_disk, write_back_some
 from support.harness import Broker
 from support.injecting import SYNCS, FailingCalls
 from support.producing import RecordingProducer, assert_kept
-from support.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 

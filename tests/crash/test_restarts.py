@@ -17,9 +17,9 @@ from crash.load import PROPERTIES, Load
 from crash.senders import IDEMPOTENT, UNASKED
 from groups.asking import Asker, wait_for_coordinators
 from groups.protocol import NONE, Identity
+from support.admin import ADMIN_DEADLINE_S, admin, create_topic, delete_topic
 from support.deadline import Deadline, wait_until
 from support.harness import Broker
-from support.reading import ADMIN_DEADLINE_S, admin, create_topic, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

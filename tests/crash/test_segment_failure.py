@@ -10,11 +10,12 @@ from confluent_kafka import KafkaError
 
 from crash.filled import PARTITIONS, PROPERTIES, TOPIC
 from crash.test_journal_failure import produce, ready
+from support.admin import create_topic
 from support.deadline import wait_until
 from support.harness import Broker
 from support.injecting import WRITES, FailingCalls
 from support.producing import Sent, assert_kept
-from support.reading import create_topic, read_partitions
+from support.reading import read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

@@ -5,9 +5,9 @@ import os
 import pytest
 from confluent_kafka import Producer
 
+from support.admin import create_topic
 from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL
-from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

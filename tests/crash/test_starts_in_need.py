@@ -10,9 +10,9 @@ import pytest
 from crash.filled import PROPERTIES, Filled, fill
 from crash.refusing import refusal
 from crash.test_disk_full import DISK_BYTES, FREED_BYTES, HEALING_DEADLINE_S, fill_with, produce_until
+from support.admin import create_topic, delete_topic
 from support.disks import broker_on, fill_up, make_disk
 from support.harness import Broker
-from support.reading import create_topic, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -13,10 +13,10 @@ import pytest
 from confluent_kafka import Producer
 
 from bench_tool.benching import measured
+from support.admin import create_topic
 from support.deadline import wait_until
 from support.harness import Broker, die_with_parent, program
 from support.metrics import scrape
-from support.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 

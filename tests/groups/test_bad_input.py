@@ -13,8 +13,8 @@ import pytest
 from groups import protocol
 from groups.asking import Alone, Asker, wait_for_coordinators
 from groups.protocol import Identity
+from support.admin import create_topic
 from support.harness import Broker, die_with_parent
-from support.reading import create_topic
 
 HERE = Path(__file__).parent
 BYSTANDERS = "bystanders"

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
+from support.admin import create_topic
 from support.deadline import wait_until
 from support.harness import Broker, server_binary
-from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

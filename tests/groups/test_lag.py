@@ -9,9 +9,9 @@ from confluent_kafka.admin import AdminClient
 from groups import protocol
 from groups.asking import Alone, Asker, wait_for_coordinators
 from groups.protocol import Identity
+from support.admin import create_topic
 from support.harness import ChronikBroker
 from support.metrics import scrape
-from support.reading import create_topic
 
 GROUP = "late"
 RECORDS = 10

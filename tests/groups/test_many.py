@@ -17,8 +17,8 @@ from groups.asking import Alone, Asker, wait_for_coordinators
 from groups.fleet import Fleet
 from groups.protocol import Identity
 from support import wire
+from support.admin import create_topic
 from support.harness import Broker
-from support.reading import create_topic
 
 GROUPS = int(os.environ.get("CHRONIK_GROUPS", "200"))
 MEMBERS = int(os.environ.get("CHRONIK_MEMBERS", "1000"))

@@ -18,11 +18,12 @@ from crc32c import crc32c
 from groups import observing
 from groups.observing import Account, Observer
 from support import packages
+from support.admin import create_topic
 from support.deadline import Deadline, wait_until
 from support.harness import Broker, die_with_parent
 from support.packages import assert_whole
 from support.producing import RecordingProducer
-from support.reading import create_topic, read_partitions
+from support.reading import read_partitions
 from support.tools import require_tool
 
 PARTITIONS = 4

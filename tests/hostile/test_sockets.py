@@ -14,7 +14,7 @@ import pytest
 from hostile.good_client import good_client, quiet_p99_ms
 from hostile.watching import assert_patient, assert_unharmed
 from support import raw, wire
-from support.reading import create_topic
+from support.admin import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 

@@ -3,20 +3,19 @@
 import json
 import signal
 import subprocess
-import time
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
 from differential.scenarios.settings import BROKER, DELETE, change, resource
-from support.batches import Batch
+from support.batches import Batch, now_ms
 from support.clusters import Cluster, partitions_of
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.disks import stand_still
 from support.exchange import CLOSED, Peer, Request
 from support.harness import ChronikBroker, server_binary
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 
 HOUR_MS = 3_600_000
 # What a change is to bring about would take far longer without it.
@@ -39,10 +38,6 @@ def config(broker: ChronikBroker, *arguments: str) -> Any:
     done = run(broker, "config", *arguments, "--output", "json")
     assert done.returncode == 0, f"{arguments}: {done.stderr}"
     return json.loads(done.stdout)
-
-
-def now_ms() -> int:
-    return int(time.time() * 1_000)
 
 
 def unique(kind: str) -> str:

@@ -12,12 +12,12 @@ from datetime import datetime
 import pytest
 
 from differential.scenarios.settings import TOPIC, change, resource
-from live_config.lab import EFFECT_S, HOUR_MS, Lab, config, now_ms, paused, run
+from live_config.lab import EFFECT_S, HOUR_MS, Lab, config, paused, run
 from support import kafka_tools
+from support.batches import now_ms
 from support.clusters import Cluster
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import ChronikBroker, server_binary
-from support.nodes import PATIENCE_S
 from support.serving import new_cluster, scratch, serve
 from support.tools import require_tool
 

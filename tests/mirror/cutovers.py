@@ -18,10 +18,9 @@ from confluent_kafka import OFFSET_BEGINNING, KafkaError, Message, Producer, Top
 from mirror.moves import run
 from security.acls import EVERY_ACL
 from support import harness
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.exchange import Peer, error_codes
 from support.harness import Broker, free_port
-from support.nodes import PATIENCE_S
 from support.producing import DURABLE
 from support.reading import assert_same, consumer, messages
 

@@ -8,9 +8,8 @@ from typing import NamedTuple
 from crc32c import crc32c
 
 from support import raw, wire
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker
-from support.nodes import PATIENCE_S
 
 MIRROR = 10_008
 NAME = wire.string("by-hand")

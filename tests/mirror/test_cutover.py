@@ -23,9 +23,9 @@ from mirror.cutovers import SMALL, Forgetful, Sender, Side, assert_moved, become
 from queues.sharing import Member, Queue
 from security.acls import AUTHORIZER, DENY, OPERATIONS, PREFIXED, Acl, grant, revoke
 from support.clusters import Cluster
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import Broker, ChronikBroker, KafkaBroker, server_binary
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.serving import new_cluster, scratch, serve
 
 pytestmark = [pytest.mark.chronik_only]

@@ -29,11 +29,11 @@ from mirror.mirrors import Mirror
 from mirror.moves import run
 from search.indexing import INDEXED, find, slices, wait_indexed
 from support import raw, wire
+from support.admin import admin, create_topic, delete_topic
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker
-from support.nodes import PATIENCE_S
-from support.reading import admin, create_topic, delete_topic, messages
+from support.reading import messages
 from support.serving import BrokerFactory, new_cluster
 
 pytestmark = pytest.mark.chronik_only

@@ -6,9 +6,8 @@ import pytest
 
 from mirror.moves import findings, imported, run, subjects
 from support.clusters import Cluster, partitions_of
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import SMALL_JOURNAL
-from support.nodes import PATIENCE_S
 from support.serving import new_cluster
 
 pytestmark = pytest.mark.chronik_only

@@ -15,14 +15,15 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Message,
 
 from mirror.doors import Door
 from mirror.moves import run
+from support.admin import create_topic
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import REPOSITORY, SMALL_JOURNAL, Broker, KafkaBroker, free_port
 from support.kafka_tools import CONSUMER, DUMP_LOG, run_tool
-from support.nodes import PATIENCE_S
-from support.reading import assert_same, consumer, create_topic, messages
+from support.reading import assert_same, consumer, messages
 from support.serving import enter, must_stop, new_cluster, scratch, serve
-from transactions.copying import QUICK, Input, Working
+from support.threads import Working
+from transactions.copying import QUICK, Input
 from transactions.jvm import Jvm
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]

@@ -9,9 +9,8 @@ from confluent_kafka import Consumer
 
 from mirror.cutovers import Side, becomes
 from mirror.mirrors import Logs
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker, free_port, server_binary
-from support.nodes import PATIENCE_S
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 

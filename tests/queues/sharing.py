@@ -13,10 +13,9 @@ from confluent_kafka import AcknowledgeType, Message, ShareConsumer
 from support import messages, wire
 from support.batches import Batch
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
 from support.harness import Broker
-from support.nodes import PATIENCE_S
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 BATCH_OPTIMIZED, RECORD_LIMIT = 0, 1

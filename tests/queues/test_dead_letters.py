@@ -10,8 +10,7 @@ from confluent_kafka import Consumer, Message, TopicPartition
 from queues.sharing import ACCEPT, REJECT, RELEASE, Member, Queue, kill_and_start
 from queues.test_share_commands import run
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.chronik_only
 

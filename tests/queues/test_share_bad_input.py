@@ -17,8 +17,7 @@ from queues.sharing import (
     acquired,
 )
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
 
 LONG_LOCKS = {"share.record.lock.duration.ms": 60_000}
 # Far below the time of a lock.

@@ -9,9 +9,8 @@ import pytest
 from queues.sharing import ACCEPT, REJECT, RELEASE, Member, Queue, kill_and_start
 from queues.test_streams_groups import AT_ONCE, Thread
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import server_binary
-from support.nodes import PATIENCE_S
 
 pytestmark = pytest.mark.chronik_only
 

@@ -7,8 +7,7 @@ from confluent_kafka import AcknowledgeType
 
 from queues.sharing import Member, Queue, commit, take
 from support.clusters import Cluster
-from support.deadline import Deadline, wait_until
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, Deadline, wait_until
 
 
 @pytest.mark.parametrize("acknowledging", ["implicit", "explicit"])

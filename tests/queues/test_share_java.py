@@ -12,8 +12,7 @@ from confluent_kafka import Producer
 from mirror.hand_copier import Copy, batch
 from queues.sharing import Member, Queue, kill_and_start
 from support.clusters import Cluster
-from support.deadline import Deadline, wait_until
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from transactions.jvm import Jvm
 
 LOCK_MS = 3_000

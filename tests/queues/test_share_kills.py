@@ -13,11 +13,10 @@ import pytest
 from cluster.conftest import DISK_BYTES
 from queues.sharing import ACCEPT, RECORD_LIMIT, RELEASE, Member, Queue, acquired, commit, kill_and_start, take
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.disks import HARSH, broker_on, cut_power, make_disk
 from support.exchange import error_codes
 from support.harness import SMALL_JOURNAL
-from support.nodes import PATIENCE_S
 
 ROLES = ["leader", "coordinator", "state_coordinator"]
 RECORDS = 600

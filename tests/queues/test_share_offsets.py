@@ -6,10 +6,9 @@ import pytest
 
 from queues.sharing import ACCEPT, REJECT, RELEASE, Answer, Line, Member, Queue, kill_and_start
 from support.clusters import Cluster, partitions_of
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
 
 UNSUPPORTED_VERSION, NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND = 35, 68, 69
 

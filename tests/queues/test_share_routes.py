@@ -7,9 +7,8 @@ import pytest
 from queues.conftest import QUICK
 from queues.sharing import ACCEPT, CLOSE, RECORD_LIMIT, RENEW, Line, Member, Queue, acquired, commit, take
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import HOST
-from support.nodes import PATIENCE_S
 from support.routes import CALM, add_forwarding_listener
 
 pytestmark = pytest.mark.chronik_only

@@ -5,9 +5,8 @@ from confluent_kafka import Consumer, TopicPartition
 
 from queues.sharing import ACCEPT, Member, Queue
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import SMALL_JOURNAL
-from support.nodes import PATIENCE_S
 
 STATE = "__share_group_state"
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]

@@ -7,9 +7,8 @@ import pytest
 from queues.sharing import ACCEPT, Member, Queue
 from support import harness, kafka_tools
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.kafka_tools import run_tool, try_tool
-from support.nodes import PATIENCE_S
 
 pytestmark = [
     pytest.mark.kafka_tools,

@@ -12,10 +12,9 @@ from differential.scenarios.streams_groups import part, running
 from queues.sharing import Answer, Queue, kill_and_start
 from support import kafka_tools
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import REPOSITORY
 from support.kafka_tools import run_tool
-from support.nodes import PATIENCE_S
 from transactions.by_hand import SMALL
 from transactions.jvm import Jvm
 

@@ -15,9 +15,8 @@ from pathlib import Path
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 from xml.sax.saxutils import escape
 
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import HOST, REPOSITORY, die_with_parent, free_port
-from support.nodes import PATIENCE_S
 
 BUCKET = "the-bucket"
 NODE = REPOSITORY / "target/node/bin/node"

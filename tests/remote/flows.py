@@ -5,8 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from confluent_kafka import KafkaException, Producer, TopicPartition
 
-from support.deadline import Deadline
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, Deadline
 from support.reading import consumer
 
 # A prime, so that the values of a partition begin at all places.

@@ -4,25 +4,17 @@ import json
 import re
 import struct
 import subprocess
-import time
-from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
-from backup.backups import fetch
 from support import wire
-from support.deadline import Deadline, wait_until
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import SMALL, Broker, server_binary
-from support.nodes import PATIENCE_S
-from support.statuses import command
-
-T = TypeVar("T")
+from support.logs import fetch
 
 # What ListOffsets is asked for: the log start, the first offset on the disk, the last one in the bucket.
 START, LOCAL_START, LAST_UPLOADED = -2, -4, -5
 OUT_OF_RANGE, STORAGE_ERROR = 1, 56
-# Each look starts a process.
-LOOK_INTERVAL_S = 0.1
 # Records leave a disk as soon as the bucket has them.
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "1", "segment.bytes": str(1 << 20)}
 
@@ -55,15 +47,6 @@ def refusal(status: int, *arguments: object, brokers: str | None = None) -> str:
     done = attempt(*arguments, brokers=brokers)
     assert done.returncode == status, done.stdout + done.stderr
     return done.stdout + done.stderr
-
-
-def watch(what: str, look: Callable[[], T], holds: Callable[[T], object]) -> T:
-    """The first result of `look` for which something holds. A timeout shows the last one."""
-    deadline = Deadline(PATIENCE_S)
-    while not holds(seen := look()):
-        deadline.check(f"{what} (last seen: {str(seen)[:2_000]})")
-        time.sleep(LOOK_INTERVAL_S)
-    return seen
 
 
 def status_of(bootstrap: str, topic: str) -> dict:

@@ -4,12 +4,14 @@ import re
 import shutil
 from pathlib import Path
 
-from backup.backups import assert_equal, logs_of, orders, produce
+from backup.backups import orders, produce
 from mirror.cutovers import Side
 from mirror.mirrors import Mirror
 from mirror.moves import run
-from remote.remotes import remote, wait_uploaded, watch
+from remote.remotes import remote, wait_uploaded
+from support.deadline import watch
 from support.harness import Broker
+from support.logs import assert_equal, logs_of
 
 # The name of the mirror, and of its first topic.
 NAME = "orders"

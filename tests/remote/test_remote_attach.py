@@ -9,27 +9,19 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions, OffsetSpec
 
-from backup.backups import assert_equal, commit, committed, logs_of, orders, produce, segment_bytes
+from backup.backups import orders, produce
 from remote.fake_s3 import URL, away, error, sound
-from remote.remotes import (
-    TIERED,
-    attempt,
-    configure,
-    refusal,
-    remote,
-    wait_no_trouble,
-    wait_trouble,
-    wait_uploaded,
-    watch,
-)
+from remote.remotes import TIERED, attempt, configure, refusal, remote, wait_no_trouble, wait_trouble, wait_uploaded
 from schemas.registries import Registry
 from search import searching
+from support.admin import admin, commit, committed, create_topic, delete_topic
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import SMALL, Broker
-from support.nodes import PATIENCE_S, make_nodes
-from support.reading import admin, create_topic, delete_topic, read_partitions
-from support.statuses import command
+from support.logs import assert_equal, logs_of, segment_bytes
+from support.nodes import make_nodes
+from support.reading import read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

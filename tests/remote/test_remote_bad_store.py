@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 from confluent_kafka import TopicPartition
 
-from backup.backups import commit, committed, fetch
 from remote.fake_s3 import URL, Answer, FakeS3, Fault, Request, Serve, away, error, flipped, full, sound
 from remote.flows import Flow
 from remote.remotes import (
@@ -26,15 +25,14 @@ from remote.remotes import (
     wait_no_trouble,
     wait_trouble,
     wait_uploaded,
-    watch,
     with_bucket,
 )
 from support import raw, wire
-from support.deadline import wait_until
+from support.admin import admin, commit, committed, create_topic
+from support.deadline import PATIENCE_S, wait_until, watch
 from support.disks import HARSH, broker_on, cut_power, make_disk
 from support.harness import Broker
-from support.nodes import PATIENCE_S
-from support.reading import admin, create_topic
+from support.logs import fetch
 
 pytestmark = pytest.mark.chronik_only
 

@@ -16,13 +16,13 @@ from remote.remotes import (
     wait_stopped_with,
     wait_trouble,
     wait_uploaded,
-    watch,
     with_bucket,
 )
+from support.admin import create_topic
 from support.clusters import Cluster
+from support.commands import command
+from support.deadline import watch
 from support.harness import Broker
-from support.reading import create_topic
-from support.statuses import command
 
 pytestmark = pytest.mark.chronik_only
 

@@ -12,14 +12,15 @@ from urllib.parse import parse_qs
 import pytest
 
 from backup import backups
-from backup.backups import assert_equal, backup, logs_of, orders, produce
+from backup.backups import backup, orders, produce
 from remote import clouds
 from remote.clouds import AIVEN, BUCKET, Azure, Google
 from remote.remotes import TIERED, refusal, remote, wait_uploaded, with_bucket
-from support.deadline import wait_until
+from support.admin import admin, create_topic
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import HOST, SMALL
-from support.nodes import PATIENCE_S
-from support.reading import admin, create_topic, read_partitions
+from support.logs import assert_equal, logs_of
+from support.reading import read_partitions
 from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only

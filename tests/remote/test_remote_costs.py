@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import TopicPartition
 
-from backup.backups import commit, produce
+from backup.backups import produce
 from remote.fake_s3 import URL, Answer, FakeS3, Request, Serve
 from remote.flows import Flow
 from remote.remotes import (
@@ -21,15 +21,14 @@ from remote.remotes import (
     remote,
     wait_edge,
     wait_uploaded,
-    watch,
     with_bucket,
 )
+from support.admin import commit, create_topic
 from support.clusters import Cluster
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until, watch
 from support.harness import Broker
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
-from support.reading import assert_same, create_topic, read_partitions
+from support.reading import assert_same, read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

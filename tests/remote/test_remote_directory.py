@@ -5,12 +5,14 @@ import shutil
 import pytest
 from confluent_kafka import TopicPartition
 
-from backup.backups import assert_equal, commit, committed, logs_of, orders, own_settings, produce, segment_bytes
+from backup.backups import orders, produce
 from remote.remotes import TIERED, attempt, refusal, remote, wait_uploaded, with_bucket
+from support.admin import commit, committed, create_topic, own_settings
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S, make_nodes
-from support.reading import create_topic, read_partitions
+from support.deadline import PATIENCE_S, wait_until
+from support.logs import assert_equal, logs_of, segment_bytes
+from support.nodes import make_nodes
+from support.reading import read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

@@ -13,7 +13,7 @@ import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import NewTopic
 
-from backup.backups import assert_equal, backup, logs_of, orders, produce, segment_bytes
+from backup.backups import backup, orders, produce
 from cluster.prometheus import MONITORING, scraping
 from remote.fake_s3 import URL, away, sound
 from remote.remotes import (
@@ -25,20 +25,20 @@ from remote.remotes import (
     wait_no_trouble,
     wait_trouble,
     wait_uploaded,
-    watch,
     with_bucket,
 )
 from schemas.registries import Registry
 from schemas.validating import INVALID_RECORD, NOTE, VALUES, note, verdict
-from search.indexing import INDEXED, assert_looked_up, find, set_config, slices, wait_indexed, write
+from search.indexing import INDEXED, assert_looked_up, find, slices, wait_indexed, write
 from search.searching import search
+from support.admin import create_topic, delete_topic, set_config
 from support.clusters import Cluster
+from support.commands import command
+from support.deadline import PATIENCE_S, watch
 from support.disks import LoopDisk, broker_on, make_disk
 from support.harness import SMALL_JOURNAL, Broker, ChronikBroker, free_port, server_binary
+from support.logs import assert_equal, logs_of, segment_bytes
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
-from support.reading import create_topic, delete_topic
-from support.statuses import command
 
 pytestmark = pytest.mark.chronik_only
 

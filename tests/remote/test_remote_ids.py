@@ -10,25 +10,18 @@ import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewTopic
 
-from backup.backups import logs_of, orders, produce
-from remote.remotes import (
-    LAST_UPLOADED,
-    configure,
-    edge,
-    remote,
-    status_of,
-    wait_trouble,
-    wait_uploaded,
-    watch,
-    with_bucket,
-)
+from backup.backups import orders, produce
+from remote.remotes import LAST_UPLOADED, configure, edge, remote, status_of, wait_trouble, wait_uploaded, with_bucket
 from remote.test_remote_recover import KEPT, go_back, save, upload, wait_stopped
 from remote.test_remote_transactions import TRANSACTIONS, Writer
 from schemas.registries import call, fixed, register
+from support.admin import create_topic
 from support.clusters import Cluster
+from support.commands import command, output_of
+from support.deadline import watch
 from support.harness import Broker
-from support.reading import create_topic, messages
-from support.statuses import command, output_of
+from support.logs import logs_of
+from support.reading import messages
 
 pytestmark = pytest.mark.chronik_only
 

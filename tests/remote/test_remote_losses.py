@@ -23,14 +23,15 @@ from remote.remotes import (
     wait_stopped_with,
     wait_trouble,
     wait_uploaded,
-    watch,
     with_bucket,
 )
 from schemas.registries import fixed, register
+from support.admin import create_topic
 from support.clusters import Cluster
+from support.commands import command
+from support.deadline import watch
 from support.harness import Broker
-from support.reading import create_topic, read_partitions
-from support.statuses import command
+from support.reading import read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

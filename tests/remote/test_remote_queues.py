@@ -8,9 +8,8 @@ import pytest
 from queues.sharing import ACCEPT, RELEASE, Member, Queue
 from remote.remotes import TIERED, remote, wait_uploaded
 from remote.test_remote_attach import listing
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker
-from support.nodes import PATIENCE_S
 
 pytestmark = pytest.mark.chronik_only
 

@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewPartitions
 
-from backup.backups import assert_equal, commit, committed, logs_of, orders, own_settings, produce
+from backup.backups import orders, produce
 from cluster.members import recover
 from remote.remotes import (
     TIERED,
@@ -19,15 +19,15 @@ from remote.remotes import (
     wait_stopped_with,
     wait_trouble,
     wait_uploaded,
-    watch,
     with_bucket,
 )
 from schemas.registries import Registry
+from support.admin import admin, commit, committed, create_topic, delete_topic, own_settings
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import Broker, server_binary
-from support.nodes import PATIENCE_S, make_nodes
-from support.reading import admin, create_topic, delete_topic
+from support.logs import assert_equal, logs_of
+from support.nodes import make_nodes
 
 pytestmark = pytest.mark.chronik_only
 

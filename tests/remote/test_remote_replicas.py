@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka.admin import NewPartitions, NewTopic
 
-from backup.backups import orders, produce, segment_bytes
+from backup.backups import orders, produce
 from remote.fake_s3 import URL, FakeS3, away, error, flipped, sound
 from remote.flows import Flow
 from remote.remotes import (
@@ -25,14 +25,14 @@ from remote.remotes import (
     wait_no_trouble,
     wait_trouble,
     wait_uploaded,
-    watch,
     with_bucket,
 )
 from support import raw, wire
+from support.admin import admin, delete_topic
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S, Node
-from support.reading import admin, delete_topic
+from support.deadline import PATIENCE_S, wait_until, watch
+from support.logs import segment_bytes
+from support.nodes import Node
 
 pytestmark = pytest.mark.chronik_only
 

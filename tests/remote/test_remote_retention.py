@@ -6,9 +6,9 @@ import pytest
 from confluent_kafka import Producer
 
 from remote.remotes import LAST_UPLOADED, LOCAL_START, START, TIERED, configure, wait_edge
+from support.admin import create_topic
+from support.deadline import PATIENCE_S
 from support.harness import Broker
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -11,7 +11,7 @@ import pytest
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
 
-from backup.backups import assert_equal, logs_of, own_settings, produce, segment_bytes
+from backup.backups import produce
 from remote.flows import Flow
 from remote.remotes import (
     LOCAL_START,
@@ -25,17 +25,18 @@ from remote.remotes import (
     wait_edge,
     wait_trouble,
     wait_uploaded,
-    watch,
     with_bucket,
 )
 from support import wire
+from support.admin import create_topic, own_settings
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until, watch
 from support.disks import broker_on, make_disk
 from support.harness import Broker, server_binary
-from support.nodes import PATIENCE_S, Node
-from support.reading import create_topic, messages
-from support.statuses import command
+from support.logs import assert_equal, logs_of, segment_bytes
+from support.nodes import Node
+from support.reading import messages
 
 pytestmark = pytest.mark.chronik_only
 

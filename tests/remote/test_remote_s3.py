@@ -9,12 +9,14 @@ from typing import ClassVar
 import pytest
 
 from backup import seaweed
-from backup.backups import assert_equal, logs_of, orders, produce
+from backup.backups import orders, produce
 from backup.seaweed import Seaweed, serve_s3
 from remote.remotes import TIERED, refusal, remote, wait_uploaded, with_bucket
+from support.admin import create_topic
+from support.deadline import PATIENCE_S
 from support.harness import HOST
-from support.nodes import PATIENCE_S
-from support.reading import create_topic, read_partitions
+from support.logs import assert_equal, logs_of
+from support.reading import read_partitions
 
 pytestmark = pytest.mark.chronik_only
 

@@ -13,15 +13,15 @@ from typing import NamedTuple
 import pytest
 
 from backup import seaweed
-from backup.backups import fetch, next_offset
 from backup.seaweed import Seaweed
 from remote.flows import Flow
 from remote.remotes import LAST_UPLOADED, LOCAL_START, configure, edge
 from support import wire
-from support.deadline import Deadline, wait_until
+from support.admin import create_topic
+from support.batches import next_offset
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import HOST, Broker
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
+from support.logs import fetch
 from support.tools import require_tool
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]

@@ -4,13 +4,14 @@ import shutil
 
 import pytest
 
-from backup.backups import assert_equal, logs_of, orders, produce
+from backup.backups import orders, produce
 from mirror.cutovers import Side, becomes
 from mirror.mirrors import Logs, Mirror
 from remote.remotes import START, TIERED, configure, remote, wait_edge
 from remote.standbys import NAME, follow_advice, lose_disk_and_recover, set_aside, upload, wait_equal, wait_status
+from support.admin import create_topic
 from support.harness import SMALL, Broker
-from support.reading import create_topic
+from support.logs import assert_equal, logs_of
 
 pytestmark = pytest.mark.chronik_only
 

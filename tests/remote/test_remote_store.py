@@ -6,12 +6,11 @@ import pytest
 
 from remote.fake_s3 import URL, Answer, FakeS3, Request, Serve
 from remote.flows import Flow
-from remote.remotes import LOCAL_START, TIERED, answer_at, configure, refusal, troubles, wait_edge, watch
-from support.deadline import wait_until
+from remote.remotes import LOCAL_START, TIERED, answer_at, configure, refusal, troubles, wait_edge
+from support.admin import create_topic
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import Broker
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
-from support.statuses import command
 
 pytestmark = pytest.mark.chronik_only
 

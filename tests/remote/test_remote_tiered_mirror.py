@@ -4,15 +4,16 @@ import shutil
 
 import pytest
 
-from backup.backups import assert_equal, logs_of, orders, own_settings, produce
+from backup.backups import orders, produce
 from mirror.cutovers import Side, becomes
 from mirror.mirrors import Logs, Mirror
-from remote.remotes import START, TIERED, configure, remote, wait_edge, wait_uploaded, watch, with_bucket
+from remote.remotes import START, TIERED, configure, remote, wait_edge, wait_uploaded, with_bucket
 from remote.standbys import NAME, follow_advice, lose_disk_and_recover, set_aside, upload, wait_equal, wait_status
+from support.admin import create_topic, own_settings
 from support.clusters import Cluster
+from support.deadline import PATIENCE_S, watch
 from support.harness import Broker
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
+from support.logs import assert_equal, logs_of
 
 pytestmark = pytest.mark.chronik_only
 

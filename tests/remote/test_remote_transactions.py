@@ -20,13 +20,12 @@ from remote.remotes import (
     wait_edge,
     wait_trouble,
     wait_uploaded,
-    watch,
     with_bucket,
 )
+from support.admin import create_topic
 from support.clusters import Cluster
-from support.deadline import Deadline
-from support.nodes import PATIENCE_S
-from support.reading import consumer, create_topic
+from support.deadline import PATIENCE_S, Deadline, watch
+from support.reading import consumer
 
 pytestmark = pytest.mark.chronik_only
 

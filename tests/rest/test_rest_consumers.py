@@ -12,9 +12,9 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions
 
 from rest.proxies import PATIENCE_S, SMALL, Instance, Proxy, b64, media, open_port, values, write
+from support.admin import admin, create_topic
 from support.deadline import wait_until
 from support.metrics import scrape
-from support.reading import admin, create_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -14,9 +14,9 @@ import pytest
 from rest.proxies import PATIENCE_S, SMALL, Proxy, media, open_port, stored, write
 from security.quotas import limited
 from support import raw, wire
+from support.admin import create_topic, delete_topic
 from support.deadline import wait_until
 from support.exchange import Peer
-from support.reading import create_topic, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

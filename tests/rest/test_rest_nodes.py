@@ -12,9 +12,9 @@ from confluent_kafka.admin import NewTopic
 
 from rest.proxies import SMALL, Instance, Proxy, values
 from support.clusters import Cluster, partitions_of
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import free_port
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 
 pytestmark = pytest.mark.chronik_only
 

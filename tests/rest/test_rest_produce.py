@@ -9,8 +9,8 @@ import pytest
 from confluent_kafka.admin import NewPartitions
 
 from rest.proxies import PATIENCE_S, SMALL, V2, Proxy, b64, media, open_port, records_path, stored, values, write
+from support.admin import admin, create_topic, delete_topic
 from support.metrics import scrape
-from support.reading import admin, create_topic, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

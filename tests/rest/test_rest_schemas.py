@@ -11,7 +11,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, json_format, messag
 
 from rest.proxies import SMALL, Proxy, b64, media, open_port, stored, values, write
 from schemas.registries import as_dict, avro, json_schema, protobuf
-from support.reading import create_topic
+from support.admin import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

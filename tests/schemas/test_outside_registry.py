@@ -21,10 +21,10 @@ from search.orders import ORDERS, assert_indexed, found, send
 from security.acls import AUTHORIZER, Acl, grant
 from security.certificates import Authority
 from security.logins import ADMIN, Session, bootstrap, plain_users, sasl_listener
+from support.admin import create_topic
 from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, ChronikBroker, server_binary
 from support.metrics import scrape
-from support.reading import create_topic
 from support.serving import BrokerFactory
 
 pytestmark = pytest.mark.chronik_only

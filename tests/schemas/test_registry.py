@@ -16,10 +16,10 @@ from confluent_kafka import Consumer
 from backup.backups import attempt, backup, produce
 from schemas.registries import PATIENCE_S, Registry, call, call_frame, fixed, receive_call
 from support import proc, wire
+from support.admin import admin, create_topic
 from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, server_binary
 from support.metrics import scrape
-from support.reading import admin, create_topic
 from support.serving import BrokerFactory
 
 pytestmark = pytest.mark.chronik_only

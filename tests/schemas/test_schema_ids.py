@@ -6,14 +6,14 @@ from collections.abc import Callable
 import pytest
 from confluent_kafka import KafkaException, TopicPartition
 
-from backup.backups import backup, commit, committed
+from backup.backups import backup
 from differential.scenarios.settings import BROKER, replace_all
 from schemas.registries import PATIENCE_S, call, fixed, register
+from support.admin import admin, commit, committed, create_topic
+from support.commands import command, output_of
 from support.deadline import wait_until
 from support.exchange import Peer
 from support.harness import SMALL, ChronikBroker
-from support.reading import admin, create_topic
-from support.statuses import command, output_of
 
 pytestmark = pytest.mark.chronik_only
 

@@ -42,11 +42,12 @@ from schemas.validating import (
     verdict,
 )
 from support import raw, wire
+from support.admin import create_topic
 from support.deadline import wait_until
 from support.harness import SMALL, Broker
 from support.metrics import scrape
 from support.proc import of_threads
-from support.reading import create_topic, read_partitions
+from support.reading import read_partitions
 from support.serving import BrokerFactory
 
 pytestmark = pytest.mark.chronik_only

@@ -5,14 +5,11 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from confluent_kafka import Producer
-from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
 from search.searching import search
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import ChronikBroker
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
-from support.reading import admin
 
 KEY = "chronik.search.enable"
 INDEXED = {KEY: "true"}
@@ -29,16 +26,6 @@ def write(bootstrap: str, topic: str, numbers: Iterable[int], word: str = "order
         value = f"{word}{n} all".ljust(RECORD_BYTES, ".")
         producer.produce(topic, value, f"key-{n % keys if keys else n}", on_delivery=lambda it, _: failures.append(it))
     assert producer.flush(PATIENCE_S) == 0 and not any(failures)
-
-
-def set_config(bootstrap: str, topic: str, values: dict[str, str | None]) -> None:
-    """`None` leaves a key to its default."""
-    operations = {True: AlterConfigOpType.DELETE, False: AlterConfigOpType.SET}
-    entries = [
-        ConfigEntry(key, value, incremental_operation=operations[value is None]) for key, value in values.items()
-    ]
-    resource, client = ConfigResource("topic", topic, incremental_configs=entries), admin(bootstrap)
-    client.incremental_alter_configs([resource])[resource].result(PATIENCE_S)
 
 
 def wait_indexed(broker: ChronikBroker) -> None:

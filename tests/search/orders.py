@@ -13,9 +13,8 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 from schemas.registries import avro, json_schema, protobuf
 from search.indexing import fetched_bytes
 from search.searching import search
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import ChronikBroker
-from support.nodes import PATIENCE_S
 
 FORMATS = {"avro": avro, "protobuf": protobuf, "json": json_schema}
 FRAMINGS = {"prefix": {}, "header": {"schema.id.serializer": header_schema_id_serializer}}

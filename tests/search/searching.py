@@ -6,8 +6,9 @@ from collections.abc import Iterator
 from http.client import HTTPConnection
 from typing import NamedTuple
 
+from support.deadline import PATIENCE_S
 from support.harness import ChronikBroker, free_port, server_binary
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 
 
 class Found(NamedTuple):

@@ -8,16 +8,15 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer, TopicPartition
 
-from search.indexing import INDEXED, KEY, LITTLE_BYTES, assert_looked_up, find, set_config, slices, wait_indexed, write
+from search.indexing import INDEXED, KEY, LITTLE_BYTES, assert_looked_up, find, slices, wait_indexed, write
 from search.searching import search
 from support import wire
-from support.deadline import wait_until
+from support.admin import admin, create_topic, delete_topic, set_config
+from support.deadline import PATIENCE_S, wait_until
 from support.disks import broker_on, make_disk
 from support.harness import ChronikBroker
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
 from support.proc import of_threads
-from support.reading import admin, create_topic, delete_topic
 
 pytestmark = pytest.mark.chronik_only
 

@@ -5,9 +5,8 @@ from confluent_kafka import Producer
 
 from search.orders import send
 from search.searching import search
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import KafkaBroker
-from support.nodes import PATIENCE_S
 from support.tools import require_tool
 
 pytestmark = pytest.mark.kafka_tools

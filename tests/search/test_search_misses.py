@@ -12,9 +12,9 @@ from elasticsearch import Elasticsearch
 from console.consoles import Api
 from search.indexing import INDEXED, LITTLE_BYTES, assert_looked_up, fetched_bytes, find, slices, wait_indexed
 from search.searching import Port, run, search
+from support.admin import create_topic
+from support.deadline import PATIENCE_S
 from support.harness import SMALL_JOURNAL, ChronikBroker
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
 from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only

@@ -9,14 +9,13 @@ import pytest
 from confluent_kafka import Producer
 from elasticsearch import BadRequestError, Elasticsearch, NotFoundError
 
-from search.indexing import KEY, fetched_bytes, set_config, wait_indexed
+from search.indexing import KEY, fetched_bytes, wait_indexed
 from search.searching import Port, place, run, search
 from support import packages
-from support.deadline import Deadline, wait_until
+from support.admin import create_topic, delete_topic, set_config
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import ChronikBroker, free_port
-from support.nodes import PATIENCE_S
 from support.producing import RecordingProducer
-from support.reading import create_topic, delete_topic
 from support.serving import scratch, serve
 from support.tools import require_tool
 

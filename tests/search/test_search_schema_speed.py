@@ -14,8 +14,8 @@ from google.protobuf import descriptor_pb2, descriptor_pool, json_format, messag
 from schemas.registries import Registry
 from search.orders import body
 from search.searching import search
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
+from support.admin import create_topic
+from support.deadline import PATIENCE_S
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 

@@ -9,7 +9,7 @@ import pytest
 
 from console.consoles import Api
 from schemas.registries import Registry, as_dict
-from search.indexing import INDEXED, set_config, slices
+from search.indexing import INDEXED, slices
 from search.orders import (
     FORMATS,
     FRAMINGS,
@@ -26,10 +26,9 @@ from search.orders import (
     write_orders,
 )
 from search.searching import Port, run, search
-from support.deadline import wait_until
+from support.admin import create_topic, set_config
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import SMALL_JOURNAL, ChronikBroker, free_port, server_binary
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
 from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only

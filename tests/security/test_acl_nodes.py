@@ -37,11 +37,11 @@ from security.encrypted_nodes import make_encrypted_nodes
 from security.encrypted_nodes import start as start_encrypted
 from security.logins import plain_users as users_with_own
 from support.batches import Batch
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.exchange import Request
 from support.harness import HOST, free_port
 from support.metrics import scrape
-from support.nodes import PATIENCE_S, Node, make_nodes
+from support.nodes import Node, make_nodes
 from support.requests import ask, fetch, offsets_at, produce, topic
 from support.routes import CALM
 from support.serving import adopt, adopt_all, scratch

@@ -9,8 +9,8 @@ import pytest
 
 from security.certificates import Authority, Certificate, run
 from security.encrypted import add_listeners, logged, shown
+from support.admin import create_topic
 from support.harness import Broker, server_binary
-from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

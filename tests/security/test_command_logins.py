@@ -21,10 +21,10 @@ from security.encrypted import add_listeners, client_hello
 from security.logins import ALLOWED_URLS
 from security.quotas import limited
 from support import harness, wire
+from support.admin import admin, create_topic
 from support.deadline import wait_until
 from support.exchange import Peer
 from support.harness import Broker, server_binary
-from support.reading import admin, create_topic
 from support.serving import enter, scratch, serve
 from support.web import serving_http
 

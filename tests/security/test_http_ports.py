@@ -14,9 +14,9 @@ from security.acls import AUTHORIZER, Acl, grant
 from security.certificates import Authority
 from security.encrypted import PATIENCE_S, logged, stalled
 from security.logins import PLAIN, plain_users
+from support.admin import create_topic
 from support.exchange import Peer
 from support.harness import SMALL_JOURNAL, ChronikBroker, free_port
-from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

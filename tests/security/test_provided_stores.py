@@ -10,10 +10,10 @@ import pytest
 
 from security.certificates import Authority, Certificate
 from security.encrypted import PATIENCE_S, add_listeners, der, logged, replace, shown
+from support.admin import create_topic
 from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, ChronikBroker
 from support.metrics import scrape
-from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

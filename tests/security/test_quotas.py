@@ -11,11 +11,12 @@ from confluent_kafka import Producer, TopicPartition
 
 from security.quotas import THROTTLED, alter, described, entry, limited
 from support import harness, kafka_tools, raw, wire
+from support.admin import create_topic
 from support.deadline import Deadline, wait_until
 from support.exchange import Peer, Request, error_codes
 from support.harness import Broker
 from support.metrics import scrape
-from support.reading import consumer, create_topic
+from support.reading import consumer
 from support.serving import scratch, serve
 
 pytestmark = pytest.mark.kafka_tools

@@ -28,10 +28,10 @@ from security.encrypted import (
     stalled,
 )
 from support import kafka_tools, raw, wire
+from support.admin import create_topic
 from support.deadline import wait_until
 from support.harness import ChronikBroker, free_port, server_binary
 from support.metrics import scrape
-from support.reading import create_topic
 from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only

@@ -13,10 +13,10 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
 from security.certificates import PASSWORD, Authority, Certificate
 from security.encrypted import PATIENCE_S, add_listeners, ask, connect, der, logged, replace, shown
+from support.admin import admin
 from support.deadline import wait_until
 from support.harness import ChronikBroker, server_binary
 from support.metrics import scrape
-from support.reading import admin
 from support.serving import scratch, serve
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]

@@ -18,9 +18,10 @@ from confluent_kafka.admin import (
 )
 from kafka import KafkaAdminClient, KafkaConsumer
 
+from support.admin import ADMIN_DEADLINE_S, admin, create_topic, delete_topic, error_code
 from support.deadline import wait_until
 from support.harness import Broker
-from support.reading import ADMIN_DEADLINE_S, admin, consumer, create_topic, delete_topic, messages, read_partitions
+from support.reading import consumer, messages, read_partitions
 
 pytestmark = pytest.mark.gate
 
@@ -51,15 +52,6 @@ def delivery_error(broker: Broker, topic: str, payload: bytes = b"x", key: bytes
     producer.produce(topic, payload, key, on_delivery=lambda error, _message: outcome.append(error))
     assert producer.flush(DELIVERY_DEADLINE_S) == 0
     return outcome[0].code() if outcome[0] is not None else None
-
-
-def error_code(future) -> int | None:
-    """The Kafka error a request failed with, None when it succeeded."""
-    try:
-        future.result(ADMIN_DEADLINE_S)
-    except KafkaException as failure:
-        return failure.args[0].code()
-    return None
 
 
 def configs(client: AdminClient, kind: ResourceType, name: str) -> dict[str, ConfigEntry]:

@@ -13,12 +13,11 @@ from confluent_kafka import Producer
 
 from queues.sharing import Line
 from support import kafka_tools, otlp
+from support.admin import create_topic
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import ChronikBroker, server_binary
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
 from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only

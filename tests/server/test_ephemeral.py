@@ -17,9 +17,10 @@ import pytest
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import ConfigResource, NewTopic
 
+from support.admin import admin, create_topic
 from support.deadline import wait_until
 from support.harness import die_with_parent, server_binary
-from support.reading import admin, create_topic, read_partitions
+from support.reading import read_partitions
 from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only

@@ -7,9 +7,9 @@ import confluent_kafka
 import pytest
 
 from support import kafka_tools
+from support.admin import create_topic
 from support.harness import Broker
 from support.kafka_tools import run_tool, try_tool
-from support.reading import create_topic
 from support.tools import require_tool
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]

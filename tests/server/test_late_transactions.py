@@ -6,11 +6,10 @@ import subprocess
 import pytest
 from confluent_kafka import Producer
 
-from support.deadline import wait_until
+from support.admin import create_topic
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker, server_binary
 from support.metrics import scrape
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

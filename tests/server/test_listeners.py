@@ -7,8 +7,9 @@ import pytest
 from confluent_kafka import TopicPartition
 
 from support import wire
+from support.admin import ADMIN_DEADLINE_S, admin, create_topic
 from support.harness import ChronikBroker, free_port
-from support.reading import ADMIN_DEADLINE_S, admin, create_topic, messages
+from support.reading import messages
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

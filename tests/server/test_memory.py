@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 
 from support import raw, wire
+from support.admin import create_topic
 from support.deadline import wait_until
 from support.harness import ChronikBroker
 from support.metrics import scrape
-from support.reading import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

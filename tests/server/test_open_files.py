@@ -6,7 +6,7 @@ from contextlib import ExitStack
 import pytest
 
 from support import raw, wire
-from support.reading import create_topic
+from support.admin import create_topic
 
 pytestmark = pytest.mark.chronik_only
 

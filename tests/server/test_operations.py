@@ -12,11 +12,12 @@ from pathlib import Path
 import pytest
 
 from support import wire
+from support.admin import create_topic
 from support.deadline import Deadline, wait_until
 from support.harness import Broker, ChronikBroker, free_port, server_binary
 from support.proc import of_threads
 from support.producing import RecordingProducer
-from support.reading import create_topic, read_partitions
+from support.reading import read_partitions
 
 ROUNDS = int(os.environ.get("CHRONIK_ROUNDS", "5"))
 SEED = int(os.environ.get("CHRONIK_SEED", "1"))

@@ -13,11 +13,12 @@ from collections.abc import Sequence
 import pytest
 
 from support import packages
+from support.admin import create_topic
 from support.deadline import Deadline, wait_until
 from support.harness import Broker
 from support.packages import Package, assert_whole
 from support.producing import DURABLE, RecordingProducer
-from support.reading import Entry, create_topic, read_partitions
+from support.reading import Entry, read_partitions
 from support.tools import require_tool
 
 PARTITIONS = 4

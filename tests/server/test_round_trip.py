@@ -8,8 +8,9 @@ import pytest
 from confluent_kafka import TopicPartition
 from kafka import KafkaConsumer, KafkaProducer
 
+from support.admin import create_topic
 from support.harness import Broker
-from support.reading import Entry, assert_same, consumer, create_topic, messages, read_partitions
+from support.reading import Entry, assert_same, consumer, messages, read_partitions
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 RECORDS = 500

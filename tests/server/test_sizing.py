@@ -9,11 +9,12 @@ import pytest
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
 from support import raw, wire
+from support.admin import admin, create_topic
 from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, ChronikBroker
 from support.metrics import scrape
 from support.proc import of_threads
-from support.reading import admin, create_topic, read_partitions
+from support.reading import read_partitions
 from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only

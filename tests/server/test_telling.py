@@ -6,11 +6,12 @@ import ssl
 import pytest
 from confluent_kafka import KafkaError, Producer
 
+from support.admin import create_topic
 from support.deadline import Deadline, wait_until
 from support.harness import Broker, ChronikBroker
 from support.metrics import scrape
 from support.producing import RecordingProducer
-from support.reading import create_topic, read_partitions
+from support.reading import read_partitions
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 from confluent_kafka.admin import ConfigResource, ResourceType
 
+from support.admin import admin, create_topic
 from support.deadline import wait_until
 from support.harness import REPOSITORY, Broker, die_with_parent, free_port, server_binary
-from support.reading import admin, create_topic
 
 pytestmark = pytest.mark.chronik_only
 

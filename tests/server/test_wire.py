@@ -9,8 +9,9 @@ import pytest
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from support import wire
+from support.admin import create_topic
 from support.harness import Broker
-from support.reading import create_topic, read_partitions
+from support.reading import read_partitions
 from support.wire import API_VERSIONS, METADATA, PRODUCE, Connection
 
 pytestmark = pytest.mark.gate

@@ -24,9 +24,10 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartit
 from confluent_kafka import admin as kafka
 
 from stored import stock
+from support.admin import admin
 from support.deadline import wait_until
 from support.harness import Broker, server_binary
-from support.reading import admin, messages
+from support.reading import messages
 
 PATIENCE_S = 120.0
 CLONE_NEWNET = 0x40000000

@@ -20,11 +20,10 @@ from typing import Any
 from differential.scenarios.settings import CLIENT_METRICS, DELETE, GROUP, change, resource
 from differential.scenarios.streams_groups import kept, part, running
 from queues.sharing import ACCEPT, NOT_YET, REJECT, RELEASE, Answer, Line, Member, Queue
-from support.deadline import wait_until
+from support.admin import create_topic, delete_topic
+from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
 from support.harness import Broker, ChronikBroker
-from support.nodes import PATIENCE_S
-from support.reading import create_topic, delete_topic
 
 # The stored members send no heartbeats, and stay for an hour after each start.
 SESSION_MS = "3600000"

@@ -18,13 +18,12 @@ from pathlib import Path
 
 from confluent_kafka import Producer, TopicPartition
 
-from backup.backups import CODECS, commit, orders, produce
+from backup.backups import CODECS, orders, produce
 from remote.remotes import LOCAL_START, TIERED, configure, edge, remote, wait_uploaded, with_bucket
 from stored import stock
-from support.deadline import wait_until
+from support.admin import admin, commit, create_topic, delete_topic
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker, ChronikBroker
-from support.nodes import PATIENCE_S
-from support.reading import admin, create_topic, delete_topic
 
 # The bucket lies in the server's working directory.
 PROPERTIES = with_bucket("bucket") | {"transaction.state.log.num.partitions": "1"}

@@ -14,8 +14,9 @@ from remote.remotes import remote, wait_uploaded, with_bucket
 from schemas.registries import call, fixed
 from stored.test_stored_cluster import own_network
 from stored.test_stored_raise import upgrade
+from support.commands import command
 from support.harness import ChronikBroker
-from support.statuses import NEWEST_LEVEL, command
+from support.statuses import NEWEST_LEVEL
 
 __all__ = ["own_network"]
 

@@ -8,8 +8,9 @@ import pytest
 
 from queues.sharing import ACCEPT, Acquired, Member, Queue
 from stored.stock_queues import AUDITORS, JOBS, LETTERS, PROPERTIES, RECORDS, TAKES_LETTERS, UNSENT, WORKERS, ask, state
+from support.admin import create_topic
 from support.harness import Broker
-from support.reading import create_topic, read_partitions
+from support.reading import read_partitions
 
 VERSIONS = sorted(path.parent for path in Path(__file__).parent.glob("*/queues.json"))
 # What the workers get next of each partition: the first offset, the last offset and the delivery count.

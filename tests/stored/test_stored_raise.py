@@ -17,10 +17,11 @@ from stored.test_stored_cluster import VERSIONS as CLUSTERS
 from stored.test_stored_cluster import own_network, root
 from stored.test_stored_data import NEWER, OLDEST
 from support import kafka_tools
+from support.commands import command
 from support.deadline import wait_for_all, wait_until
 from support.harness import Broker
 from support.reading import messages
-from support.statuses import NEWEST_LEVEL, command
+from support.statuses import NEWEST_LEVEL
 
 __all__ = ["own_network", "root"]
 

@@ -1,6 +1,7 @@
 """Record batches of version 2, good ones and any other kind."""
 
 import struct
+import time
 import zlib
 from dataclasses import dataclass
 
@@ -12,6 +13,8 @@ from support import wire
 FIRST_TIMESTAMP = 1_700_000_000_000
 HEADER = struct.Struct(">qiibIhiqqqhii")
 CHECKED = struct.Struct(">hiqqqhii")
+# Base offset and length, in front of each batch.
+BATCH_PREFIX = struct.Struct(">qi")
 CHECKSUM_ENDS = HEADER.size - CHECKED.size
 LENGTH_ENDS = 12
 GZIP, APPEND_TIME, TRANSACTIONAL, CONTROL = 0x01, 0x08, 0x10, 0x20
@@ -71,6 +74,28 @@ class Batch:
             body = b"".join(fields)
             records.append(wire.varint(len(body)) + body)
         return b"".join(records)
+
+
+def now_ms() -> int:
+    return int(time.time() * 1_000)
+
+
+def split(records: bytes) -> list[bytes]:
+    """The whole batches in these bytes."""
+    batches, at = [], 0
+    while at + BATCH_PREFIX.size <= len(records):
+        end = at + BATCH_PREFIX.size + BATCH_PREFIX.unpack_from(records, at)[1]
+        batches += [records[at:end]] if end <= len(records) else []
+        at = end
+    return batches
+
+
+def base_offset(batch: bytes) -> int:
+    return BATCH_PREFIX.unpack_from(batch)[0]
+
+
+def next_offset(batch: bytes) -> int:
+    return base_offset(batch) + CHECKED.unpack_from(batch, CHECKSUM_ENDS)[1] + 1
 
 
 def describe(raw: bytes | None) -> list[dict] | None:

@@ -8,10 +8,11 @@ from confluent_kafka import KafkaError
 from confluent_kafka.admin import NewTopic
 
 from support import wire
-from support.deadline import Deadline, wait_until
+from support.admin import admin
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.metrics import scrape
-from support.nodes import PATIENCE_S, Node
-from support.reading import Entry, admin, assert_same, read_partitions
+from support.nodes import Node
+from support.reading import Entry, assert_same, read_partitions
 
 # Version 1: brokers, controller, topics with their partitions.
 METADATA = [["i", "s", "i", "s"], "i", ["h", "s", "b", ["h", "i", "i", ["i"], ["i"]]]]

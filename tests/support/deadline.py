@@ -7,6 +7,10 @@ from typing import TypeVar
 T = TypeVar("T")
 
 POLL_INTERVAL_S = 0.01
+# For whatever has to happen at all: far above what it takes on a busy machine.
+PATIENCE_S = 90.0
+# For a look that starts a process.
+LOOK_INTERVAL_S = 0.1
 
 
 class Deadline:
@@ -49,3 +53,12 @@ def wait_for_all(what: str, seconds: float, read: Callable[[], list[T]], expecte
         return found == expected
 
     wait_until(what, seconds, is_complete)
+
+
+def watch(what: str, look: Callable[[], T], holds: Callable[[T], object]) -> T:
+    """The first result of `look` for which something holds. A timeout shows the last one."""
+    deadline = Deadline(PATIENCE_S)
+    while not holds(seen := look()):
+        deadline.check(f"{what} (last seen: {str(seen)[:2_000]})")
+        time.sleep(LOOK_INTERVAL_S)
+    return seen

@@ -5,8 +5,8 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from support.deadline import PATIENCE_S
 from support.harness import HOST, KAFKA_LIB, KafkaBroker
-from support.nodes import PATIENCE_S
 
 KAFKA_CLUSTER_ID = "Y2hyb25pay1iZW5jaG1hcg"
 

@@ -1,23 +1,19 @@
 """Nodes of one cluster on this machine, each started from a cluster file of its own."""
 
 import json
-import struct
 import subprocess
 from pathlib import Path
 
-from support.deadline import wait_until
+from support.batches import BATCH_PREFIX
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import ChronikBroker, free_port, server_binary
 from support.metrics import scrape
 
 KINDS = ("kafka", "wal", "raft")
-# For whatever has to happen at all: far above what it takes on a busy machine.
-PATIENCE_S = 90.0
 # A preferred leader that is in sync again leads within a second, not within five minutes.
 QUICK_RETURN = {"leader.imbalance.check.interval.seconds": "1"}
 # What a creation ends with when the controller changes under it.
 LEFT_OPEN = ("REQUEST_TIMED_OUT", "NOT_CONTROLLER", "TOPIC_ALREADY_EXISTS")
-# Base offset and length, in front of each batch.
-BATCH_PREFIX = struct.Struct(">qi")
 
 
 class Node(ChronikBroker):

@@ -1,5 +1,6 @@
 """An idempotent producer that remembers what it sent and where the broker said it went."""
 
+import logging
 from typing import NamedTuple
 
 from confluent_kafka import KafkaError, Message, Producer
@@ -24,6 +25,8 @@ DURABLE = {
     "batch.num.messages": 200,
     "linger.ms": 5,
 }
+# Lost connections are what these tests are about: the library need not print them.
+UNHEARD = logging.Logger("librdkafka", logging.CRITICAL)
 
 
 class Sent(NamedTuple):

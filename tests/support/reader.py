@@ -7,9 +7,8 @@ from typing import Self
 from confluent_kafka import Consumer
 
 from support.clusters import Cluster
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
-from support.writer import UNHEARD
+from support.deadline import PATIENCE_S, wait_until
+from support.producing import UNHEARD
 
 
 class Reader:

@@ -6,12 +6,9 @@ from typing import NamedTuple
 
 import confluent_kafka
 from confluent_kafka import Consumer, KafkaError, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
-from support.deadline import Deadline, wait_until
-from support.harness import PEER
+from support.deadline import Deadline
 
-ADMIN_DEADLINE_S = 20.0
 READ_DEADLINE_S = 60.0
 
 
@@ -21,29 +18,6 @@ class Entry(NamedTuple):
     offset: int
     key: bytes | None
     value: bytes | None
-
-
-def admin(bootstrap: str) -> AdminClient:
-    return AdminClient({"bootstrap.servers": bootstrap})
-
-
-def create_topic(bootstrap: str, name: str, partitions: int = 1, config: dict[str, str] | None = None) -> None:
-    """Creates a topic with one replica and returns when the broker has confirmed it."""
-    new = NewTopic(name, num_partitions=partitions, replication_factor=1, config=config or {})
-    # The client must outlive its future: destroying it fails the request.
-    client = admin(bootstrap)
-    client.create_topics([new])[name].result(ADMIN_DEADLINE_S)
-    if PEER == "kafka":
-        # Kafka confirms before its broker has seen the topic; ours must not, so there is no wait for ours.
-        wait_until(f"{name} to be led", ADMIN_DEADLINE_S, lambda: _led(client, name, partitions))
-
-
-def delete_topic(bootstrap: str, name: str) -> None:
-    """Deletes a topic and returns when the broker has confirmed it."""
-    client = admin(bootstrap)
-    client.delete_topics([name])[name].result(ADMIN_DEADLINE_S)
-    if PEER == "kafka":
-        wait_until(f"{name} to be gone", ADMIN_DEADLINE_S, lambda: name not in client.list_topics(timeout=5).topics)
 
 
 def consumer(bootstrap: str, **config: str | int | bool) -> Consumer:
@@ -95,16 +69,6 @@ def assert_same(got: Sequence, expected: Sequence, what: str) -> None:
     for index, (left, right) in enumerate(zip(got, expected)):
         assert left == right, f"{what}: item {index} is {shorten(left)}, expected {shorten(right)}"
     assert len(got) == len(expected), f"{what}: {len(got)} items, expected {len(expected)}"
-
-
-def _led(client: AdminClient, topic: str, partitions: int) -> bool:
-    asked = {TopicPartition(topic, p): OffsetSpec.latest() for p in range(partitions)}
-    try:
-        for future in client.list_offsets(asked).values():
-            future.result(ADMIN_DEADLINE_S)
-    except confluent_kafka.KafkaException:
-        return False
-    return True
 
 
 def shorten(item: object, limit: int = 300) -> str:

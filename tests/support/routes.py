@@ -3,9 +3,10 @@
 from contextlib import closing
 from typing import Any
 
+from support.deadline import PATIENCE_S
 from support.exchange import Peer, Request
 from support.harness import HOST, free_port
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.requests import ask
 
 # For tests that send each request once: a busy machine must not move leaders.

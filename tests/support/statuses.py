@@ -1,33 +1,20 @@
 """The status of a cluster, by command line and over HTTP."""
 
 import json
-import subprocess
 import urllib.error
 import urllib.request
 from collections.abc import Callable
 from typing import Any
 
-from support.deadline import wait_until
-from support.harness import HOST, ChronikBroker, server_binary
-from support.nodes import PATIENCE_S
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until
+from support.harness import HOST, ChronikBroker
 
 # Exit status of a question whose answer is no.
 NO = 3
 WAIT = f"--wait={PATIENCE_S:.0f}s"
 # The highest level of `chronik.version` that the server under test knows.
 NEWEST_LEVEL = 2
-
-
-def command(brokers: str, *arguments: str | int) -> subprocess.CompletedProcess:
-    line = [str(server_binary()), *map(str, arguments), "--brokers", brokers]
-    return subprocess.run(line, capture_output=True, text=True, timeout=2 * PATIENCE_S)
-
-
-def output_of(brokers: str, *arguments: str | int) -> str:
-    """What a command prints that must succeed."""
-    done = command(brokers, *arguments)
-    assert done.returncode == 0, done
-    return done.stdout
 
 
 def ask(brokers: str, *arguments: str | int, expect: int = 0) -> str:

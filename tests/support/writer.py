@@ -1,6 +1,5 @@
 """An idempotent producer that writes in the background while a test does something to the cluster."""
 
-import logging
 import math
 import threading
 import time
@@ -10,15 +9,12 @@ from typing import Self
 from confluent_kafka import KafkaError, Message
 
 from support.clusters import Cluster, partitions_of
-from support.deadline import Deadline, wait_until
-from support.nodes import PATIENCE_S
-from support.producing import RecordingProducer
+from support.deadline import PATIENCE_S, Deadline, wait_until
+from support.producing import UNHEARD, RecordingProducer
 
 RECORD_BYTES = 256
 KEYS = 101
 PAUSE_S = 0.002
-# Lost connections are what these tests are about: the library need not print them.
-UNHEARD = logging.Logger("librdkafka", logging.CRITICAL)
 
 
 class Writer(RecordingProducer):

@@ -9,10 +9,9 @@ from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 
 from differential.scenarios.transacting import LONG_MS, Dialect, Writer, stable_commit, stable_offset
 from support.codes import MOVING
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.exchange import GROUP, TRANSACTION, Peer, Request, error_codes
 from support.harness import Broker
-from support.nodes import PATIENCE_S
 from support.reading import messages
 from support.requests import ask, offsets_at
 

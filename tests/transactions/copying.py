@@ -1,45 +1,19 @@
 """Load for tests that kill nodes: a steady input, and a librdkafka client that copies it in transactions."""
 
 import itertools
-import threading
 import time
 from collections.abc import Callable
 from contextlib import closing
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
+from support.threads import Working
 
 QUICK = {"reconnect.backoff.max.ms": 200, "log_level": 0}
 PAUSE_S, ANSWER_S = 0.04, 5.0
 # Every third transaction is aborted on purpose.
 ABORTED_EVERY = 3
-
-
-class Working(threading.Thread):
-    """Repeats a step until it is closed. Its error is raised by `check` and by `close`."""
-
-    def __init__(self, step: Callable[[], None]):
-        super().__init__(daemon=True)
-        self._step, self._ended, self._error = step, threading.Event(), None
-        self.start()
-
-    def run(self) -> None:
-        try:
-            while not self._ended.is_set():
-                self._step()
-        except Exception as error:
-            self._error = error
-
-    def check(self) -> None:
-        if self._error:
-            raise self._error
-
-    def close(self) -> None:
-        self._ended.set()
-        self.join(PATIENCE_S)
-        self.check()
 
 
 class Input(Working):

@@ -5,9 +5,9 @@ import subprocess
 from pathlib import Path
 
 from clients import suites
+from support.deadline import PATIENCE_S
 from support.harness import REPOSITORY, die_with_parent
 from support.kafka_tools import JVM_FLAGS
-from support.nodes import PATIENCE_S
 
 
 class Jvm:

@@ -16,14 +16,14 @@ import pytest
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 
 from support.clusters import Cluster
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.exchange import GROUP, Request
 from support.harness import free_port
-from support.nodes import PATIENCE_S
 from support.reading import assert_same, consumer
 from support.requests import ask
+from support.threads import Working
 from transactions.by_hand import SMALL, Answer, Brokers
-from transactions.copying import PAUSE_S, Input, Working
+from transactions.copying import PAUSE_S, Input
 from transactions.jvm import Jvm
 
 pytestmark = pytest.mark.chronik_only

@@ -12,9 +12,9 @@ import pytest
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 
 from differential.scenarios.transacting import FIRST, SECOND
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
-from support.reading import assert_same, create_topic, messages
+from support.admin import create_topic
+from support.deadline import PATIENCE_S, wait_until
+from support.reading import assert_same, messages
 from transactions.by_hand import COMPACTED, SMALL, TINY, Brokers, ByHand
 
 pytestmark = pytest.mark.chronik_only

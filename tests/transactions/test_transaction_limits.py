@@ -7,11 +7,10 @@ from contextlib import closing
 import pytest
 
 from differential.scenarios.transacting import FIRST, SECOND
-from support.deadline import wait_until
+from support.admin import create_topic
+from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
 from support.kafka_tools import run_tool
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
 from support.requests import ask
 from transactions.by_hand import Brokers, ByHand
 

@@ -10,9 +10,8 @@ from confluent_kafka.admin import NewTopic
 
 from differential.scenarios.transacting import FIRST, SECOND
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.exchange import GROUP, error_codes
-from support.nodes import PATIENCE_S
 from support.requests import ask
 from support.routes import CALM
 from transactions.by_hand import COMPACTED, CONCURRENT_TRANSACTIONS, SMALL, Brokers, ByHand

@@ -6,9 +6,8 @@ from contextlib import closing
 import pytest
 
 from differential.scenarios.transacting import FIRST, SECOND
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
-from support.reading import create_topic
+from support.admin import create_topic
+from support.deadline import PATIENCE_S, wait_until
 from transactions.by_hand import SMALL, TRANSACTIONAL_ID_NOT_FOUND, Brokers, ByHand
 
 pytestmark = pytest.mark.gate

@@ -12,11 +12,11 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 
+from support.admin import admin
 from support.clusters import Cluster, partitions_of
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.exchange import Request
-from support.nodes import PATIENCE_S, Node
-from support.reading import admin
+from support.nodes import Node
 from support.routes import call
 
 RULE = (ResourcePatternType.LITERAL, "User:ann", "*", AclOperation.READ, AclPermissionType.ALLOW)

@@ -4,7 +4,8 @@ import pytest
 
 from support import kafka_tools
 from support.clusters import Cluster
-from support.statuses import NEWEST_LEVEL, ask, command, wait_status
+from support.commands import command
+from support.statuses import NEWEST_LEVEL, ask, wait_status
 from upgrade.versions import (
     FEATURES,
     LATER_KEY,

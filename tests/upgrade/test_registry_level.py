@@ -7,10 +7,9 @@ import pytest
 from backup.backups import backup, produce
 from schemas.registries import Registry, fixed
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import server_binary
-from support.nodes import PATIENCE_S
-from support.statuses import command
 from upgrade.versions import install, report, wait_raisable
 
 pytestmark = pytest.mark.chronik_only

@@ -9,10 +9,10 @@ import pytest
 from search.indexing import INDEXED, find, wait_indexed, write
 from support import kafka_tools
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.exchange import Request
 from support.harness import HOST, server_binary
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.reader import Reader
 from support.routes import add_forwarding_listener, call
 from support.statuses import NEWEST_LEVEL, WAIT, ask

@@ -8,9 +8,8 @@ from schemas.registries import Registry
 from search.indexing import INDEXED, slices, wait_indexed
 from search.orders import ORDER, assert_indexed, body, found, send, write_orders
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import server_binary
-from support.nodes import PATIENCE_S
 from upgrade.versions import install, upgrade, wait_raisable
 
 pytestmark = pytest.mark.chronik_only

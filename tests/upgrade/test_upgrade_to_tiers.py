@@ -7,10 +7,9 @@ import pytest
 
 from backup.backups import orders, produce
 from support.clusters import Cluster
-from support.deadline import wait_until
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import server_binary
-from support.nodes import PATIENCE_S
-from support.statuses import command
 from upgrade.versions import NEWEST_MARK, install, refused_start, report, wait_marked, wait_raisable
 
 pytestmark = pytest.mark.chronik_only

@@ -8,12 +8,14 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from backup.backups import produce
-from remote.remotes import TIERED, remote, wait_no_trouble, wait_uploaded, watch, with_bucket
+from remote.remotes import TIERED, remote, wait_no_trouble, wait_uploaded, with_bucket
 from schemas.registries import call
 from support.clusters import Cluster
+from support.commands import command
+from support.deadline import PATIENCE_S, watch
 from support.harness import SMALL, Broker, server_binary
-from support.nodes import PATIENCE_S, Node
-from support.statuses import NEWEST_LEVEL, WAIT, ask, command
+from support.nodes import Node
+from support.statuses import NEWEST_LEVEL, WAIT, ask
 from upgrade.versions import (
     NEWEST_MARK,
     Release,

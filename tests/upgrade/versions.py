@@ -6,10 +6,10 @@ import subprocess
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from support.deadline import wait_until
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import ChronikBroker
-from support.nodes import PATIENCE_S
-from support.statuses import NEWEST_LEVEL, command
+from support.statuses import NEWEST_LEVEL
 
 FEATURES = "org.apache.kafka.tools.FeatureCommand"
 # A key of level 1. The release of level 0 takes it for that of a plug-in.

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
 from chaos.stage import LANES, Stage
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S
 from support.producing import DURABLE
 from support.reading import Entry
 

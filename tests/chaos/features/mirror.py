@@ -6,9 +6,9 @@ from chaos.features.feature import Feature, Feed, Verdict
 from chaos.load import PARTITIONS, TOPIC
 from chaos.machines import PROPERTIES
 from chaos.stage import LANES, Stage, read_at, run_at
+from support.commands import command
 from support.harness import ChronikBroker
 from support.reading import Entry
-from support.statuses import command
 
 # The topic that the cluster copies. The single server copies that of the main load.
 IMPORTS = "imports"

@@ -10,7 +10,7 @@ from confluent_kafka import AcknowledgeType, KafkaException, Message, ShareConsu
 
 from chaos.features.feature import PAUSE_S, Feature, Feed, Verdict
 from chaos.stage import INEXCUSABLE, LANES, Stage, records
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S
 from support.reading import Entry
 
 JOBS, LETTERS, GROUP = "jobs", "dlq.jobs", "workers"

@@ -17,10 +17,10 @@ from security.logins import ADMIN, FAILED, SHA_512, Login, Session, bootstrap
 from support import messages as definitions
 from support import wire
 from support.batches import Batch
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
 from support.harness import free_port
-from support.nodes import PATIENCE_S, Node
+from support.nodes import Node
 from support.reading import Entry
 
 STRANGER = Login(SHA_512, "stranger", password("stranger"))

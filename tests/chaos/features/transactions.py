@@ -10,8 +10,7 @@ from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPa
 
 from chaos.features.feature import PAUSE_S, Feature, Feed, Verdict
 from chaos.stage import LANES, Stage, records
-from support.deadline import wait_until
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
 from support.producing import DURABLE
 from support.reading import Entry
 

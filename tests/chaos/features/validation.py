@@ -10,7 +10,7 @@ from confluent_kafka import KafkaError, KafkaException, Message, Producer
 from chaos.features.feature import PAUSE_S, Feature, Verdict
 from chaos.stage import LANES, Stage
 from schemas.validating import INVALID_RECORD, NOTE, level, note
-from support.nodes import PATIENCE_S
+from support.deadline import PATIENCE_S
 from support.producing import DURABLE
 from support.reading import Entry
 

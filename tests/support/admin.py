@@ -1,0 +1,94 @@
+"""Topics, settings and committed offsets, through the admin client of librdkafka."""
+
+import confluent_kafka
+from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, TopicPartition
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    ConfigSource,
+    NewTopic,
+    OffsetSpec,
+)
+
+from support.deadline import PATIENCE_S, wait_until
+from support.harness import PEER
+
+ADMIN_DEADLINE_S = 20.0
+
+
+def admin(bootstrap: str) -> AdminClient:
+    return AdminClient({"bootstrap.servers": bootstrap})
+
+
+def create_topic(bootstrap: str, name: str, partitions: int = 1, config: dict[str, str] | None = None) -> None:
+    """Creates a topic with one replica and returns when the broker has confirmed it."""
+    new = NewTopic(name, num_partitions=partitions, replication_factor=1, config=config or {})
+    # The client must outlive its future: destroying it fails the request.
+    client = admin(bootstrap)
+    client.create_topics([new])[name].result(ADMIN_DEADLINE_S)
+    if PEER == "kafka":
+        # Kafka confirms before its broker has seen the topic; ours must not, so there is no wait for ours.
+        wait_until(f"{name} to be led", ADMIN_DEADLINE_S, lambda: _led(client, name, partitions))
+
+
+def delete_topic(bootstrap: str, name: str) -> None:
+    """Deletes a topic and returns when the broker has confirmed it."""
+    client = admin(bootstrap)
+    client.delete_topics([name])[name].result(ADMIN_DEADLINE_S)
+    if PEER == "kafka":
+        wait_until(f"{name} to be gone", ADMIN_DEADLINE_S, lambda: name not in client.list_topics(timeout=5).topics)
+
+
+def set_config(bootstrap: str, topic: str, values: dict[str, str | None]) -> None:
+    """`None` leaves a key to its default."""
+    operations = {True: AlterConfigOpType.DELETE, False: AlterConfigOpType.SET}
+    entries = [
+        ConfigEntry(key, value, incremental_operation=operations[value is None]) for key, value in values.items()
+    ]
+    resource, client = ConfigResource("topic", topic, incremental_configs=entries), admin(bootstrap)
+    client.incremental_alter_configs([resource])[resource].result(PATIENCE_S)
+
+
+def own_settings(bootstrap: str, topic: str) -> dict[str, str]:
+    client, resource = admin(bootstrap), ConfigResource("topic", topic)
+    entries = client.describe_configs([resource])[resource].result(PATIENCE_S).values()
+    return {it.name: it.value for it in entries if it.source == ConfigSource.DYNAMIC_TOPIC_CONFIG.value}
+
+
+def commit(bootstrap: str, group: str, offsets: list[TopicPartition]) -> None:
+    client = admin(bootstrap)
+    answer = client.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, offsets)])[group]
+    assert all(it.error is None for it in answer.result(PATIENCE_S).topic_partitions)
+
+
+def committed(bootstrap: str, group: str) -> dict[tuple[str, int], tuple[int, str]]:
+    """Offset and metadata, by topic and partition."""
+    client = admin(bootstrap)
+
+    def ask() -> list | None:
+        answer = client.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group]
+        return None if answer.exception(PATIENCE_S) else [answer.result().topic_partitions]
+
+    (found,) = wait_until(f"the offsets of {group}", PATIENCE_S, ask)
+    return {(it.topic, it.partition): (it.offset, it.metadata or "") for it in found}
+
+
+def error_code(future) -> int | None:
+    """The Kafka error a request failed with, None when it succeeded."""
+    try:
+        future.result(ADMIN_DEADLINE_S)
+    except KafkaException as failure:
+        return failure.args[0].code()
+    return None
+
+
+def _led(client: AdminClient, topic: str, partitions: int) -> bool:
+    asked = {TopicPartition(topic, p): OffsetSpec.latest() for p in range(partitions)}
+    try:
+        for future in client.list_offsets(asked).values():
+            future.result(ADMIN_DEADLINE_S)
+    except confluent_kafka.KafkaException:
+        return False
+    return True

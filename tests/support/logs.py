@@ -1,0 +1,82 @@
+"""The logs of a broker as ListOffsets and Fetch give them, batch by batch."""
+
+import contextlib
+import struct
+from typing import NamedTuple
+
+from support import raw, wire
+from support.batches import next_offset, split
+from support.clusters import partitions_of
+from support.deadline import PATIENCE_S, Deadline, wait_until
+from support.harness import Broker
+from support.reading import assert_same
+
+# Fetch v4 and ListOffsets v1.
+FETCHED = ["i", ["s", ["i", "h", "q", "q", ["q", "q"], "B"]]]
+OFFSETS = [["s", ["i", "h", "q", "q"]]]
+EARLIEST, LATEST = -2, -1
+
+
+class Log(NamedTuple):
+    start: int
+    end: int
+    batches: list[bytes]
+
+
+def segment_bytes(broker: Broker, topic: str) -> int:
+    """What has reached the segments of a topic. A file may go while they are counted."""
+    size = 0
+    with contextlib.suppress(FileNotFoundError):
+        for path in broker.data_dir.glob(f"topics/{topic}-*/*.log"):
+            size += path.stat().st_size
+    return size
+
+
+def offset_at(connection: wire.Connection, topic: str, partition: int, time: int) -> int | None:
+    """Nothing while the broker is not the leader, or not sure of its high watermark."""
+    wanted = wire.array([wire.string(topic) + wire.array([struct.pack(">iq", partition, time)])])
+    connection.send(wire.LIST_OFFSETS, 1, 1, struct.pack(">i", -1) + wanted)
+    ([(_name, [(_index, error, _time, offset)])],) = wire.decode(OFFSETS, connection.receive()[1])
+    return None if error else offset
+
+
+def fetch(connection: wire.Connection, topic: str, partition: int, offset: int) -> tuple[int, list[bytes]]:
+    """The error code and the batches."""
+    connection.sock.sendall(raw.fetch_request(topic, partition, offset, 1 << 20))
+    _throttle, [(_name, [(_index, error, *_ends, records)])] = wire.decode(FETCHED, connection.receive()[1])
+    return error, split(records or b"")
+
+
+def log_of(brokers: list[Broker], topic: str, partition: int) -> Log:
+    """A partition as whichever of the brokers leads it serves it."""
+
+    def read(broker: Broker) -> Log | None:
+        with wire.Connection(broker.port, PATIENCE_S) as connection:
+            start, end = (offset_at(connection, topic, partition, time) for time in (EARLIEST, LATEST))
+            if start is None or end is None:
+                return None
+            batches, at, deadline = [], start, Deadline(PATIENCE_S)
+            while at < end:
+                deadline.check(f"offset {at} of {topic} [{partition}]")
+                error, found = fetch(connection, topic, partition, at)
+                if error:
+                    return None
+                batches += found
+                at = next_offset(found[-1]) if found else at
+            return Log(start, end, batches)
+
+    running = [broker for broker in brokers if broker.process]
+    return wait_until(f"a leader of {topic}", PATIENCE_S, lambda: next(filter(None, map(read, running)), None))
+
+
+def logs_of(brokers: list[Broker], topic: str) -> list[Log]:
+    asked = next(broker for broker in brokers if broker.process)
+    count = wait_until(f"topic {topic}", PATIENCE_S, lambda: len(partitions_of(asked, topic)))
+    return [log_of(brokers, topic, partition) for partition in range(count)]
+
+
+def assert_equal(restored: list[Log], original: list[Log]) -> None:
+    """The same start and end, and each batch byte for byte: its offset is a part of it."""
+    assert [log[:2] for log in restored] == [log[:2] for log in original]
+    for index, (got, expected) in enumerate(zip(restored, original)):
+        assert_same(got.batches, expected.batches, f"partition {index}")
