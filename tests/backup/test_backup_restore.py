@@ -11,6 +11,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from backup.backups import CODECS, backup, begin, orders, produce, read_snapshot, refusal, write_snapshot
 from support import raw, wire
 from support.admin import admin, commit, committed, create_topic, own_settings
+from support.batches import batch_of
 from support.clusters import partitions_of
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker, server_binary
@@ -33,8 +34,7 @@ def cli(broker: Broker, *arguments: str) -> str:
 def send(broker: Broker, topic: str, batch: bytes) -> int:
     """The error code of a Produce."""
     with wire.Connection(broker.port, PATIENCE_S) as connection:
-        connection.sock.sendall(raw.produce_request(topic, 0, batch))
-        return raw.produce_error(connection.receive()[1])
+        return raw.produce(connection, topic, 0, batch)
 
 
 @pytest.mark.gate
@@ -212,15 +212,13 @@ def test_the_broker_takes_only_batches_that_continue_a_closed_topic(started):
     def ask(kind: int, body: bytes) -> tuple[int, int, bytes]:
         """Error code, offset, and the rest of the answer."""
         with wire.Connection(broker.port, PATIENCE_S) as connection:
-            connection.send(RESTORE, 0, 1, struct.pack(">b", kind) + body)
-            answer = connection.receive()[1]
+            answer = connection.call(RESTORE, 0, struct.pack(">b", kind) + body)
         code, length = struct.unpack_from(">hi", answer)
         rest = answer[6 + max(length, 0) :]
         return code, struct.unpack_from(">q", rest)[0], rest[8:]
 
     def batch(offset: int, epoch: int = 3) -> bytes:
-        plain = raw.record_batch(b"value")
-        return struct.pack(">q", offset) + plain[8:12] + struct.pack(">i", epoch) + plain[16:]
+        return batch_of([b"value"], base_offset=offset, leader_epoch=epoch).encode()
 
     opening = lambda epoch: wire.string("t") + uuid.uuid4().bytes + struct.pack(">iihib", epoch, 1, 1, 0, 0)
     assert ask(1, opening(2**31 - 1))[0] == INVALID_REQUEST

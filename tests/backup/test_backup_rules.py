@@ -10,17 +10,11 @@ from security.acls import AUTHORIZER, EVERY_ACL, PREFIXED, Acl, grant
 from security.quotas import alter, described
 from support.admin import create_topic
 from support.exchange import Peer
-from support.harness import SMALL_JOURNAL, Broker
+from support.harness import SMALL_JOURNAL
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools, pytest.mark.gate]
 
 GUARDED = SMALL_JOURNAL | AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"}
-
-
-def connected(broker: Broker) -> closing[Peer]:
-    peer = Peer(broker)
-    peer.learn_versions()
-    return closing(peer)
 
 
 def acls(admin: Peer) -> list:
@@ -33,7 +27,7 @@ def test_acls_and_quotas_come_back_where_they_touch_nothing_else(new_broker, tmp
         broker.start()
     create_topic(source.bootstrap, "orders")
     produce(source.bootstrap, "orders", orders(0, 10))
-    with connected(source) as admin:
+    with closing(Peer(source)) as admin:
         denied = Acl("bob", "All", "Group", "billing", host="10.0.0.1").denied()
         grant(admin, Acl("alice", "Read", "Topic", "logs-", PREFIXED), denied)
         alter(admin, {"user": "alice", "client-id": None}, producer_byte_rate=1024, request_percentage=12.5)
@@ -53,12 +47,12 @@ def test_acls_and_quotas_come_back_where_they_touch_nothing_else(new_broker, tmp
         assert "no ACLs" in str(backup("list", tmp_path))
 
     assert backup("restore", tmp_path, "--snapshot", 1, brokers=empty.bootstrap)["notes"] == []
-    with connected(empty) as admin:
+    with closing(Peer(empty)) as admin:
         assert (acls(admin), described(admin)) == (old_acls, old_quotas)
 
     create_topic(used.bootstrap, "other")
     assert backup("create", tmp_path / "no-authorizer", brokers=used.bootstrap)["complete"]
-    with connected(used) as admin:
+    with closing(Peer(used)) as admin:
         alter(admin, {"ip": "::1"}, connection_creation_rate=9)
         (note,) = backup("restore", tmp_path, "--snapshot", 1, brokers=used.bootstrap)["notes"]
         assert "2 ACLs and 3 quotas are not restored" in note and len(described(admin)) == 1

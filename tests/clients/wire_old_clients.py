@@ -3,10 +3,12 @@
 import struct
 import time
 import zlib
+from functools import partial
 
 import pytest
 
-from clients.old_groups import OldMember, Versions
+from groups.asking import Asker
+from groups.protocol import ILLEGAL_GENERATION, MEMBER_ID_REQUIRED, UNKNOWN_MEMBER_ID, Identity
 from support import wire
 from support.admin import create_topic
 from support.deadline import Deadline
@@ -17,8 +19,6 @@ pytestmark = pytest.mark.gate
 
 COORDINATOR_LOAD_IN_PROGRESS = 14
 COORDINATOR_NOT_AVAILABLE = 15
-ILLEGAL_GENERATION = 22
-UNKNOWN_MEMBER_ID = 25
 UNSUPPORTED_FOR_MESSAGE_FORMAT = 43
 INVALID_RECORD = 87
 COORDINATOR_DEADLINE_S = 30.0
@@ -72,8 +72,7 @@ def test_every_step_of_the_version_ladder_is_answered(broker: Broker, key: int, 
 def test_metadata_0_names_the_leader_of_a_topic(broker: Broker, topic: str):
     create_topic(broker.bootstrap, topic, partitions=2)
     with Connection(broker.port) as connection:
-        connection.send(wire.METADATA, 0, 1, array([string(topic)]))
-        _, body = connection.receive()
+        body = connection.call(wire.METADATA, 0, array([string(topic)]))
 
     ((node, _host, _port),), ((error, name, partitions),) = decode(METADATA_V0, body)
     assert (error, name) == (wire.ERROR_NONE, topic)
@@ -145,34 +144,41 @@ def test_librdkafka_1_finds_what_it_takes_for_compression(broker: Broker):
         assert served[key].min_version <= version <= served[key].max_version
 
 
+GROUP_APIS = ("FindCoordinator", "JoinGroup", "SyncGroup", "Heartbeat", "LeaveGroup", "OffsetCommit", "OffsetFetch")
 # The versions with which clients run their groups. The first is that of brokers before 0.10, which Kafka gave up.
 GROUPS = [
-    pytest.param(Versions(0, 0, 0, 0, 0, 2, 1), id="0.9", marks=pytest.mark.chronik_only),
-    pytest.param(Versions(0, 2, 0, 0, 0, 2, 1), id="kafka-go"),
-    pytest.param(Versions(1, 3, 2, 2, 2, 4, 4), id="sarama-2.0"),
-    pytest.param(Versions(2, 5, 3, 3, 3, 5, 4), id="kafkajs"),
-    pytest.param(Versions(2, 5, 3, 3, 1, 7, 5), id="librdkafka-1"),
+    pytest.param((0, 0, 0, 0, 0, 2, 1), id="0.9", marks=pytest.mark.chronik_only),
+    pytest.param((0, 2, 0, 0, 0, 2, 1), id="kafka-go"),
+    pytest.param((1, 3, 2, 2, 2, 4, 4), id="sarama-2.0"),
+    pytest.param((2, 5, 3, 3, 3, 5, 4), id="kafkajs"),
+    pytest.param((2, 5, 3, 3, 1, 7, 5), id="librdkafka-1"),
 ]
 
 
 @pytest.mark.parametrize("versions", GROUPS)
-def test_a_group_runs_in_the_versions_of_old_clients(broker: Broker, topic: str, versions: Versions):
+def test_a_group_runs_in_the_versions_of_old_clients(broker: Broker, topic: str, versions: tuple[int, ...]):
     create_topic(broker.bootstrap, topic)
+    group, spoken = f"group-of-{topic}", dict(zip(GROUP_APIS, versions, strict=True))
     subscription = struct.pack(">h", 0) + array([string(topic)]) + nullable_bytes(None)
-    with Connection(broker.port) as connection:
-        member = OldMember(connection, versions, f"group-of-{topic}")
-        _wait_coordinator(member, broker.port)
-        assert member.join(subscription) == wire.ERROR_NONE
-        assert member.joined.leader == member.joined.member
-        assert member.joined.members == [member.joined.member]
-        assert member.sync(b"opaque to the broker") == (wire.ERROR_NONE, b"opaque to the broker")
-        assert member.heartbeat() == wire.ERROR_NONE
-        assert member.commit(topic, 42) == wire.ERROR_NONE
-        assert member.fetch_offset(topic) == (wire.ERROR_NONE, 42, "old")
-        assert member.leave() == wire.ERROR_NONE
-        assert member.heartbeat() == UNKNOWN_MEMBER_ID
-        assert member.commit(topic, 43) in (UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION)
-        assert member.fetch_offset(topic) == (wire.ERROR_NONE, 42, "old")
+    with Asker(broker.port, 10.0, spoken) as asker:
+        join = partial(asker.join, group, metadata=subscription, session_timeout_ms=10_000, rebalance_timeout_ms=10_000)
+        stored = lambda: [asker.fetch(group, topic, 1, field) for field in ("committedOffset", "metadata")]
+        _wait_coordinator(asker, group, broker.port)
+
+        joined = join()
+        if joined.error == MEMBER_ID_REQUIRED and spoken["JoinGroup"] >= 4:
+            joined = join(member=joined.member)
+        who = Identity(group, joined.generation, joined.member)
+        assert (joined.error, joined.leader, joined.members) == (wire.ERROR_NONE, who.member, [who.member])
+        assert asker.sync(who, {who.member: b"opaque to the broker"}) == (wire.ERROR_NONE, b"opaque to the broker")
+        assert asker.heartbeat(who) == wire.ERROR_NONE
+        assert asker.commit(who, topic, {0: 42}, "old") == {0: wire.ERROR_NONE}
+        assert stored() == [(wire.ERROR_NONE, {0: 42}), (wire.ERROR_NONE, {0: "old"})]
+        assert asker.leave(who) == wire.ERROR_NONE
+
+        assert asker.heartbeat(who) == UNKNOWN_MEMBER_ID
+        assert asker.commit(who, topic, {0: 43}, "old") in ({0: UNKNOWN_MEMBER_ID}, {0: ILLEGAL_GENERATION})
+        assert stored() == [(wire.ERROR_NONE, {0: 42}), (wire.ERROR_NONE, {0: "old"})]
 
 
 def message_set(magic: int, value: bytes) -> bytes:
@@ -236,13 +242,13 @@ def test_a_version_that_was_given_up_is_answered(broker: Broker, key: int, versi
     assert answered == [1, 2]
 
 
-def _wait_coordinator(member: OldMember, port: int) -> None:
+def _wait_coordinator(asker: Asker, group: str, port: int) -> None:
     """Clients repeat the question while the coordinator starts."""
     deadline = Deadline(COORDINATOR_DEADLINE_S)
     while True:
-        error, found = member.find_coordinator()
-        if error == wire.ERROR_NONE:
-            assert found == port
+        found = asker.ask("FindCoordinator", key=group)
+        if (error := found["errorCode"]) == wire.ERROR_NONE:
+            assert found["port"] == port
             return
         assert error in (COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE), f"error {error}"
         deadline.check("a coordinator")

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from support import harness, kafka_tools, wire
-from support.clusters import METADATA
+from support.clusters import metadata
 from support.deadline import PATIENCE_S
 from support.harness import HOST, Broker, free_port, server_binary
 
@@ -72,9 +72,7 @@ class KraftNode(Broker):
     def brokers(self) -> dict[int, str]:
         """The hosts in its Metadata, by node id."""
         with wire.Connection(self.port, PATIENCE_S) as connection:
-            connection.send(wire.METADATA, 1, 1, wire.array([]))
-            brokers, _controller, _topics = wire.decode(METADATA, connection.receive()[1])
-        return {node_id: host for node_id, host, _port, _rack in brokers}
+            return metadata(connection, with_topics=False).brokers
 
 
 MakeNodes = Callable[[Layout], list[KraftNode]]

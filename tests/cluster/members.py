@@ -1,39 +1,23 @@
 """Who belongs to a cluster and who votes, as DescribeQuorum and UnregisterBroker say it."""
 
 import re
-import struct
 import subprocess
 
-from support import wire
+from support.codes import UNDECIDED
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import HOST, ChronikBroker, server_binary
+from support.messages import ask_once
 from support.nodes import Node
 
-DESCRIBE_QUORUM, UNREGISTER_BROKER = 55, 64
-TIMED_OUT, NOT_CONTROLLER, INVALID_REQUEST, NOT_REGISTERED = 7, 41, 42, 102
-METADATA_TOPIC = b"\x02\x13__cluster_metadata\x02"
-# Id, log end, no tags.
-REPLICA = struct.Struct(">iqx")
+INVALID_REQUEST, NOT_REGISTERED = 42, 102
 IMPATIENT = {"formation.timeout.ms": "500"}
-
-
-def call(node: Node, api_key: int, body: bytes) -> bytes:
-    """Version 0 of an API whose headers end in tags."""
-    with wire.Connection(node.port, PATIENCE_S) as connection:
-        connection.send(api_key, 0, 1, b"\0" + body)
-        return connection.receive()[1][1:]
 
 
 def quorum(node: Node) -> list[dict[int, int]]:
     """The log ends of the voters, and those of the observers."""
-    body = call(node, DESCRIBE_QUORUM, METADATA_TOPIC + bytes(7))
-    body = body.partition(METADATA_TOPIC)[2][struct.calcsize(">ihiiq") :]
-    groups = []
-    for _ in range(2):
-        end = 1 + (body[0] - 1) * REPLICA.size
-        groups.append(dict(REPLICA.iter_unpack(body[1:end])))
-        body = body[end:]
-    return groups
+    asked = [{"topicName": "__cluster_metadata", "partitions": [{"partitionIndex": 0}]}]
+    (state,) = ask_once(node.port, "DescribeQuorum", 0, topics=asked)["topics"][0]["partitions"]
+    return [{one["replicaId"]: one["logEndOffset"] for one in state[role]} for role in ("currentVoters", "observers")]
 
 
 def wait_for_quorum(asked: Node, members: list[Node], voters: int) -> None:
@@ -52,9 +36,8 @@ def unregister(asked: Node, node_id: int) -> tuple[int, str]:
     """Error code and message of the controller."""
 
     def decided() -> tuple[int, str] | None:
-        body = call(asked, UNREGISTER_BROKER, struct.pack(">ix", node_id))
-        (code,) = struct.unpack_from(">h", body, 4)
-        return None if code in (TIMED_OUT, NOT_CONTROLLER) else (code, body[7:-1].decode(errors="replace"))
+        answer = ask_once(asked.port, "UnregisterBroker", 0, brokerId=node_id)
+        return None if answer["errorCode"] in UNDECIDED else (answer["errorCode"], answer["errorMessage"] or "")
 
     return wait_until("a controller to decide", PATIENCE_S, decided)
 

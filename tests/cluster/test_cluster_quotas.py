@@ -24,7 +24,6 @@ def test_followers_are_never_throttled_and_a_forwarded_client_is_counted_at_its_
     partition = next(index for index in range(3) if cluster.leader("t", index) is not door)
     for node in cluster.nodes:
         with closing(Peer(node)) as admin:
-            admin.learn_versions()
             if node is door:
                 alter(admin, {"user": None}, producer_byte_rate=10, consumer_byte_rate=10)
                 alter(admin, {"client-id": None}, request_percentage=1_000)

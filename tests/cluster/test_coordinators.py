@@ -2,14 +2,15 @@
 
 from collections.abc import Callable
 from contextlib import ExitStack, closing
+from typing import Any
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
-from cluster.crowds import call, connect
 from groups import protocol
-from support import wire
+from groups.asking import Asker
 from support.clusters import Cluster
+from support.codes import NO_COORDINATOR, final_code
 from support.deadline import PATIENCE_S, wait_until
 from support.nodes import Node
 from support.producing import UNHEARD
@@ -18,6 +19,7 @@ pytestmark = pytest.mark.chronik_only
 
 OFFSETS = "__consumer_offsets"
 PARTITIONS = 4
+ANSWER_DEADLINE_S = 300
 SETTINGS = {
     "offsets.topic.num.partitions": "1",
     "group.initial.rebalance.delay.ms": "0",
@@ -26,7 +28,7 @@ SETTINGS = {
 }
 PROTOCOLS = {"classic": {"heartbeat.interval.ms": 200, "session.timeout.ms": 120_000}, "consumer": {}}
 # With these a commit is tried again. Any other error means that the coordinator does not know the member.
-AWAY = protocol.AWAY | {KafkaError._WAIT_COORD, KafkaError._TRANSPORT, KafkaError._TIMED_OUT}
+AWAY = NO_COORDINATOR | {KafkaError._WAIT_COORD, KafkaError._TRANSPORT, KafkaError._TIMED_OUT}
 AWAY |= {KafkaError._TIMED_OUT_QUEUE, KafkaError._DESTROY_BROKER}
 
 
@@ -68,20 +70,19 @@ def poll_until(what: str, members: list[Member], holds: Callable[[Member], bool]
     wait_until(what, PATIENCE_S, holds_for_all)
 
 
-def ask(cluster: Cluster, api: tuple[int, int], body: bytes, parse: Callable[[bytes], tuple]) -> tuple:
-    """The answer of whichever node coordinates now. `parse` gives the error first."""
+def ask(cluster: Cluster, question: Callable[[Asker], Any]) -> Any:
+    """The answer of whichever node coordinates now. Its item 0 is the error."""
 
-    def answered() -> tuple | None:
-        with connect(cluster.leader(OFFSETS)) as connection:
-            answer = parse(call(connection, *api, body))
-        return None if answer[0] in protocol.AWAY else answer
+    def answered() -> Any:
+        with Asker(cluster.leader(OFFSETS).port, ANSWER_DEADLINE_S) as asker:
+            answer = question(asker)
+        return None if answer[0] in NO_COORDINATOR else answer
 
     return wait_until("a coordinator", PATIENCE_S, answered)
 
 
 def committed(cluster: Cluster, group: str) -> dict[int, int]:
-    api = (wire.OFFSET_FETCH, protocol.FETCH_VERSION)
-    return ask(cluster, api, protocol.fetch(group, "t", PARTITIONS), protocol.parse_fetch)[1]
+    return ask(cluster, lambda asker: asker.fetch(group, "t", PARTITIONS))[1]
 
 
 @pytest.mark.parametrize("end", [Node.kill9, Node.stop], ids=["killed", "stopped"])
@@ -121,18 +122,16 @@ def test_groups_of_both_protocols_outlive_their_coordinator(cluster: Cluster, en
 def test_a_coordinator_without_followers_commits_nothing_and_goes_on_when_they_are_back(cluster: Cluster):
     cluster.start(SETTINGS | {"offsets.commit.timeout.ms": "500"})
     cluster.create_topic("t", PARTITIONS)
-    with connect(cluster.nodes[0]) as connection:
-        find = (wire.FIND_COORDINATOR, protocol.FIND_COORDINATOR_VERSION, protocol.find_coordinator("g"))
-        wait_until("a coordinator", PATIENCE_S, lambda: not protocol.parse_find_coordinator(call(connection, *find)))
+    with Asker(cluster.nodes[0].port, ANSWER_DEADLINE_S) as asker:
+        assert final_code(lambda: asker.find_coordinator("g"), PATIENCE_S) == protocol.NONE
     cluster.wait_healed(OFFSETS)
-    api = (wire.OFFSET_COMMIT, protocol.COMMIT_VERSION)
-    commit = lambda offset: protocol.commit(protocol.Identity("g"), "t", {0: offset})
+    outsider = protocol.Identity("g")
     coordinator = cluster.leader(OFFSETS)
     for node in cluster.others(coordinator):
         node.kill9()
-    with connect(coordinator) as connection:
-        assert protocol.parse_commit(call(connection, *api, commit(1)))[0] in protocol.AWAY
+    with Asker(coordinator.port, ANSWER_DEADLINE_S) as asker:
+        assert asker.commit(outsider, "t", {0: 1})[0] in NO_COORDINATOR
 
     cluster.start()
-    assert ask(cluster, api, commit(2), lambda body: (protocol.parse_commit(body)[0],)) == (protocol.NONE,)
+    assert ask(cluster, lambda asker: asker.commit(outsider, "t", {0: 2})) == {0: protocol.NONE}
     assert committed(cluster, "g") == {0: 2}

@@ -1,30 +1,21 @@
 """A node that stops answers what it has taken, and no admin request fails or is carried out twice."""
 
 import itertools
-import struct
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support import wire
-from support.clusters import METADATA, Cluster
+from support import raw, wire
+from support.clusters import Cluster, metadata
 from support.codes import UNDECIDED
 from support.deadline import PATIENCE_S, wait_until
 from support.nodes import Node
 
 pytestmark = pytest.mark.chronik_only
 
-CREATE_TOPICS = 19
 # A busy machine may depose a controller, or hold the clients up until the node takes them for gone.
 ATTEMPTS = 5
-
-
-def metadata(connection: wire.Connection, with_topics: bool = False) -> tuple[set[int], int, set[str]]:
-    """Brokers, controller and topics."""
-    connection.send(wire.METADATA, 1, 1, struct.pack(">i", -1 if with_topics else 0))
-    brokers, controller, topics = wire.decode(METADATA, connection.receive()[1])
-    return {one[0] for one in brokers}, controller, {one[1] for one in topics}
 
 
 class Creator:
@@ -40,12 +31,10 @@ class Creator:
         with wire.Connection(self.node.port, PATIENCE_S) as connection:
             try:
                 while not enough.is_set():
-                    brokers, controller, _ = metadata(connection)
+                    brokers, controller, _ = metadata(connection, with_topics=False)
                     assert controller in brokers
                     topic = f"{self.prefix}{len(self.codes)}"
-                    body = struct.pack(">i", 1) + wire.string(topic) + struct.pack(">ihiii", 1, 1, 0, 0, 30_000)
-                    connection.send(CREATE_TOPICS, 2, 2, body + b"\0")
-                    _, ((_, self.codes[topic], _),) = wire.decode(["i", ["s", "h", "s"]], connection.receive()[1])
+                    self.codes[topic] = raw.create_topic(connection, topic)
                     self.has_lingered |= self.node.node_id not in brokers
                     # The hand-over is long past by then, and thousands of topics would only take time.
                     enough.wait(0.05 if len(self.codes) > 40 else 0)
@@ -72,7 +61,7 @@ def check_a_stop(cluster: Cluster, attempt: int) -> bool:
         run.result()
     codes = {topic: code for one in creators for topic, code in one.codes.items()}
     with wire.Connection(cluster.controller().port, PATIENCE_S) as connection:
-        there = {topic for topic in metadata(connection, with_topics=True)[2] if topic.startswith(f"{attempt}-")}
+        there = {topic for topic in metadata(connection).topics if topic.startswith(f"{attempt}-")}
     created = {topic for topic, code in codes.items() if not code}
     assert created <= there, "topics were confirmed and are missing"
     if term_at_stop > first_term or cluster.term() > term_at_stop + 1:

@@ -52,8 +52,7 @@ def test_a_follower_whose_disk_hangs_leaves_the_isr_and_returns(cluster: Cluster
 def produce(node: Node, topic: str, value: bytes) -> int:
     """The error code of one Produce with acks=all, without retries."""
     with wire.Connection(node.port, PATIENCE_S) as connection:
-        connection.sock.sendall(raw.produce_request(topic, 0, raw.record_batch(value)))
-        return raw.produce_error(connection.receive()[1])
+        return raw.produce(connection, topic, 0, raw.record_batch(value))
 
 
 @pytest.mark.gate

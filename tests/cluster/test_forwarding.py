@@ -118,8 +118,7 @@ def test_forwarded_records_are_stored_once_and_in_order_while_leaders_fail(clust
         stand_still(paused)
         # All requests that the writer may have in flight can be waiting at other leaders.
         with wire.Connection(port, PATIENCE_S) as connection:
-            connection.sock.sendall(raw.produce_request("at-paused", 0, raw.record_batch(b"v")))
-            assert raw.produce_error(connection.receive()[1]) != 0
+            assert raw.produce(connection, "at-paused", 0, raw.record_batch(b"v")) != 0
         wait_until("a request to be given up", PATIENCE_S, lambda: failures() > before)
         writer.wait_for_progress()
         paused.process.send_signal(signal.SIGCONT)

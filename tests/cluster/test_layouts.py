@@ -22,6 +22,7 @@ from cluster.kraft import (
 from support import kafka_tools, wire
 from support.commands import command
 from support.deadline import PATIENCE_S, wait_until
+from support.kafka_tools import require_jars
 from support.serving import adopt_all, scratch
 
 ONLY_VOTER = Layout([BOTH, BROKER, BROKER], VOTERS, [1])
@@ -67,11 +68,6 @@ def form(nodes: list[KraftNode], brokers: set[int]) -> None:
         node.wait_ready()
         knows_all = lambda node=node: set(node.brokers()) == brokers
         wait_until(f"node {node.node_id} to know {brokers}", PATIENCE_S, knows_all)
-
-
-def require_jars() -> None:
-    if not kafka_tools.installed():
-        pytest.skip(f"no Kafka tools in {kafka_tools.KAFKA_LIB}; run: tests/run --prepare")
 
 
 def run(node: KraftNode, *arguments: str) -> str:

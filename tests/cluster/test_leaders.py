@@ -174,8 +174,7 @@ def test_the_next_leader_recognises_a_batch_that_is_repeated_behind_many_later_o
     def produce(sequence: int, expected: int = 0) -> None:
         def send() -> int:
             with wire.Connection(cluster.leader("t").port, PATIENCE_S) as connection:
-                connection.sock.sendall(raw.produce_request("t", 0, raw.record_batch(b"v", (7, 0, sequence))))
-                return raw.produce_error(connection.receive()[1])
+                return raw.produce(connection, "t", 0, raw.record_batch(b"v", (7, 0, sequence)))
 
         assert final_code(send, PATIENCE_S) == expected, f"sequence {sequence}"
 

@@ -13,7 +13,7 @@ from confluent_kafka import KafkaException
 from confluent_kafka.admin import NewTopic
 
 from cluster.members import IMPATIENT
-from support import raw, wire
+from support import wire
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S
 from support.harness import HOST, free_port
@@ -82,7 +82,7 @@ def test_a_peer_whose_name_does_not_resolve_is_named_and_keeps_nobody_from_start
 
 def garbage(chance: random.Random) -> list[bytes]:
     sizes = [struct.pack(">i", size) for size in (-1, 0, 1 << 20, 2**31 - 1)]
-    keys = (wire.PRODUCE, raw.FETCH, wire.METADATA, RAFT_MESSAGE, CONTROLLER_REQUEST)
+    keys = (wire.PRODUCE, wire.FETCH, wire.METADATA, RAFT_MESSAGE, CONTROLLER_REQUEST)
     framed = [wire.request(key, 0, 1, chance.randbytes(size)) for key in keys for size in (0, 3, 40, 5_000)]
     return [b"GET / HTTP/1.1\r\n\r\n", chance.randbytes(100_000), *sizes, *framed]
 

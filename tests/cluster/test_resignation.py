@@ -1,7 +1,6 @@
 """Leaders without a session, where no network has to be cut; `chaos/test_cut_off.py` has the rest."""
 
 import signal
-import struct
 from contextlib import closing
 
 import pytest
@@ -22,9 +21,7 @@ RESIGNED = "has lost touch with the controller"
 
 
 def send_with_acks_1(connection: wire.Connection, topic: str) -> None:
-    batch = wire.nullable_bytes(raw.record_batch(b"record"))
-    topics = wire.array([wire.string(topic) + wire.array([struct.pack(">i", 0) + batch])])
-    connection.send(wire.PRODUCE, raw.PRODUCE_VERSION, 1, struct.pack(">hhi", -1, 1, raw.TIMEOUT_MS) + topics)
+    connection.sock.sendall(raw.produce_request(topic, 0, raw.record_batch(b"record"), acks=1))
 
 
 def produce_with_acks_1(connection: wire.Connection, topic: str) -> int:

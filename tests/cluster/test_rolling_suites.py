@@ -9,7 +9,7 @@ import pytest
 
 from clients import rolling_page, suites, unretried
 from support import wire
-from support.clusters import METADATA, Cluster
+from support.clusters import Cluster, metadata
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.nodes import Node
 
@@ -63,14 +63,8 @@ class Rolling:
 
 def unhealed_partitions(node: Node) -> list[str]:
     with wire.Connection(node.port, PATIENCE_S) as connection:
-        connection.send(wire.METADATA, 1, 1, wire.nullable_bytes(None))
-        _brokers, _controller, topics = wire.decode(METADATA, connection.receive()[1])
-    return [
-        f"{name}-{index}"
-        for _error, name, _internal, partitions in topics
-        for _error, index, leader, replicas, isr in partitions
-        if len(isr) < len(replicas) or leader != replicas[0][0]
-    ]
+        topics = metadata(connection).topics
+    return [f"{name}-{index}" for name in topics for index, one in enumerate(topics[name]) if not one.is_healed()]
 
 
 @pytest.mark.parametrize("suite", suites.names())

@@ -42,8 +42,7 @@ def set_min_isr(cluster: Cluster):
 
 
 def produce(connection: wire.Connection, producer: int, sequence: int) -> int:
-    connection.sock.sendall(raw.produce_request("t", 0, raw.record_batch(b"v", (producer, 0, sequence))))
-    return raw.produce_error(connection.receive()[1])
+    return raw.produce(connection, "t", 0, raw.record_batch(b"v", (producer, 0, sequence)))
 
 
 @pytest.mark.gate

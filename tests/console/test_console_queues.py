@@ -1,14 +1,12 @@
 """The pages of a share group and of clients, on one node and on three."""
 
-from contextlib import closing
-
 import pytest
 from confluent_kafka import Producer
 from playwright.sync_api import expect
 
 from console.consoles import MARKUP, PATIENCE_S, Api, escaped
 from queues.conftest import servers
-from queues.sharing import RELEASE, Line, Member, Queue
+from queues.sharing import RELEASE, Member, Queue, connect
 from support.clusters import Cluster
 from support.deadline import wait_until
 
@@ -56,7 +54,7 @@ def test_clients_show_their_software_and_what_they_push(servers: Cluster, topic:
     person = visit(servers.nodes[0])
     person.follow("Clients")
     person.sees("chronik config set --client-metrics")
-    with closing(Line(servers.nodes[-1].port)) as line:
+    with connect(servers.nodes[-1].port) as line:
         line.ask("GetTelemetrySubscriptions")
         person.sees("queues unknownunknownUser:ANONYMOUS127.0.0.1", person.rows("Clients"))
 

@@ -10,7 +10,6 @@ has committed. They go on whatever happens to the server; what must hold then is
 """
 
 import hashlib
-import struct
 import threading
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
@@ -25,13 +24,12 @@ from support import wire
 from support.admin import create_topic, delete_topic
 from support.deadline import Deadline, wait_until
 from support.harness import Broker
+from support.logs import LATEST, offsets_at
 from support.reading import Entry, assert_same, consumer, messages
 
 JOIN_DEADLINE_S = 60.0
 SETTLE_DEADLINE_S = 60.0
 PACE_S = 0.01
-LIST_OFFSETS_VERSION = 1
-LATEST = -1
 
 # A group's members need no time to find each other, and a ring of 32 MiB is trimmed often.
 PROPERTIES = {"group.initial.rebalance.delay.ms": "0", "chronik.journal.bytes": str(32 << 20)}
@@ -278,11 +276,7 @@ def fingerprint(partitions: list[list[Entry]]) -> str:
 
 def log_ends(port: int, topic: str) -> list[int]:
     """Where each partition of a topic ends now."""
-    asked = wire.array(struct.pack(">iq", number, LATEST) for number in range(PARTITIONS))
     with wire.Connection(port) as connection:
-        body = struct.pack(">i", -1) + wire.array([wire.string(topic) + asked])
-        connection.send(wire.LIST_OFFSETS, LIST_OFFSETS_VERSION, 1, body)
-        _, answer = connection.receive()
-    ((_topic, rows),) = wire.decode([["s", ["i", "h", "q", "q"]]], answer)[0]
-    assert all(error == wire.ERROR_NONE for _, error, _, _ in rows), rows
-    return [end for _, _, _, end in sorted(rows)]
+        ends = offsets_at(connection, topic, range(PARTITIONS), LATEST)
+    assert len(ends) == PARTITIONS, f"{topic} has only these ends: {ends}"
+    return [ends[number] for number in range(PARTITIONS)]

@@ -26,7 +26,6 @@ PROPERTIES = {
 def write(broker: Broker, topic: str, batch: Batch) -> int:
     """The offset that the batch is told."""
     peer = Peer(broker)
-    peer.learn_versions()
     (answer,) = peer.exchange(produce("", topic, batch), 9)["responses"][0]["partitionResponses"]
     peer.close()
     assert answer["errorCode"] == 0, answer
@@ -37,7 +36,6 @@ def await_retention_check(broker: Broker, topic: str, old_ms: int) -> None:
     """Returns when retention has taken records of this topic that are written now."""
     end = write(broker, topic, Batch(first_timestamp=old_ms)) + 2
     peer = Peer(broker)
-    peer.learn_versions()
     start = lambda: peer.exchange(offsets_at("", topic, -2), 5)["topics"][0]["partitions"][0]["offset"]
     wait_until("retention", PATIENCE_S, lambda: start() == end)
     peer.close()

@@ -16,7 +16,7 @@ from support import wire
 from support.admin import create_topic
 from support.deadline import Deadline
 from support.harness import Broker
-from support.raw import PRODUCE_VERSION, produce_request, record_batch
+from support.raw import produce_request, produced, record_batch
 from support.reading import read_partitions
 
 pytestmark = pytest.mark.chronik_only
@@ -103,7 +103,7 @@ class Patient:
         """Each is answered, without an error and in the order of asking."""
         for value in self._open:
             _, body = self._connection.receive()
-            error, offset = produced(body)
+            error, offset = produced(body)[0]
             assert error == wire.ERROR_NONE, f"{value} was refused with {error}"
             self.answered.append((offset, value))
         self._open.clear()
@@ -113,11 +113,3 @@ class Patient:
         (entries,) = read_partitions(self._broker.bootstrap, self._topic, 1)
         assert [(entry.offset, entry.value) for entry in entries] == self.answered
         self._connection.close()
-
-
-def produced(body: bytes) -> tuple[int, int]:
-    """Error and offset of the only partition in an answer to `produce_request`."""
-    assert PRODUCE_VERSION == 3
-    topics, _throttle = wire.decode([["s", ["i", "h", "q", "q"]], "i"], body)
-    ((_name, ((_partition, error, offset, _time),)),) = topics
-    return error, offset

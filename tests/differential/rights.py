@@ -291,7 +291,6 @@ def ask_matrix(broker: Broker, versions: dict[str, range]) -> Answers:
     answers: Answers = {}
     port = int(broker.properties["advertised.listeners"].rpartition(":")[2])
     with closing(Peer(broker)) as admin:
-        admin.learn_versions()
         grant(admin, *(acl for case in cases() for acl in case.acls()))
         topics = [topic(TOPIC.replace("~", case.mark)) for case in cases()]
         admin.ask("CreateTopics", topics=topics, timeoutMs=60_000)

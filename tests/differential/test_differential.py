@@ -81,13 +81,7 @@ def answers(chronik: Broker, record: Record, selected: set[str]) -> Answers:
 @pytest.fixture(scope="module")
 def running(kafka: Broker, chronik: Broker) -> Record:
     """What the running Kafka says to everything."""
-    return ask(kafka, served_by(chronik), set(EVERYTHING))
-
-
-def served_by(broker: Broker) -> dict[str, range]:
-    peer = Peer(broker)
-    peer.learn_versions()
-    return peer.served
+    return ask(kafka, Peer(chronik).served, set(EVERYTHING))
 
 
 def ask(broker: Broker, of_other: dict[str, range], scenarios: set[str]) -> Record:
@@ -134,7 +128,7 @@ def test_the_record_is_what_kafka_answers(running: Record):
 def test_users_are_refused_what_kafka_refuses_them(kafka: Broker, chronik: Broker, record_property):
     """After the scenarios, which would list its topics."""
     brokers = (kafka, chronik)
-    versions = common_versions(*map(served_by, brokers))
+    versions = common_versions(*(Peer(one).served for one in brokers))
     with ThreadPoolExecutor(len(brokers)) as side_by_side:
         theirs, ours = side_by_side.map(lambda one: rights.ask_matrix(one, versions), brokers)
     assert versions.keys() - {question.api for question in theirs} <= rights.NOT_ASKED

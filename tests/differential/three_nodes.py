@@ -124,9 +124,9 @@ def ask_cluster(cluster: Cluster, versions: dict[str, range]) -> dict[str, Answe
 
 def ask_forwarding(cluster: Cluster) -> tuple[Answers, dict[str, range]]:
     """The answers, and the versions that both Chronik and Kafka's definitions have."""
-    peer = Leader(cluster.nodes[1])
-    peer.port = add_forwarding_listener(cluster.nodes[1])
+    port = add_forwarding_listener(cluster.nodes[1])
     with started(cluster):
+        peer = Leader(cluster.nodes[1], port=port)
         peer.prepare()
         versions = {}
         for api, served in peer.served.items():

@@ -2,68 +2,60 @@
 
 from groups import protocol
 from groups.protocol import Identity, Joined
-from support import wire
 from support.deadline import wait_until
-from support.wire import Connection
+from support.exchange import error_codes
+from support.messages import ApiConnection
 
 READY_DEADLINE_S = 30.0
 ANSWER_DEADLINE_S = 60.0
 
 
-class Asker:
-    """Asks, and checks that the answer is to the question."""
+class Asker(ApiConnection):
+    """The requests of groups. A number that a method returns is an error code."""
 
-    def __init__(self, port: int, timeout_s: float = ANSWER_DEADLINE_S):
-        self.connection = Connection(port, timeout_s)
-        self._asked = 0
-
-    def __enter__(self) -> "Asker":
-        return self
-
-    def __exit__(self, *_exc) -> None:
-        self.connection.close()
-
-    def ask(self, api_key: int, version: int, body: bytes) -> bytes:
-        self._asked += 1
-        self.connection.send(api_key, version, self._asked, body)
-        answered, answer = self.connection.receive()
-        assert answered == self._asked, f"asked {self._asked}, answered {answered}"
-        return answer
+    def __init__(self, port: int, timeout_s: float = ANSWER_DEADLINE_S, versions: dict[str, int] = protocol.VERSIONS):
+        super().__init__(port, timeout_s, versions)
 
     def find_coordinator(self, group: str) -> int:
-        body = protocol.find_coordinator(group)
-        answer = self.ask(wire.FIND_COORDINATOR, protocol.FIND_COORDINATOR_VERSION, body)
-        return protocol.parse_find_coordinator(answer)
+        return self.ask("FindCoordinator", key=group)["errorCode"]
 
     def join(self, group: str, **fields) -> Joined:
         """One JoinGroup, answered with MEMBER_ID_REQUIRED or when the group has its generation."""
-        return protocol.parse_join(self.ask(wire.JOIN_GROUP, protocol.JOIN_VERSION, protocol.join(group, **fields)))
+        return protocol.joined(self.ask("JoinGroup", **protocol.join(group, **fields)))
 
     def sync(self, who: Identity, assignments: dict[str, bytes]) -> tuple[int, bytes]:
-        answer = self.ask(wire.SYNC_GROUP, protocol.SYNC_VERSION, protocol.sync(who, assignments))
-        return protocol.parse_sync(answer)
+        answer = self.ask("SyncGroup", **protocol.sync(who, assignments))
+        return answer["errorCode"], answer["assignment"]
 
     def heartbeat(self, who: Identity) -> int:
-        answer = self.ask(wire.HEARTBEAT, protocol.HEARTBEAT_VERSION, protocol.heartbeat(who))
-        return protocol.parse_heartbeat(answer)
+        return self.ask("Heartbeat", **protocol.heartbeat(who))["errorCode"]
+
+    def leave(self, who: Identity) -> int:
+        member = {"memberId": who.member}
+        return self.ask("LeaveGroup", groupId=who.group, memberId=who.member, members=[member])["errorCode"]
 
     def commit(self, who: Identity, topic: str, offsets: dict[int, int], metadata: str = "") -> dict[int, int]:
-        body = protocol.commit(who, topic, offsets, metadata)
-        return protocol.parse_commit(self.ask(wire.OFFSET_COMMIT, protocol.COMMIT_VERSION, body))
+        answer = self.ask("OffsetCommit", **protocol.commit(who, topic, offsets, metadata))
+        return protocol.by_partition(answer, "errorCode")
 
     def long_commit(self, who: Identity, topic: str, partition: int, offset: int, metadata: str) -> int:
         """A commit in the first version whose strings say their length in as many bytes as it takes."""
-        body = protocol.long_commit(who, topic, partition, offset, metadata)
-        return protocol.parse_long_commit(self.ask(wire.OFFSET_COMMIT, protocol.LONG_COMMIT_VERSION, body))
+        body = protocol.commit(who, topic, {partition: offset}, metadata)
+        (error,) = error_codes(self.ask("OffsetCommit", protocol.LONG_COMMIT_VERSION, **body))
+        return error
 
-    def fetch(self, group: str, topic: str, partitions: int) -> tuple[int, dict[int, int]]:
-        body = protocol.fetch(group, topic, partitions)
-        return protocol.parse_fetch(self.ask(wire.OFFSET_FETCH, protocol.FETCH_VERSION, body))
+    def fetch(self, group: str, topic: str, partitions: int, field: str = "committedOffset") -> tuple[int, dict]:
+        """The error, and this field of those of the first so many partitions that have a commit."""
+        answer = self.ask("OffsetFetch", groupId=group, topics=[{"name": topic, "partitionIndexes": range(partitions)}])
+        offsets, fields = (protocol.by_partition(answer, it) for it in ("committedOffset", field))
+        error = answer.get("errorCode") or next(filter(None, error_codes(answer)), protocol.NONE)
+        return error, {index: fields[index] for index, offset in offsets.items() if offset >= 0}
 
     def consumer_heartbeat(self, group: str, member: str, epoch: int, regex: str | None) -> int:
-        body = protocol.consumer_heartbeat(group, member, epoch, regex)
-        answer = self.ask(protocol.CONSUMER_HEARTBEAT, protocol.CONSUMER_HEARTBEAT_VERSION, body)
-        return protocol.parse_consumer_heartbeat(answer)
+        """Joins with a subscription by pattern, or changes to one."""
+        body = {"groupId": group, "memberId": member, "memberEpoch": epoch, "subscribedTopicRegex": regex}
+        body |= {"rebalanceTimeoutMs": protocol.REBALANCE_TIMEOUT_MS, "topicPartitions": []}
+        return self.ask("ConsumerGroupHeartbeat", 1, **body)["errorCode"]
 
 
 class Alone(Asker):

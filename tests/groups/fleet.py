@@ -12,10 +12,10 @@ from collections.abc import Iterable
 
 from groups import protocol
 from groups.protocol import Identity
-from support import wire
+from support.messages import decode_response, encode_request
 
 # Short, because it is part of every member's id.
-CLIENT_ID = b"f"
+CLIENT_ID = "f"
 HEARTBEAT_INTERVAL_S = 3.0
 CONNECTING_AT_ONCE = 200
 # Of the process, beside the connections.
@@ -32,7 +32,7 @@ class Member(asyncio.Protocol):
         self._fleet = fleet
         self._metadata = metadata
         self._who = Identity(group)
-        self._asked: int | None = None
+        self._asked: str | None = None
         self._buffer = bytearray()
         self._transport: asyncio.Transport | None = None
 
@@ -57,29 +57,29 @@ class Member(asyncio.Protocol):
     def join(self) -> None:
         """Begins a round."""
         self.synced = None
-        self._ask(wire.JOIN_GROUP, protocol.JOIN_VERSION, protocol.join(self.group, self._who.member, self._metadata))
+        self._ask("JoinGroup", protocol.join(self.group, self._who.member, self._metadata))
 
     def heartbeat(self) -> None:
         """Asks whether the generation still holds, unless a question is open."""
         if self._asked is None and self.synced is not None:
-            self._ask(wire.HEARTBEAT, protocol.HEARTBEAT_VERSION, protocol.heartbeat(self._who))
+            self._ask("Heartbeat", protocol.heartbeat(self._who))
 
     def close(self) -> None:
         if self._transport is not None:
             self._asked = None
             self._transport.abort()
 
-    def _answered(self, asked: int | None, body: bytes) -> None:
+    def _answered(self, asked: str | None, body: bytes) -> None:
+        answer = decode_response(asked, protocol.VERSIONS[asked], body) if asked else {}
         match asked:
-            case wire.JOIN_GROUP:
-                self._joined(protocol.parse_join(body))
-            case wire.SYNC_GROUP:
-                error, _assignment = protocol.parse_sync(body)
-                if self._holds(error):
+            case "JoinGroup":
+                self._joined(protocol.joined(answer))
+            case "SyncGroup":
+                if self._holds(answer["errorCode"]):
                     self.synced = self._who.generation
                     self._fleet.note_synced(self)
-            case wire.HEARTBEAT:
-                self._holds(protocol.parse_heartbeat(body))
+            case "Heartbeat":
+                self._holds(answer["errorCode"])
             case None:
                 self._fleet.fail(f"{self.group}: an answer that nobody asked for")
 
@@ -90,7 +90,7 @@ class Member(asyncio.Protocol):
         elif self._holds(joined.error):
             self.size = len(joined.members)
             assignments = {member: b"assigned" for member in joined.members}
-            self._ask(wire.SYNC_GROUP, protocol.SYNC_VERSION, protocol.sync(self._who, assignments))
+            self._ask("SyncGroup", protocol.sync(self._who, assignments))
 
     def _holds(self, error: int) -> bool:
         if error in (protocol.REBALANCE_IN_PROGRESS, protocol.ILLEGAL_GENERATION):
@@ -99,10 +99,9 @@ class Member(asyncio.Protocol):
             self._fleet.fail(f"{self.group}: error {error}")
         return error == protocol.NONE
 
-    def _ask(self, api_key: int, version: int, body: bytes) -> None:
-        self._asked = api_key
-        header = struct.pack(">hhih", api_key, version, 1, len(CLIENT_ID)) + CLIENT_ID
-        self._transport.write(struct.pack(">i", len(header) + len(body)) + header + body)
+    def _ask(self, api: str, body: protocol.Body) -> None:
+        self._asked = api
+        self._transport.write(encode_request(api, protocol.VERSIONS[api], body, CLIENT_ID))
 
 
 class Fleet:

@@ -5,7 +5,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from groups.asking import Asker
-from groups.protocol import AWAY, NONE
+from groups.protocol import NONE
+from support.codes import NO_COORDINATOR
+from support.kafka_tools import require_jars
 
 ASK_EVERY_S = 0.02
 ANSWER_DEADLINE_S = 5.0
@@ -16,6 +18,8 @@ class Observer:
     """Polls OffsetFetch from a thread of its own, through any number of restarts of the broker."""
 
     def __init__(self, port: int, group: str, topic: str, partitions: int):
+        # The thread could not skip the test.
+        require_jars()
         self.latest: dict[int, int] = {}
         self.answers = 0
         self.problems: list[str] = []
@@ -46,7 +50,7 @@ class Observer:
     def _observe(self, asker: Asker) -> None:
         while not self._stopping.wait(ASK_EVERY_S):
             error, offsets = asker.fetch(*self._question)
-            if error in AWAY:
+            if error in NO_COORDINATOR:
                 # Finding the coordinator makes its topic where it is not there yet.
                 asker.find_coordinator(self._question[0])
                 continue

@@ -13,15 +13,15 @@ import threading
 from groups import protocol
 from groups.protocol import Identity
 from support import wire
+from support.messages import encode_request
 
 IN_FLIGHT = 64
 
 
 def main() -> None:
     port, group, connections = int(sys.argv[1]), sys.argv[2], int(sys.argv[3])
-    frame = wire.request(
-        wire.HEARTBEAT, protocol.HEARTBEAT_VERSION, 1, protocol.heartbeat(Identity(group, 1, "nobody"))
-    )
+    body = protocol.heartbeat(Identity(group, 1, "nobody"))
+    frame = encode_request("Heartbeat", protocol.VERSIONS["Heartbeat"], body, wire.CLIENT_ID)
     selector = selectors.DefaultSelector()
     for _ in range(connections):
         sock = socket.create_connection(("127.0.0.1", port))

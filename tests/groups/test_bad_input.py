@@ -1,5 +1,6 @@
 """Members that lie, ask for too much or too often: each is refused with Kafka's code, and nobody else suffers."""
 
+import os
 import statistics
 import subprocess
 import sys
@@ -184,7 +185,7 @@ def storm(port: int, group: str) -> Iterator[None]:
     """Another process that sends heartbeats of a group without end."""
     command = [sys.executable, str(HERE / "storm.py"), str(port), group, str(STORM_CONNECTIONS)]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-    environment = {"PYTHONPATH": str(HERE.parent)}
+    environment = os.environ | {"PYTHONPATH": str(HERE.parent)}
     with subprocess.Popen(command, env=environment, preexec_fn=die_with_parent, **pipes) as process:
         assert process.stdout.readline() == b"storming\n"
         yield

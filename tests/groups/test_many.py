@@ -16,7 +16,6 @@ from groups import protocol
 from groups.asking import Alone, Asker, wait_for_coordinators
 from groups.fleet import Fleet
 from groups.protocol import Identity
-from support import wire
 from support.admin import create_topic
 from support.harness import Broker
 
@@ -109,22 +108,17 @@ def test_groups_that_only_keep_offsets_are_small(start_broker, topic: str, recor
 
 def commit_from_outside(broker: Broker, topic: str, numbers: range) -> None:
     """Group after group commits its own number, some of them always on their way."""
-    with wire.Connection(broker.port, DEADLINE_S) as connection:
-        open_questions = 0
+    with Asker(broker.port, DEADLINE_S) as asker:
         for number in numbers:
-            body = protocol.commit(Identity(f"idle-{number}"), topic, {0: number})
-            connection.send(wire.OFFSET_COMMIT, protocol.COMMIT_VERSION, number, body)
-            open_questions += 1
-            if open_questions == COMMITS_IN_FLIGHT:
-                take_commit(connection)
-                open_questions -= 1
-        for _ in range(open_questions):
-            take_commit(connection)
+            asker.post("OffsetCommit", **protocol.commit(Identity(f"idle-{number}"), topic, {0: number}))
+            if len(asker.pending) == COMMITS_IN_FLIGHT:
+                take_commit(asker)
+        while asker.pending:
+            take_commit(asker)
 
 
-def take_commit(connection: wire.Connection) -> None:
-    _number, body = connection.receive()
-    assert protocol.parse_commit(body) == {0: protocol.NONE}
+def take_commit(asker: Asker) -> None:
+    assert protocol.by_partition(asker.answer(), "errorCode") == {0: protocol.NONE}
 
 
 def resident_bytes(broker: Broker) -> int:

@@ -1,6 +1,5 @@
 """A client that does nothing wrong, and notes how long it waits."""
 
-import struct
 import threading
 import time
 from collections.abc import Iterator
@@ -35,7 +34,7 @@ class GoodClient(threading.Thread):
                     request = raw.produce_request(self._topic, 0, raw.record_batch(VALUE))
                     answer = self._call(connection, request, self.produces)
                     assert raw.produce_error(answer) == wire.ERROR_NONE
-                    request = raw.fetch_request(self._topic, 0, base_offset(answer), 1 << 20)
+                    request = raw.fetch_request(self._topic, 0, raw.produce_result(answer)[1], 1 << 20)
                     answer = self._call(connection, request, self.fetches)
                     assert VALUE in answer, "what was acknowledged can not be fetched"
         except BaseException as failure:
@@ -52,17 +51,9 @@ class GoodClient(threading.Thread):
     @staticmethod
     def _call(connection: wire.Connection, request: bytes, times: list[float]) -> bytes:
         began = time.monotonic()
-        connection.sock.sendall(request)
-        _, answer = connection.receive()
+        answer = connection.exchange(request)
         times.append(time.monotonic() - began)
         return answer
-
-
-def base_offset(answer: bytes) -> int:
-    """Where the batch of an answer to `raw.produce_request` stands."""
-    (name_bytes,) = struct.unpack_from(">h", answer, 4)
-    (offset,) = struct.unpack_from(">q", answer, 4 + 2 + name_bytes + 4 + 4 + 2)
-    return offset
 
 
 @contextmanager

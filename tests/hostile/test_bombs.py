@@ -4,17 +4,17 @@ import gzip
 import socket
 import struct
 import threading
-import time
 from contextlib import suppress
 
 import pytest
 import zstandard
-from crc32c import crc32c
 
 from hostile.good_client import good_client, quiet_p99_ms
 from hostile.watching import assert_patient, assert_unharmed
 from support import raw, wire
 from support.admin import create_topic
+from support.batches import batch_of
+from support.wire import uvarint
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 
@@ -26,7 +26,6 @@ LENGTH_CONNECTIONS = 600
 BOMB_BYTES = 8 << 20
 INFLATED_BYTES = 200 << 20
 COMPRESSION_TYPES = {"gzip": 1, "zstd": 4}
-BATCH_HEADER_BYTES = 61
 
 
 @pytest.fixture(scope="module")
@@ -61,30 +60,30 @@ def array_bombs() -> dict[str, bytes]:
     half = BOMB_BYTES // 2
     return {
         "Metadata by name": header(3, 8, False) + struct.pack(">i", half) + b"\0\0" * half + b"\0\0\0",
-        "Metadata by id": header(3, 12, True) + varint(half + 1) + b"\0" * BOMB_BYTES,
-        "DeleteTopics": header(20, 5, True) + varint(BOMB_BYTES + 1) + b"\1" * BOMB_BYTES,
-        "FindCoordinator": header(10, 4, True) + b"\0" + varint(BOMB_BYTES + 1) + b"\1" * BOMB_BYTES,
-        "DescribeGroups": header(15, 5, True) + varint(BOMB_BYTES + 1) + b"\1" * BOMB_BYTES,
+        "Metadata by id": header(3, 12, True) + uvarint(half + 1) + b"\0" * BOMB_BYTES,
+        "DeleteTopics": header(20, 5, True) + uvarint(BOMB_BYTES + 1) + b"\1" * BOMB_BYTES,
+        "FindCoordinator": header(10, 4, True) + b"\0" + uvarint(BOMB_BYTES + 1) + b"\1" * BOMB_BYTES,
+        "DescribeGroups": header(15, 5, True) + uvarint(BOMB_BYTES + 1) + b"\1" * BOMB_BYTES,
         "DescribeConfigs": header(32, 1, False)
         + struct.pack(">i", BOMB_BYTES // 10)
         + b"\2\0\1b\xff\xff\xff\xff" * (BOMB_BYTES // 8),
-        "CreateAcls": header(30, 2, True) + varint(BOMB_BYTES // 8) + b"\2\2x\3\2x\2x\3\3\0" * (BOMB_BYTES // 10),
+        "CreateAcls": header(30, 2, True) + uvarint(BOMB_BYTES // 8) + b"\2\2x\3\2x\2x\3\3\0" * (BOMB_BYTES // 10),
         "Produce": header(0, 9, True)
         + b"\0\xff\xff\0\0\0\0\2\2b"
-        + varint(BOMB_BYTES // 6)
+        + uvarint(BOMB_BYTES // 6)
         + b"\0\0\0\0\0\0" * (half // 3),
         "Fetch": header(1, 12, True)
         + struct.pack(">iiiibii", -1, 0, 0, 1, 0, 0, -1)
         + b"\2\2b"
-        + varint(BOMB_BYTES // 33)
+        + uvarint(BOMB_BYTES // 33)
         + b"\0" * BOMB_BYTES,
-        "tagged fields": header(18, 3, False) + varint(BOMB_BYTES // 3) + b"\x90\1\0" * (BOMB_BYTES // 3),
-        "tagged fields of a body": header(18, 3, True) + b"\2x\2x" + varint(BOMB_BYTES // 3) + rising_tags(),
+        "tagged fields": header(18, 3, False) + uvarint(BOMB_BYTES // 3) + b"\x90\1\0" * (BOMB_BYTES // 3),
+        "tagged fields of a body": header(18, 3, True) + b"\2x\2x" + uvarint(BOMB_BYTES // 3) + rising_tags(),
     }
 
 
 def rising_tags() -> bytes:
-    return b"".join(varint(tag + 9) + b"\0" for tag in range(BOMB_BYTES // 5))
+    return b"".join(uvarint(tag + 9) + b"\0" for tag in range(BOMB_BYTES // 5))
 
 
 def test_arrays_and_tags_of_small_elements(broker, target: str, record_property):
@@ -118,8 +117,7 @@ def test_records_that_inflate(broker, target: str, codec: str, record_property):
     with good_client(broker.port, target) as client:
         for _ in range(6):
             with wire.Connection(broker.port, PATIENCE_S) as connection:
-                connection.sock.sendall(raw.produce_request(target, 1, bomb))
-                _, answer = connection.receive()
+                answer = connection.exchange(raw.produce_request(target, 1, bomb))
                 assert raw.produce_error(answer) != wire.ERROR_NONE
     record_property(f"a good client beside {codec} bombs", assert_patient(before, client))
     record_property(f"peak memory, {codec} bombs", f"{assert_unharmed(broker, BUDGET_MIB):.0f} MiB")
@@ -129,20 +127,7 @@ def compressed_batch(codec: str) -> bytes:
     """One batch of one record, of some hundred kilobytes, that is 200 MB once taken apart."""
     zeros = bytes(INFLATED_BYTES)
     packed = gzip.compress(zeros, 9) if codec == "gzip" else zstandard.compress(zeros, 19)
-    now_ms = int(time.time() * 1_000)
-    rest = raw.BATCH_REST.pack(COMPRESSION_TYPES[codec], 0, now_ms, now_ms, -1, -1, -1, 1) + packed
-    length = BATCH_HEADER_BYTES - raw.LENGTH_COVERS_FROM + len(packed)
-    return raw.BATCH_PREFIX.pack(0, length, -1, 2, crc32c(rest)) + rest
-
-
-def varint(number: int) -> bytes:
-    """An unsigned varint."""
-    encoded = bytearray()
-    while number >= 0x80:
-        encoded.append(number & 0x7F | 0x80)
-        number >>= 7
-    encoded.append(number)
-    return bytes(encoded)
+    return batch_of([zeros], attributes=COMPRESSION_TYPES[codec], payload=packed).encode()
 
 
 def ended(sock: socket.socket) -> bool:

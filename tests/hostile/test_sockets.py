@@ -80,8 +80,7 @@ def test_readers_that_do_not_read(start_broker, topic: str, record_property):
     before = quiet_p99_ms(broker.port, topic, QUIET_S)
     with wire.Connection(broker.port, PATIENCE_S) as connection:
         for _ in range(60):
-            connection.sock.sendall(raw.produce_request(topic, 1, raw.record_batch(os.urandom(LARGE_BATCH_BYTES))))
-            assert raw.produce_error(connection.receive()[1]) == wire.ERROR_NONE
+            assert raw.produce(connection, topic, 1, raw.record_batch(os.urandom(LARGE_BATCH_BYTES))) == wire.ERROR_NONE
 
     deaf = [socket.create_connection(("127.0.0.1", broker.port), PATIENCE_S) for _ in range(DEAF)]
     with good_client(broker.port, topic) as client:

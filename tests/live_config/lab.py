@@ -60,9 +60,7 @@ class Lab:
         """One request. It is sent again if a connection that was kept has ended."""
         at = at or self.node
         if at.port not in self._peers:
-            self._peers[at.port] = Peer(at)
-            self._peers[at.port].patience_s = EFFECT_S
-            self._peers[at.port].learn_versions()
+            self._peers[at.port] = Peer(at, EFFECT_S)
         peer = self._peers[at.port]
         request, version = Request(api, "", body), peer.served[api][-1] if version is None else version
         answer = peer.exchange(request, version)

@@ -19,7 +19,7 @@ from mirror.moves import run
 from security.acls import EVERY_ACL
 from support import harness
 from support.deadline import PATIENCE_S, wait_until
-from support.exchange import Peer, error_codes
+from support.exchange import Peer
 from support.harness import Broker, free_port
 from support.producing import DURABLE
 from support.reading import assert_same, consumer, messages
@@ -46,7 +46,6 @@ class Side:
 
     def __post_init__(self) -> None:
         self.peer = Peer(self.broker)
-        self.peer.learn_versions()
 
     @property
     def bootstrap(self) -> str:
@@ -57,9 +56,7 @@ class Side:
         return "".join(run(self.broker, *words, status=status))
 
     def must(self, api: str, **body: Any) -> dict[str, Any]:
-        answer = self.peer.ask(api, **body)
-        assert not any(error_codes(answer)), answer
-        return answer
+        return self.peer.must(api, **body)
 
     def create(self, topic: str, *settings: str, partitions: int = 2) -> None:
         configs = [word for it in settings for word in ("--config", it)]

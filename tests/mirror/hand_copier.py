@@ -5,9 +5,8 @@ import uuid
 from collections.abc import Callable
 from typing import NamedTuple
 
-from crc32c import crc32c
-
-from support import raw, wire
+from support import wire
+from support.batches import CONTROL, NO_PRODUCER, TRANSACTIONAL, batch_of
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker
 
@@ -15,8 +14,6 @@ MIRROR = 10_008
 NAME = wire.string("by-hand")
 DESCRIBE, CHANGE, APPEND, ENDS = range(4)
 CREATE, GROW, RAISE_EPOCH, CUT, ORPHAN, SEAL, UNSEAL, OPEN, FENCE, UNFENCE, FOLLOW = range(11)
-TRANSACTIONAL, CONTROL = 0x10, 0x20
-NO_PRODUCER = (-1, -1, -1)
 # Of 2020, so that any retention would take the batches.
 TIMESTAMP_MS = 1_600_000_000_000
 
@@ -46,14 +43,8 @@ def batch(
     key: bytes = b"k",
 ) -> bytes:
     """`producer` is id, epoch and first sequence."""
-    records = b""
-    for delta, value in enumerate(values):
-        body = b"\0\0" + wire.varint(delta) + wire.varint(len(key)) + key + wire.varint(len(value)) + value + b"\0"
-        records += wire.varint(len(body)) + body
-    count, at_ms = len(values), TIMESTAMP_MS + 10 * (offset % 1_000_000)
-    rest = raw.BATCH_REST.pack(attributes, count - 1, at_ms, at_ms, *producer, count) + records
-    length = raw.BATCH_PREFIX.size - raw.LENGTH_COVERS_FROM + len(rest)
-    return raw.BATCH_PREFIX.pack(offset, length, epoch, 2, crc32c(rest)) + rest
+    place = {"base_offset": offset, "leader_epoch": epoch, "first_timestamp": TIMESTAMP_MS + 10 * (offset % 1_000_000)}
+    return batch_of(values, producer, keys=(key,) * len(values), attributes=attributes, **place).encode()
 
 
 def commit_marker(offset: int, epoch: int, producer_id: int, coordinator_epoch: int) -> bytes:
@@ -69,8 +60,7 @@ def refusal(body: bytes) -> RefusedError:
 def ask(node: Broker, body: bytes) -> bytes:
     """The answer behind its error, its refused changes and the offset of the metadata."""
     with wire.Connection(node.port, PATIENCE_S) as connection:
-        connection.send(MIRROR, 0, 1, body)
-        answer = connection.receive()[1]
+        answer = connection.call(MIRROR, 0, body)
     if answer[0]:
         raise refusal(answer[1:])
     return answer[1 + 4 + 8 :]

@@ -1,15 +1,16 @@
 """A mirror between two brokers: its commands, its status, and the logs of both sides as they are stored."""
 
 import json
-import struct
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from mirror.moves import run
 from security.logins import PATIENCE_S
+from support.batches import base_offset, leader_epoch, next_offset, split
 from support.deadline import wait_until
 from support.exchange import Peer, Request, error_codes
 from support.harness import Broker
+from support.logs import EARLIEST, LATEST
 from support.reading import assert_same
 
 # A Kafka that starts quickly, and compacts as soon as it may.
@@ -19,11 +20,7 @@ QUICK_KAFKA = {
     "log.cleaner.backoff.ms": "200",
     "log.cleaner.dedupe.buffer.size": str(8 << 20),
 }
-# Base offset, length and leader epoch.
-BATCH_FRONT = struct.Struct(">qii")
-LAST_DELTA_AT = 23
 FETCH_BY_NAME = 12
-EARLIEST, LATEST = -2, -1
 
 
 class Stored(NamedTuple):
@@ -39,7 +36,6 @@ class Logs:
 
     def __init__(self, broker: Broker, peer: Peer | None = None):
         self.broker, self.peer = broker, peer or Peer(broker)
-        self.peer.learn_versions()
 
     def must(self, api: str, version: int | None = None, **body: Any) -> dict[str, Any]:
         def answered() -> dict[str, Any] | None:
@@ -81,15 +77,10 @@ class Logs:
         while at < end:
             wanted = {"partition": partition, "fetchOffset": at, "partitionMaxBytes": 8 << 20}
             answer = self.must("Fetch", FETCH_BY_NAME, topics=[{"topic": topic, "partitions": [wanted]}])
-            log, place = answer["responses"][0]["partitions"][0]["records"], 0
-            assert log, answer
-            while place + BATCH_FRONT.size <= len(log):
-                offset, length, epoch = BATCH_FRONT.unpack_from(log, place)
-                raw = log[place : place + 12 + length]
-                if len(raw) < 12 + length:
-                    break
-                found.append(Stored(offset, epoch, raw))
-                at, place = offset + struct.unpack_from(">i", raw, LAST_DELTA_AT)[0] + 1, place + len(raw)
+            batches = split(answer["responses"][0]["partitions"][0]["records"])
+            assert batches, answer
+            found += [Stored(base_offset(it), leader_epoch(it), it) for it in batches]
+            at = next_offset(batches[-1])
         return found
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Message, Producer, TopicPartition
 
-from mirror.mirrors import EARLIEST, LATEST, QUICK_KAFKA, Logs, Mirror
+from mirror.mirrors import QUICK_KAFKA, Logs, Mirror
 from mirror.moves import run
 from security.acls import AUTHORIZER, Acl, grant
 from security.certificates import Authority
@@ -23,6 +23,7 @@ from security.logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, Session,
 from support.clusters import Cluster
 from support.deadline import wait_for_all, wait_until
 from support.harness import REPOSITORY, SMALL, Broker, ChronikBroker, KafkaBroker, free_port
+from support.logs import EARLIEST, LATEST
 from support.metrics import scrape
 from support.nodes import make_nodes
 from support.reading import assert_same, messages

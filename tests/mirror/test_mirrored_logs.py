@@ -17,7 +17,6 @@ from mirror.hand_copier import (
     FOLLOW,
     MIRROR,
     NAME,
-    TRANSACTIONAL,
     UNFENCE,
     Copy,
     RefusedError,
@@ -30,6 +29,7 @@ from mirror.moves import run
 from search.indexing import INDEXED, find, slices, wait_indexed
 from support import raw, wire
 from support.admin import admin, create_topic, delete_topic
+from support.batches import TRANSACTIONAL
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker
@@ -70,8 +70,7 @@ def read(copy: Copy) -> list[tuple[int, bytes]]:
 def produce(copy: Copy, records: bytes) -> int:
     """The error code."""
     with wire.Connection(copy.leader()[0].port, PATIENCE_S) as connection:
-        connection.sock.sendall(raw.produce_request(copy.name, 0, records))
-        return raw.produce_error(connection.receive()[1])
+        return raw.produce(connection, copy.name, 0, records)
 
 
 def singles(offsets: range, value: bytes) -> list[bytes]:
@@ -309,8 +308,7 @@ def test_a_mirrored_topic_is_backed_up_as_any_other(
 def test_the_copy_of_a_restored_topic_needs_no_markers_either(single: Broker, start_broker: BrokerFactory) -> None:
     def restore(step: int, body: bytes) -> bytes:
         with wire.Connection(single.port, PATIENCE_S) as connection:
-            connection.send(RESTORE, 0, 1, bytes([step]) + body)
-            answer = connection.receive()[1]
+            answer = connection.call(RESTORE, 0, bytes([step]) + body)
         assert answer[:2] == bytes(2), answer
         return answer
 

@@ -44,9 +44,7 @@ class Source:
     secure: str
 
     def must(self, api: str, **body: Any) -> dict[str, Any]:
-        answer = self.peer.ask(api, **body)
-        assert not any(error_codes(answer)), answer
-        return answer
+        return self.peer.must(api, **body)
 
     def create(self, topic: str, *settings: str, partitions: int = 1) -> None:
         """With a record in each partition."""

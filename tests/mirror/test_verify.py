@@ -9,11 +9,12 @@ from typing import Any
 import pytest
 from confluent_kafka import Producer
 
-from mirror.mirrors import LATEST, Logs, Mirror
+from mirror.mirrors import Logs, Mirror
 from mirror.moves import run
 from security.logins import PATIENCE_S
 from support.deadline import wait_until
 from support.harness import Broker, server_binary
+from support.logs import LATEST
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 

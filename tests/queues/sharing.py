@@ -2,7 +2,6 @@
 
 import base64
 import os
-import struct
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -10,12 +9,12 @@ from typing import Any, NamedTuple
 
 from confluent_kafka import AcknowledgeType, Message, ShareConsumer
 
-from support import messages, wire
 from support.batches import Batch
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
 from support.harness import Broker
+from support.messages import ApiConnection
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 BATCH_OPTIMIZED, RECORD_LIMIT = 0, 1
@@ -29,28 +28,8 @@ GROUP_RESOURCE = 32
 Answer = dict[str, Any]
 
 
-class Line:
-    """A connection for requests and answers as dictionaries, in the newest version of Kafka 4.3.1."""
-
-    def __init__(self, port: int):
-        self.connection = wire.Connection(port, PATIENCE_S)
-
-    def send(self, api: str, **body: Any) -> None:
-        request = messages.request(api)
-        header = struct.pack(">hhi", request.api_key, request.versions[-1], 1) + wire.string("queues") + b"\0"
-        frame = header + request.encode(request.versions[-1], body)
-        self.connection.sock.sendall(struct.pack(">i", len(frame)) + frame)
-
-    def receive(self, api: str) -> Answer:
-        response = messages.response(api)
-        return response.decode(response.versions[-1], self.connection.receive()[1][1:])
-
-    def ask(self, api: str, **body: Any) -> Answer:
-        self.send(api, **body)
-        return self.receive(api)
-
-    def close(self) -> None:
-        self.connection.close()
+def connect(port: int) -> ApiConnection:
+    return ApiConnection(port, PATIENCE_S, client_id="queues")
 
 
 class Queue:
@@ -183,7 +162,7 @@ class Member:
         self.queue, self.partition = queue, partition
         self.id = base64.urlsafe_b64encode(b"\0" + os.urandom(15)).decode().rstrip("=")
         self.member_epoch, self.epoch = 0, OPEN
-        self.line: Line | None = None
+        self.connection: ApiConnection | None = None
         has_partitions = lambda: (self.heartbeat()["assignment"] or {}).get("topicPartitions")
         wait_until(f"an assignment in {queue.group}", PATIENCE_S, has_partitions)
 
@@ -206,13 +185,13 @@ class Member:
         body["topics"] = [{"topicId": self.queue.topic_id, "partitions": partitions}]
         if api == "ShareFetch":
             body |= {"maxWaitMs": 0, "minBytes": 1, "maxBytes": 1 << 20, "maxRecords": 500, "batchSize": 500}
-        self.line = self.line or Line(self.queue.leader(self.partition))
-        self.line.send(api, **body | fields)
+        self.connection = self.connection or connect(self.queue.leader(self.partition))
+        self.connection.post(api, **body | fields)
         self.epoch += "shareSessionEpoch" not in fields
 
     def ask(self, api: str, acks: Iterable[Ack] = (), **fields: Any) -> Answer:
         self.send(api, acks, **fields)
-        return self.line.receive(api)
+        return self.connection.answer()
 
     def fetch(self, records: int = 500, wait_ms: int = 0, mode: int = RECORD_LIMIT, **fields: Any) -> list[Acquired]:
         """What one ShareFetch acquires. It must have no error."""
@@ -230,13 +209,13 @@ class Member:
 
     def vanish(self) -> None:
         """Closes the connection. The next request opens a new session, with the leader of that time."""
-        if self.line:
-            self.line.close()
-        self.line, self.epoch = None, OPEN
+        if self.connection:
+            self.connection.close()
+        self.connection, self.epoch = None, OPEN
 
     def leave(self) -> None:
         """Ends the session and leaves the group."""
-        if self.line:
+        if self.connection:
             assert self.acknowledge(shareSessionEpoch=CLOSE, topics=[]) == 0
         self.vanish()
         self.member_epoch = -1
@@ -292,8 +271,5 @@ def _knows_all_in_sync(node: Broker) -> bool:
 
 
 def _ask_once(port: int, api: str, body: Answer) -> Answer:
-    line = Line(port)
-    try:
-        return line.ask(api, **body)
-    finally:
-        line.close()
+    with connect(port) as connection:
+        return connection.ask(api, **body)

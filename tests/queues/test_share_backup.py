@@ -79,7 +79,6 @@ def test_without_cluster_action_a_backup_has_start_offsets(new_broker, topic: st
     source = started(new_broker, **AUTHORIZER, **{"allow.everyone.if.no.acl.found": "true"})
     member = work_on(Queue(source.bootstrap, topic))
     admin = Peer(source)
-    admin.learn_versions()
     # The first ACL on the cluster takes all other rights on it away.
     grant(admin, Acl("ANONYMOUS", "DescribeConfigs", "Cluster"), Acl("ANONYMOUS", "Describe", "Cluster"))
     admin.close()

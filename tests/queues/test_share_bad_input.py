@@ -62,7 +62,7 @@ def test_the_records_of_a_vanished_member_go_to_one_that_waits(servers: Cluster,
 
     other.send("ShareFetch", maxWaitMs=SOON_S * 1_000)
     vanishing.vanish()
-    assert acquired(other.line.receive("ShareFetch")) == [(0, 4, 2)]
+    assert acquired(other.connection.answer()) == [(0, 4, 2)]
 
 
 @pytest.mark.chronik_only

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from queues.sharing import ACCEPT, REJECT, RELEASE, Answer, Line, Member, Queue, kill_and_start
+from queues.sharing import ACCEPT, REJECT, RELEASE, Answer, Member, Queue, connect, kill_and_start
 from support.clusters import Cluster, partitions_of
 from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
@@ -123,7 +123,7 @@ def test_an_added_partition_skips_no_record(servers: Cluster, topic: str) -> Non
 @pytest.mark.chronik_only
 def test_level_0_has_no_share_groups(start_broker, topic: str) -> None:
     broker = start_broker({"chronik.version.initial": "0"})
-    line = Line(broker.port)
+    line = connect(broker.port)
     for api, body in {
         "ShareGroupHeartbeat": {"groupId": "g", "memberId": "m", "memberEpoch": 0, "subscribedTopicNames": [topic]},
         "ShareGroupDescribe": {"groupIds": ["g"]},

@@ -5,7 +5,7 @@ import time
 import pytest
 
 from queues.conftest import QUICK
-from queues.sharing import ACCEPT, CLOSE, RECORD_LIMIT, RENEW, Line, Member, Queue, acquired, commit, take
+from queues.sharing import ACCEPT, CLOSE, RECORD_LIMIT, RENEW, Member, Queue, acquired, commit, connect, take
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import HOST
@@ -30,7 +30,7 @@ def test_members_reach_all_leaders_through_one_node(cluster: Cluster):
     everywhere = [{"topicId": queue.topic_id, "partitions": [{"partitionIndex": index} for index in range(3)]}]
 
     def take_all(member: Member, count: int) -> None:
-        member.line, got = Line(port), set()
+        member.connection, got = connect(port), set()
 
         def has_all() -> bool:
             limits = {"maxRecords": 2, "shareAcquireMode": RECORD_LIMIT, "maxWaitMs": 100}
@@ -48,7 +48,7 @@ def test_members_reach_all_leaders_through_one_node(cluster: Cluster):
     member.vanish()
     take_all(member, 2)
     # Acknowledgements may come on another connection.
-    fetching, member.line = member.line, Line(port)
+    fetching, member.connection = member.connection, connect(port)
     for member.partition in range(3):
         assert member.acknowledge((0, 19, RENEW)) == 0
     assert member.acknowledge(shareSessionEpoch=CLOSE, topics=[]) == 0

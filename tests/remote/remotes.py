@@ -2,7 +2,6 @@
 
 import json
 import re
-import struct
 import subprocess
 from pathlib import Path
 
@@ -11,6 +10,7 @@ from support.commands import command
 from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import SMALL, Broker, server_binary
 from support.logs import fetch
+from support.messages import ask_once
 
 # What ListOffsets is asked for: the log start, the first offset on the disk, the last one in the bucket.
 START, LOCAL_START, LAST_UPLOADED = -2, -4, -5
@@ -104,12 +104,9 @@ def configure(bootstrap: str, *arguments: str) -> None:
 
 def edge(broker: Broker, topic: str, which: int, partition: int = 0) -> int | None:
     """Nothing unless this broker leads."""
-    name = bytes([len(topic) + 1]) + topic.encode()
-    body = struct.pack(">bibb", 0, -1, 0, 2) + name + struct.pack(">biiq", 2, partition, -1, which) + bytes(3)
-    with wire.Connection(broker.port, PATIENCE_S) as connection:
-        connection.send(wire.LIST_OFFSETS, 9, 1, body)
-        error, _time, offset, _epoch = struct.unpack(">hqqi3x", connection.receive()[1][-25:])
-    return None if error else offset
+    asked = [{"name": topic, "partitions": [{"partitionIndex": partition, "timestamp": which}]}]
+    (answer,) = ask_once(broker.port, "ListOffsets", 9, replicaId=-1, topics=asked)["topics"][0]["partitions"]
+    return None if answer["errorCode"] else answer["offset"]
 
 
 def wait_edge(broker: Broker, topic: str, which: int, offset: int) -> None:

@@ -233,8 +233,7 @@ def test_records_are_deleted_while_the_store_is_away_and_stay_so(started, store:
 
 def refuses(broker: Broker, topic: str) -> bool:
     with wire.Connection(broker.port, PATIENCE_S) as connection:
-        connection.sock.sendall(raw.produce_request(topic, 0, raw.record_batch(b"x")))
-        return raw.produce_error(connection.receive()[1]) == STORAGE_ERROR
+        return raw.produce(connection, topic, 0, raw.record_batch(b"x")) == STORAGE_ERROR
 
 
 @pytest.mark.root

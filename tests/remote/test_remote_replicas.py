@@ -2,7 +2,6 @@
 
 import shutil
 import signal
-import struct
 from pathlib import Path
 
 import pytest
@@ -182,14 +181,12 @@ def test_a_former_leader_returns_with_records_that_nobody_has_and_leads(cluster:
     flow.write(MB)
     with wire.Connection(former.port, PATIENCE_S) as connection:
         batch = raw.record_batch(b"nobody else has this")
-        records = wire.array([wire.string("orders") + wire.array([struct.pack(">i", 0) + wire.nullable_bytes(batch)])])
         # Both end at once. If one were fenced first, the other would be the only eligible replica that returns.
         for node in others:
             node.process.send_signal(signal.SIGSTOP)
         for node in others:
             node.kill9()
-        connection.send(wire.PRODUCE, 3, 1, struct.pack(">hhi", -1, 1, 30_000) + records)
-        assert raw.produce_error(connection.receive()[1]) == 0
+        assert raw.produce(connection, "orders", 0, batch, acks=1) == 0
     former.kill9()
 
     rest = Cluster(others)

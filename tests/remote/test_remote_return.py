@@ -3,7 +3,6 @@
 import contextlib
 import os
 import shutil
-import struct
 import subprocess
 from pathlib import Path
 
@@ -27,14 +26,15 @@ from remote.remotes import (
     wait_uploaded,
     with_bucket,
 )
-from support import wire
 from support.admin import create_topic, own_settings
+from support.batches import base_offset
 from support.clusters import Cluster
 from support.commands import command
 from support.deadline import PATIENCE_S, wait_until, watch
 from support.disks import broker_on, make_disk
 from support.harness import Broker, server_binary
 from support.logs import assert_equal, logs_of, segment_bytes
+from support.messages import ask_once
 from support.nodes import Node
 from support.reading import messages
 
@@ -44,7 +44,6 @@ MB = 1_000_000
 KEY = "remote.storage.enable"
 OFF = ("--topic", "orders", f"{KEY}=false", "remote.log.delete.on.disable=true")
 RATE = "remote.log.manager.fetch.max.bytes.per.second"
-ALTER_REASSIGNMENTS, ELECT_LEADERS = 45, 43
 
 
 def filled(broker: Broker, size: int, partitions: int = 1) -> Flow:
@@ -78,26 +77,20 @@ def wait_swept(bootstrap: str, bucket: Path) -> None:
 
 def move(cluster: Cluster, replicas: list[int]) -> None:
     """Reassigns partition 0."""
-    partition = struct.pack(f">bib{len(replicas)}i", 2, 0, len(replicas) + 1, *replicas)
-    with wire.Connection(cluster.running()[0].port, PATIENCE_S) as connection:
-        connection.send(
-            ALTER_REASSIGNMENTS, 0, 1, struct.pack(">bibb", 0, 30_000, 2, 7) + b"orders" + partition + bytes(3)
-        )
-        connection.receive()
+    topics = [{"name": "orders", "partitions": [{"partitionIndex": 0, "replicas": replicas}]}]
+    ask_once(cluster.running()[0].port, "AlterPartitionReassignments", 0, timeoutMs=30_000, topics=topics)
     cluster.wait_for("orders", "the move", lambda one: list(one.replicas) == replicas and one.isr == set(replicas))
 
 
 def elect(cluster: Cluster) -> None:
     """The preferred replicas lead."""
-    with wire.Connection(cluster.running()[0].port, PATIENCE_S) as connection:
-        connection.send(ELECT_LEADERS, 1, 1, struct.pack(">bii", 0, -1, 30_000))
-        connection.receive()
+    ask_once(cluster.running()[0].port, "ElectLeaders", 1, topicPartitions=None, timeoutMs=30_000)
     cluster.wait_healed("orders")
 
 
 def first_offset(node: Node) -> int:
     """On the disk of a node that has stopped."""
-    return struct.unpack_from(">q", node.stored_batches("orders", 0)[0])[0]
+    return base_offset(node.stored_batches("orders", 0)[0])
 
 
 def test_a_topic_comes_back_whole_and_is_tiered_again(started, tmp_path):

@@ -81,14 +81,16 @@ def test_a_topic_that_is_replaced_during_a_slow_write_loses_no_later_record(site
     bootstrap, config = site.broker.bootstrap, {"max.message.bytes": "2000000"}
     create_topic(bootstrap, topic, 2, config)
     records = [{"value": "x" * (1 << 20), "partition": 0}, {"value": 1, "partition": 1}]
-    with closing(Peer(site.broker)) as peer, ThreadPoolExecutor(1) as pool:
-        peer.learn_versions()
-        with limited(peer, {"client-id": "chronik-rest"}, producer_byte_rate=70_000):
-            writing = pool.submit(proxy.produce, topic, records)
-            wait_until("the first record", PATIENCE_S, lambda: proxy.read(topic))
-            delete_topic(bootstrap, topic)
-            create_topic(bootstrap, topic, 2, config)
-            writing.result(PATIENCE_S)
+    with (
+        closing(Peer(site.broker)) as peer,
+        ThreadPoolExecutor(1) as pool,
+        limited(peer, {"client-id": "chronik-rest"}, producer_byte_rate=70_000),
+    ):
+        writing = pool.submit(proxy.produce, topic, records)
+        wait_until("the first record", PATIENCE_S, lambda: proxy.read(topic))
+        delete_topic(bootstrap, topic)
+        create_topic(bootstrap, topic, 2, config)
+        writing.result(PATIENCE_S)
     told = proxy.produce(topic, [{"value": 2, "partition": 1}])["offsets"][0]
     assert (told["offset"], b"2") in [(it.offset(), it.value()) for it in stored(bootstrap, topic, 2)]
 

@@ -6,11 +6,11 @@ import struct
 import subprocess
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
-from crc32c import crc32c
-
 from support import raw, wire
+from support.batches import GZIP, batch_of
 from support.harness import Broker, server_binary
 
 PATIENCE_S = 60.0
@@ -44,23 +44,14 @@ def note(number: int, text: str = "hi") -> bytes:
 
 def batch(values: Sequence[bytes | None], zipped: bool = False, producer: tuple[int, int, int] = (-1, -1, -1)) -> bytes:
     """Of records without keys. `producer` is id, epoch and sequence."""
-    records = []
-    for index, value in enumerate(values):
-        sized = wire.varint(-1) if value is None else wire.varint(len(value)) + value
-        body = b"\0\0" + wire.varint(index) + wire.varint(-1) + sized + b"\0"
-        records.append(wire.varint(len(body)) + body)
-    payload, now_ms = b"".join(records), int(time.time() * 1_000)
-    rest = raw.BATCH_REST.pack(int(zipped), len(values) - 1, now_ms, now_ms, *producer, len(values))
-    rest += gzip.compress(payload) if zipped else payload
-    length = raw.BATCH_PREFIX.size - raw.LENGTH_COVERS_FROM + len(rest)
-    return raw.BATCH_PREFIX.pack(0, length, -1, 2, crc32c(rest)) + rest
+    plain = batch_of(values, producer)
+    return (replace(plain, attributes=GZIP, payload=gzip.compress(plain.records())) if zipped else plain).encode()
 
 
 def request(topic: str, records: bytes, acks: int = -1, version: int = VERSION, partitions: int = 1) -> bytes:
     """A framed Produce with the same batch for the first partitions."""
-    body = struct.pack(">hhii", -1, acks, raw.TIMEOUT_MS, 1) + wire.string(topic)
-    parts = b"".join(struct.pack(">ii", index, len(records)) + records for index in range(partitions))
-    return wire.request(wire.PRODUCE, version, 1, body + struct.pack(">i", partitions) + parts)
+    body = raw.produce_body(topic, dict.fromkeys(range(partitions), records), acks)
+    return wire.request(wire.PRODUCE, version, 1, body)
 
 
 def connect(broker: Broker) -> wire.Connection:

@@ -20,7 +20,6 @@ def test_a_topic_that_the_caller_may_only_describe_is_forbidden(new_broker):
     for name in ("open", "shut"):
         round_trip(port.broker.bootstrap, name, [b"needle"], {})
     with closing(Peer(port.broker)) as peer:
-        peer.learn_versions()
         grant(peer, Acl("ANONYMOUS", "Describe", "Topic", "shut"))
     for path in ("/shut/_count", "/_count", "/shut/_search", "/shut/_doc/0:0"):
         status, refusal = port.ask(path)

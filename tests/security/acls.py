@@ -1,9 +1,9 @@
 """ACLs in the words of the protocol, and a client that sends single requests as some user."""
 
-import struct
 from dataclasses import dataclass, replace
 from typing import Any
 
+from security.logins import AUTHENTICATE, HANDSHAKE, PLAIN, Login
 from support import wire
 from support.exchange import Peer, Request, error_codes
 from support.harness import Broker
@@ -47,7 +47,6 @@ EVERY_ACL = {
     "operation": ANY,
     "permissionType": ANY,
 }
-SASL_HANDSHAKE, SASL_AUTHENTICATE = 17, 36
 
 
 @dataclass(frozen=True)
@@ -78,14 +77,12 @@ class Acl:
 
 
 def grant(admin: Peer, *acls: Acl) -> None:
-    answer = admin.ask("CreateAcls", creations=[one.creation() for one in acls])
-    assert not any(error_codes(answer)), answer
+    admin.must("CreateAcls", creations=[one.creation() for one in acls])
 
 
 def revoke(admin: Peer, user: str) -> None:
     """Deletes all ACLs of a user."""
-    answer = admin.ask("DeleteAcls", filters=[EVERY_ACL | {"principalFilter": f"User:{user}"}])
-    assert not any(error_codes(answer)), answer
+    admin.must("DeleteAcls", filters=[EVERY_ACL | {"principalFilter": f"User:{user}"}])
 
 
 def password(user: str) -> str:
@@ -103,32 +100,28 @@ def plain_users(listener: str, users: list[str]) -> dict[str, str]:
 
 
 def librdkafka(port: int, user: str) -> dict[str, str]:
-    return {
-        "bootstrap.servers": f"127.0.0.1:{port}",
-        "security.protocol": "SASL_PLAINTEXT",
-        "sasl.mechanism": "PLAIN",
-        "sasl.username": user,
-        "sasl.password": password(user),
-    }
+    return {"bootstrap.servers": f"127.0.0.1:{port}"} | Login(PLAIN, user, password(user)).librdkafka()
 
 
 class User(Peer):
     """Logs in with PLAIN at a port of a broker. An administrator looks up the ids of topics for it."""
 
     def __init__(self, broker: Broker, port: int, name: str, admin: Peer | None = None):
-        super().__init__(broker)
-        self.port, self.name, self.admin = port, name, admin
-        if admin:
-            self.served, self.ids = admin.served, admin.ids
+        self.name, self.admin = name, admin
+        super().__init__(broker, port=port)
+
+    def learn_versions(self) -> None:
+        if self.admin:
+            self.served, self.ids = self.admin.served, self.admin.ids
         else:
-            self.learn_versions()
+            super().learn_versions()
 
     def connect(self) -> wire.Connection:
         connection = super().connect()
         token = f"\0{self.name}\0{password(self.name)}".encode()
         for key, version, body in (
-            (SASL_HANDSHAKE, 1, wire.string("PLAIN")),
-            (SASL_AUTHENTICATE, 0, struct.pack(">i", len(token)) + token),
+            (HANDSHAKE, 1, wire.string("PLAIN")),
+            (AUTHENTICATE, 0, wire.nullable_bytes(token)),
         ):
             connection.send(key, version, 0, body)
             assert connection.receive()[1].startswith(b"\0\0"), f"{self.name} can not log in"

@@ -188,7 +188,6 @@ class Session(Peer):
     def __init__(self, broker: Broker, login: Login = ADMIN):
         super().__init__(broker)
         self.login = login
-        self.learn_versions()
 
     def connect(self) -> wire.Connection:
         return self.login.connect(self.port)

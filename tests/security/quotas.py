@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from support.exchange import Peer, error_codes
+from support.exchange import Peer
 
 # By entity type; `None` names the default.
 Entity = dict[str, str | None]
@@ -19,8 +19,7 @@ def entry(entity: Entity, **values: float | None) -> dict:
 
 
 def alter(admin: Peer, entity: Entity, **values: float | None) -> None:
-    answer = admin.ask("AlterClientQuotas", entries=[entry(entity, **values)])
-    assert not any(error_codes(answer)), answer
+    admin.must("AlterClientQuotas", entries=[entry(entity, **values)])
 
 
 @contextmanager

@@ -73,7 +73,6 @@ def server(request: pytest.FixtureRequest) -> ChronikBroker:
 def admin(server: ChronikBroker, topic: str) -> Iterator[Peer]:
     """The test's topic exists, and no user has any right."""
     with closing(Peer(server)) as peer:
-        peer.learn_versions()
         peer.ask("DeleteAcls", filters=[EVERY_ACL])
         peer.ask("CreateTopics", topics=[requests.topic(topic)])
         yield peer

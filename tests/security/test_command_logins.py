@@ -266,7 +266,6 @@ def test_errors_say_what_to_do(site: Site, topic: str):
     bob = site.password("PLAIN", "bob")
     assert "Ask for an ACL on this topic" in site.run("BOTH", bob, "produce", topic, "x", status=1)
     with closing(Peer(site.broker)) as peer:
-        peer.learn_versions()
         grant(peer, Acl("bob", "Read", "Topic", topic))
     in_group = site.command("BOTH", bob, "consume", topic, "--group", "g", "--timeout", "5s")
     refusal = lambda: subprocess.run(in_group, capture_output=True, text=True, timeout=PATIENCE_S).stderr
@@ -283,14 +282,12 @@ def test_a_connection_above_its_quota_gets_no_handshake_and_no_plain_text(site: 
             except ConnectionError:
                 return False
 
-    with closing(Peer(site.broker)) as peer:
-        peer.learn_versions()
-        with limited(peer, {"ip": "127.0.0.2"}, connection_creation_rate=2):
-            hello = client_hello()
-            wait_until("a refusal", PATIENCE_S, lambda: not all(answers(hello) for _ in range(30)))
-            with wire.Connection(site.ports["BOTH"], PATIENCE_S, source="127.0.0.2") as connection:
-                connection.send(wire.API_VERSIONS, 0, 7)
-                assert connection.closed_by_peer()
+    with closing(Peer(site.broker)) as peer, limited(peer, {"ip": "127.0.0.2"}, connection_creation_rate=2):
+        hello = client_hello()
+        wait_until("a refusal", PATIENCE_S, lambda: not all(answers(hello) for _ in range(30)))
+        with wire.Connection(site.ports["BOTH"], PATIENCE_S, source="127.0.0.2") as connection:
+            connection.send(wire.API_VERSIONS, 0, 7)
+            assert connection.closed_by_peer()
 
 
 def test_a_command_and_a_measurement_outlast_their_sessions(site: Site, topic: str, tmp_path: Path):

@@ -123,7 +123,6 @@ def test_the_caller_of_a_proxy_has_no_rights_of_loopback(new_broker):
     server = new_broker(properties=AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"})
     port = start(server)
     with closing(Peer(server)) as peer:
-        peer.learn_versions()
         grant(peer, Acl("ANONYMOUS", "Read", "Topic", "t", host="127.0.0.1"))
     assert [ask(port, "/t/_search", headers)[0] for headers in ({}, PROXIED)] == [200, 404]
 

@@ -45,6 +45,7 @@ from support.deadline import wait_until
 from support.harness import ChronikBroker, free_port
 from support.metrics import scrape
 from support.serving import scratch, serve
+from support.wire import uvarint
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
@@ -222,7 +223,7 @@ def test_counts_in_a_frame_cost_no_memory_before_a_login(new_broker):
     broker.start()
     status = Path(f"/proc/{broker.process.pid}/status")
     peak_bytes = lambda: 1_024 * int(re.search(r"VmHWM:\s*(\d+)", status.read_text())[1])
-    tags = unsigned(count) + b"".join(unsigned(tag) + b"\0" for tag in range(count))
+    tags = uvarint(count) + b"".join(uvarint(tag) + b"\0" for tag in range(count))
     software = b"\2a\0021"
     before = peak_bytes()
     for api, version, body in [
@@ -237,11 +238,6 @@ def test_counts_in_a_frame_cost_no_memory_before_a_login(new_broker):
             connection.closed_by_peer()
     # A frame has 4 MB, and each event loop may keep one. A structure for each element would take many times that.
     assert peak_bytes() - before < 24 << 20
-
-
-def unsigned(number: int) -> bytes:
-    """As a varint."""
-    return bytes([number]) if number < 0x80 else bytes([number & 0x7F | 0x80]) + unsigned(number >> 7)
 
 
 def test_strangers_keep_no_memory_from_users(new_broker, topic: str):

@@ -26,7 +26,7 @@ RATE = 200_000
 # With two windows an idle client may use one second of its quota at once.
 PROPERTIES = {"quota.window.num": "2", "controller.quota.window.num": "2"}
 VALUE = b"x" * 10_000
-RAW: dict[str, str | None] = {"client-id": wire.CLIENT_ID.decode()}
+RAW: dict[str, str | None] = {"client-id": wire.CLIENT_ID}
 INVALID_REQUEST = 42
 
 
@@ -37,15 +37,8 @@ def broker(request: pytest.FixtureRequest) -> Broker:
 
 @pytest.fixture
 def admin(broker: Broker) -> Iterator[Peer]:
-    with closing(connect(broker)) as peer:
+    with closing(Peer(broker, PATIENCE_S)) as peer:
         yield peer
-
-
-def connect(broker: Broker) -> Peer:
-    peer = Peer(broker)
-    peer.patience_s = PATIENCE_S
-    peer.learn_versions()
-    return peer
 
 
 def produce(broker: Broker, topic: str, client_ids: list[str], records: int, **config) -> tuple[float, list[float]]:
@@ -116,8 +109,7 @@ def test_the_reply_leaves_at_once_and_the_connection_rests_until_the_quota_goes(
             limited(admin, {"user": "ANONYMOUS"}, producer_byte_rate=10),
         ):
             request = raw.produce_request(topic, 0, raw.record_batch(VALUE))
-            connection.sock.sendall(request * 3)
-            _, body = connection.receive()
+            body = connection.exchange(request * 3)
             assert raw.produce_error(body) == 0
             assert struct.unpack(">i", body[-4:])[0] == pytest.approx((len(request) - 4 - 10) * 100, abs=1)
             connection.sock.settimeout(0.3)
@@ -145,10 +137,9 @@ def test_a_fetch_of_an_account_in_debt_has_no_records_whatever_replica_it_names(
 
     def fetch(replica_id: int) -> tuple[int, int]:
         request = raw.fetch_request(topic, 0, 0, 1 << 20)
-        at = len(wire.request(raw.FETCH, raw.FETCH_VERSION, 1))
+        at = len(wire.request(wire.FETCH, raw.FETCH_VERSION, 1))
         with wire.Connection(broker.port, PATIENCE_S) as connection:
-            connection.sock.sendall(request[:at] + struct.pack(">i", replica_id) + request[at + 4 :])
-            _, body = connection.receive()
+            body = connection.exchange(request[:at] + struct.pack(">i", replica_id) + request[at + 4 :])
         return struct.unpack_from(">i", body)[0], len(body) // len(VALUE)
 
     with limited(admin, RAW, consumer_byte_rate=10):
@@ -181,7 +172,7 @@ def test_request_time_delays_every_kind_of_request(broker: Broker, admin: Peer):
 @pytest.mark.gate
 def test_mutations_above_the_quota_fail_in_versions_that_know_the_error(broker: Broker, admin: Peer, topic: str):
     def ask(api: str, version: int, **fields) -> tuple[list[int], int]:
-        with closing(connect(broker)) as peer:
+        with closing(Peer(broker, PATIENCE_S)) as peer:
             answer = peer.exchange(Request(api, "", fields | {"timeoutMs": 30_000}), version)
         (results,) = (answer[key] for key in ("topics", "results", "responses") if key in answer)
         return [one["errorCode"] for one in results], round(answer["throttleTimeMs"] / 100_000)

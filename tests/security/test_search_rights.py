@@ -100,7 +100,6 @@ def test_a_caller_without_a_name_is_never_a_super_user(
     for name in ("open", "shut"):
         round_trip(server.bootstrap, name, [b"needle"], {})
     with closing(Peer(server)) as peer:
-        peer.learn_versions()
         grant(peer, Acl("somebody", "Read", "Topic", "shut"))
     answer = search(server, "*")
     assert answer[0] == status and (status == 401 or answer[1] == {"open"}), answer

@@ -111,8 +111,7 @@ def test_a_slow_reader_gets_the_bytes_of_a_plain_one_from_memory_and_from_files(
     with connect(site.ports["OPEN"], site.ca.context()) as tls, wire.Connection(site.broker.port, PATIENCE_S) as plain:
         tls.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32 << 10)
         for size in (5 << 20, 3_000, 50_000):
-            tls.sock.sendall(raw.produce_request(topic, 0, raw.record_batch(random.randbytes(size))))
-            assert raw.produce_error(tls.receive()[1]) == 0
+            assert raw.produce(tls, topic, 0, raw.record_batch(random.randbytes(size))) == 0
         fetches = b"".join(raw.fetch_request(topic, 0, offset, 8 << 20) for offset in (0, 1, 0, 2, 0))
         tls.sock.sendall(fetches)
         plain.sock.sendall(fetches)

@@ -4,19 +4,19 @@ import json
 import re
 import subprocess
 import urllib.request
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 from confluent_kafka import Producer
 
-from queues.sharing import Line
+from queues.sharing import connect
 from support import kafka_tools, otlp
 from support.admin import create_topic
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import ChronikBroker, server_binary
+from support.messages import ApiConnection
 from support.metrics import scrape
 from support.tools import require_tool
 
@@ -53,7 +53,7 @@ def pushed(server: ChronikBroker, name: str = "", **labels: str) -> dict[str, fl
     return {it: value for it, value in everything if it.startswith(f"chronik_client_{name}") and has_labels(it)}
 
 
-def push(line: Line, metrics: bytes, terms: dict[str, Any] | None = None, codec: int = otlp.NONE) -> int:
+def push(line: ApiConnection, metrics: bytes, terms: dict[str, Any] | None = None, codec: int = otlp.NONE) -> int:
     """The error code of the first push of a new instance, or of one on these terms."""
     terms = terms or line.ask("GetTelemetrySubscriptions")
     ids = {name: terms[name] for name in ("clientInstanceId", "subscriptionId")}
@@ -132,7 +132,7 @@ def check_page(server: ChronikBroker) -> None:
 
 @needs_jars
 def test_without_a_subscription_nothing_is_asked_for_or_kept(server: ChronikBroker):
-    with closing(Line(server.port)) as line:
+    with connect(server.port) as line:
         terms = line.ask("GetTelemetrySubscriptions")
         assert (terms["requestedMetrics"], terms["pushIntervalMs"], terms["deltaTemporality"]) == ([], 300_000, False)
         assert push(line, otlp.gauge("unasked", 1), terms) == 0
@@ -146,7 +146,7 @@ def test_a_push_that_unpacks_to_gigabytes_is_refused(server: ChronikBroker):
     subscribe(server, "metrics=*")
     peak_kb = lambda: int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{server.pid}/status").read_text())[1])
     before_kb = peak_kb()
-    with closing(Line(server.port)) as line:
+    with connect(server.port) as line:
         for _ in range(20):
             assert push(line, otlp.zstd_of_zeros(30_000), codec=otlp.ZSTD) == INVALID_RECORD
             assert push(line, otlp.gzip_of_zeros(900), codec=otlp.GZIP) == INVALID_RECORD
@@ -163,7 +163,7 @@ def test_a_push_that_unpacks_to_gigabytes_is_refused(server: ChronikBroker):
 def test_a_node_keeps_a_bounded_number_of_series(server: ChronikBroker):
     subscribe(server, "metrics=*")
     many = b"".join(otlp.gauge(f"m{number}", number) for number in range(2_500))
-    lines = [Line(server.port) for _ in range(26)]
+    lines = [connect(server.port) for _ in range(26)]
     assert [push(line, many) for line in lines] == [0] * len(lines)
     counts = scrape(server)
     assert (counts["chronik_telemetry_series"], counts["chronik_telemetry_dropped_series_total"]) == (50_000, 15_000)
@@ -178,7 +178,7 @@ def test_any_node_takes_a_push_on_the_terms_of_another(cluster: Cluster):
     subscribe(first, "metrics=*")
     values = lambda: [it["value"] for it in json.loads(config(second, "get", "--client-metrics", "all").stdout)]
     assert values() == ["300000", "", "*"]
-    with closing(Line(first.port)) as asking, closing(Line(second.port)) as pushing:
+    with connect(first.port) as asking, connect(second.port) as pushing:
         wait_until("the subscription", PATIENCE_S, lambda: pushing.ask("GetTelemetrySubscriptions")["requestedMetrics"])
         terms = asking.ask("GetTelemetrySubscriptions")
         assert push(pushing, otlp.gauge("moved", 7), terms) == 0

@@ -27,8 +27,7 @@ pytestmark = pytest.mark.kafka_tools
 @pytest.fixture(autouse=True, scope="module")
 def jars() -> None:
     require_tool("java")
-    if not kafka_tools.installed():
-        pytest.skip(f"no Kafka tools in {kafka_tools.KAFKA_LIB}; run: tests/run --prepare")
+    kafka_tools.require_jars()
 
 
 def produce(broker: Broker, topic: str, codec: str = "none", count: int = RECORDS_PER_CODEC) -> None:

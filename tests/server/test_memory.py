@@ -66,8 +66,7 @@ def store(broker: ChronikBroker, topic: str, batch: bytes, count: int) -> None:
 def fetched_bytes(broker: ChronikBroker, topic: str, partition: int) -> int:
     """What one fetch from the start of a partition brings."""
     with wire.Connection(broker.port, PATIENCE_S) as connection:
-        connection.sock.sendall(raw.fetch_request(topic, partition, 0, 1 << 20))
-        _, answer = connection.receive()
+        answer = connection.exchange(raw.fetch_request(topic, partition, 0, 1 << 20))
     return len(answer)
 
 
@@ -120,8 +119,7 @@ def test_many_large_batches_at_once_are_all_stored(start_broker, topic: str, rec
 
     def send(connection: wire.Connection, partition: int) -> None:
         try:
-            connection.sock.sendall(raw.produce_request(topic, partition, batch))
-            failures.extend(filter(None, [raw.produce_error(connection.receive()[1])]))
+            failures.extend(filter(None, [raw.produce(connection, topic, partition, batch)]))
         except OSError as error:
             failures.append(error)
 
@@ -230,8 +228,7 @@ def test_batches_are_as_large_as_the_settings_say(start_broker, topic: str, reco
 
     for _ in range(2):
         with wire.Connection(broker.port, PATIENCE_S) as connection:
-            connection.sock.sendall(raw.produce_request(topic, 0, batch))
-            assert raw.produce_error(connection.receive()[1]) == wire.ERROR_NONE
+            assert raw.produce(connection, topic, 0, batch) == wire.ERROR_NONE
         assert fetched_bytes(broker, topic, 0) > HUGE_BATCH_BYTES
         # What was acknowledged is there after a crash, and read from disk.
         broker.kill9()

@@ -6,11 +6,12 @@ import struct
 import threading
 
 import pytest
-from kafka.record.default_records import DefaultRecordBatchBuilder
 
-from support import wire
+from support import raw, wire
 from support.admin import create_topic
+from support.batches import Batch
 from support.harness import Broker
+from support.raw import PRODUCE_VERSION, produce_result
 from support.reading import read_partitions
 from support.wire import API_VERSIONS, METADATA, PRODUCE, Connection
 
@@ -18,8 +19,6 @@ pytestmark = pytest.mark.gate
 
 CORRUPT_MESSAGE = 2
 UNKNOWN_TOPIC_OR_PARTITION = 3
-PRODUCE_VERSION = 3
-CREATE_TOPICS = 19
 CONNECTIONS = 4
 NEW_TOPICS = 200
 CRC_OFFSET = 17
@@ -31,41 +30,16 @@ NO_TAGGED_FIELDS = b"\x00"
 
 def batch(*values: bytes) -> bytes:
     """One uncompressed record batch of format v2."""
-    builder = DefaultRecordBatchBuilder(
-        magic=2,
-        compression_type=0,
-        is_transactional=0,
-        producer_id=-1,
-        producer_epoch=-1,
-        base_sequence=-1,
-        batch_size=1 << 20,
-    )
-    for position, value in enumerate(values):
-        builder.append(position, timestamp=1_700_000_000_000, key=None, value=value, headers=[])
-    return bytes(builder.build())
+    return Batch(values, step_ms=0).encode()
 
 
 def produce_body(topic: str, partition: int, records: bytes, acks: int = -1) -> bytes:
     """The body of a Produce request, version 3, for one partition."""
-    head = struct.pack(">hhi", -1, acks, REQUEST_TIMEOUT_MS)
-    one_partition = struct.pack(">iii", 1, partition, len(records)) + records
-    return head + struct.pack(">i", 1) + wire.string(topic) + one_partition
-
-
-def produce_result(body: bytes, topic: str) -> tuple[int, int]:
-    """(error code, base offset) of a Produce response, version 3, for one partition."""
-    at = 4 + len(wire.string(topic)) + 4 + 4
-    return struct.unpack_from(">hq", body, at)
+    return raw.produce_body(topic, {partition: records}, acks, REQUEST_TIMEOUT_MS)
 
 
 def metadata_body(topic: str) -> bytes:
     return struct.pack(">i", 1) + wire.string(topic)
-
-
-def create_topic_body(topic: str) -> bytes:
-    """The body of a CreateTopics request, version 2, for one partition."""
-    one_topic = wire.string(topic) + struct.pack(">ihii", 1, 1, 0, 0)
-    return struct.pack(">i", 1) + one_topic + struct.pack(">ib", REQUEST_TIMEOUT_MS, 0)
 
 
 def test_an_unknown_version_of_api_versions_is_answered_with_the_table(broker: Broker):
@@ -93,11 +67,10 @@ def test_what_one_connection_was_told_every_other_knows(broker: Broker, topic: s
     for number in range(NEW_TOPICS):
         name = f"{topic}-{number}"
         with Connection(broker.port) as creator:
-            creator.send(CREATE_TOPICS, 2, number, create_topic_body(name))
-            creator.receive()
+            raw.create_topic(creator, name, timeout_ms=REQUEST_TIMEOUT_MS)
         for other in others:
             other.send(PRODUCE, PRODUCE_VERSION, number, produce_body(name, 0, batch(b"value")))
-        errors = [produce_result(other.receive()[1], name)[0] for other in others]
+        errors = [produce_result(other.receive()[1])[0] for other in others]
         assert errors == [wire.ERROR_NONE] * CONNECTIONS, name
     for other in others:
         other.close()
@@ -125,7 +98,7 @@ def test_pipelined_requests_are_answered_in_order(broker: Broker, topic: str, co
         sender.join()
 
     assert [correlation_id for correlation_id, _ in answers] == list(range(count))
-    produced = [produce_result(body, topic) for number, (_, body) in enumerate(answers) if number % 3 == 1]
+    produced = [produce_result(body) for number, (_, body) in enumerate(answers) if number % 3 == 1]
     assert produced == [(wire.ERROR_NONE, offset) for offset in range(count // 3)]
 
 
@@ -136,9 +109,8 @@ def test_a_created_topic_can_be_written_at_once(broker: Broker, topic: str):
         name = f"{topic}-{number}"
         create_topic(broker.bootstrap, name, partitions=3)
         with Connection(broker.port) as connection:
-            connection.send(PRODUCE, PRODUCE_VERSION, 1, produce_body(name, 2, batch(b"first")))
-            _, body = connection.receive()
-        assert produce_result(body, name) == (wire.ERROR_NONE, 0)
+            body = connection.call(PRODUCE, PRODUCE_VERSION, produce_body(name, 2, batch(b"first")))
+        assert produce_result(body) == (wire.ERROR_NONE, 0)
 
 
 def test_acks_0_is_not_answered(broker: Broker, topic: str):
@@ -150,7 +122,7 @@ def test_acks_0_is_not_answered(broker: Broker, topic: str):
         correlation_id, body = connection.receive()
 
     assert correlation_id == 2
-    assert produce_result(body, topic) == (wire.ERROR_NONE, 1)
+    assert produce_result(body) == (wire.ERROR_NONE, 1)
     (entries,) = read_partitions(broker.bootstrap, topic, 1)
     assert [entry.value for entry in entries] == [b"silent", b"answered"]
 
@@ -161,10 +133,9 @@ def test_a_batch_with_a_wrong_checksum_is_refused(broker: Broker, topic: str):
     damaged[CRC_OFFSET] ^= 0x01
 
     with Connection(broker.port) as connection:
-        connection.send(PRODUCE, PRODUCE_VERSION, 1, produce_body(topic, 0, bytes(damaged)))
-        _, body = connection.receive()
+        body = connection.call(PRODUCE, PRODUCE_VERSION, produce_body(topic, 0, bytes(damaged)))
 
-    assert produce_result(body, topic)[0] == CORRUPT_MESSAGE
+    assert produce_result(body)[0] == CORRUPT_MESSAGE
     assert read_partitions(broker.bootstrap, topic, 1) == [[]]
 
 
@@ -172,10 +143,9 @@ def test_producing_to_a_missing_partition_is_an_answer(broker: Broker, topic: st
     create_topic(broker.bootstrap, topic)
 
     with Connection(broker.port) as connection:
-        connection.send(PRODUCE, PRODUCE_VERSION, 1, produce_body(topic, 9, batch(b"lost")))
-        _, body = connection.receive()
+        body = connection.call(PRODUCE, PRODUCE_VERSION, produce_body(topic, 9, batch(b"lost")))
 
-    assert produce_result(body, topic)[0] == UNKNOWN_TOPIC_OR_PARTITION
+    assert produce_result(body)[0] == UNKNOWN_TOPIC_OR_PARTITION
 
 
 def test_requests_may_arrive_byte_by_byte(broker: Broker):

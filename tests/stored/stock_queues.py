@@ -13,13 +13,12 @@ import json
 import subprocess
 import sys
 import tempfile
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 from differential.scenarios.settings import CLIENT_METRICS, DELETE, GROUP, change, resource
 from differential.scenarios.streams_groups import kept, part, running
-from queues.sharing import ACCEPT, NOT_YET, REJECT, RELEASE, Answer, Line, Member, Queue
+from queues.sharing import ACCEPT, NOT_YET, REJECT, RELEASE, Answer, Member, Queue, connect
 from support.admin import create_topic, delete_topic
 from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
@@ -53,7 +52,7 @@ def ask(broker: Broker, api: str, **body: Any) -> Answer:
     """The first answer that does not say "not yet". It must have no other error."""
 
     def answered() -> Answer | None:
-        with closing(Line(broker.port)) as line:
+        with connect(broker.port) as line:
             answer = line.ask(api, **body)
         return answer if NOT_YET.isdisjoint(error_codes(answer)) else None
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, KafkaException, Message, Producer, ShareConsumer, TopicPartition
 
-from queues.sharing import ACCEPT, Line, Member, Queue, commit, take
+from queues.sharing import ACCEPT, Member, Queue, commit, connect, take
 from remote.remotes import remote, wait_uploaded
 from stored import stock
 from stored.stock_cluster import BROKERS, LEDGER, PATIENCE_S, TRANSACTIONS, facts, ledger, run, running, transact
@@ -65,7 +65,7 @@ def stored_level(node: Broker) -> int:
 def assert_refused(nodes: Sequence[Broker]) -> None:
     """Each node refuses share groups and tiering, and names the remedy."""
     for node in nodes:
-        line = Line(node.port)
+        line = connect(node.port)
         joined = line.ask("ShareGroupHeartbeat", groupId="g", memberId="m", memberEpoch=0, subscribedTopicNames=[CUT])
         line.close()
         assert joined["errorCode"] == UNSUPPORTED_VERSION and "finish the upgrade" in joined["errorMessage"], joined

@@ -3,7 +3,9 @@
 import struct
 import time
 import zlib
+from collections.abc import Iterable
 from dataclasses import dataclass
+from typing import Any
 
 from crc32c import crc32c
 
@@ -20,21 +22,26 @@ LENGTH_ENDS = 12
 GZIP, APPEND_TIME, TRANSACTIONAL, CONTROL = 0x01, 0x08, 0x10, 0x20
 # The record of a control batch, without its lengths: version and kind, then version and the coordinator's epoch.
 MARKER = struct.Struct(">5xhhxhix")
+# Id, epoch and first sequence.
+NO_PRODUCER = (-1, -1, -1)
 
 
 @dataclass(frozen=True)
 class Batch:
     """What a batch says of itself. None: what is true."""
 
-    values: tuple[bytes, ...] = (b"one", b"two")
+    values: tuple[bytes | None, ...] = (b"one", b"two")
     keys: tuple[bytes | None, ...] = ()
     offsets: tuple[int, ...] | None = None
     base_offset: int = 0
+    leader_epoch: int = -1
     magic: int = 2
     checksum: int | None = None
     attributes: int = 0
     last_offset_delta: int | None = None
     first_timestamp: int = FIRST_TIMESTAMP
+    # Between the times of two records.
+    step_ms: int = 1
     max_timestamp: int | None = None
     producer_id: int = -1
     producer_epoch: int = -1
@@ -45,7 +52,7 @@ class Batch:
     compressed: bool = False
 
     def encode(self) -> bytes:
-        payload = self._records() if self.payload is None else self.payload
+        payload = self.records() if self.payload is None else self.payload
         if self.compressed:
             # A fixed time, so that both servers get the same.
             packer = zlib.compressobj(wbits=31)
@@ -54,7 +61,7 @@ class Batch:
             self.attributes | (GZIP if self.compressed else 0),
             _else(self.last_offset_delta, len(self.values) - 1),
             self.first_timestamp,
-            _else(self.max_timestamp, self.first_timestamp + len(self.values) - 1),
+            _else(self.max_timestamp, self.first_timestamp + (len(self.values) - 1) * self.step_ms),
             self.producer_id,
             self.producer_epoch,
             self.base_sequence,
@@ -62,18 +69,31 @@ class Batch:
         )
         checked += payload
         length = CHECKSUM_ENDS - LENGTH_ENDS + len(checked)
-        front = struct.pack(">qiib", self.base_offset, length, -1, self.magic)
+        front = struct.pack(">qiib", self.base_offset, length, self.leader_epoch, self.magic)
         return front + struct.pack(">I", _else(self.checksum, crc32c(checked))) + checked
 
-    def _records(self) -> bytes:
+    def records(self) -> bytes:
         keys = self.keys or (None,) * len(self.values)
         offsets = self.offsets or range(len(self.values))
         records = []
         for number, (key, value, offset) in enumerate(zip(keys, self.values, offsets, strict=True)):
-            fields = [b"\0", wire.varint(number), wire.varint(offset), _bytes(key), _bytes(value), wire.varint(0)]
+            fields = [
+                b"\0",
+                wire.varint(number * self.step_ms),
+                wire.varint(offset),
+                _bytes(key),
+                _bytes(value),
+                wire.varint(0),
+            ]
             body = b"".join(fields)
             records.append(wire.varint(len(body)) + body)
         return b"".join(records)
+
+
+def batch_of(values: Iterable[bytes | None], producer: tuple[int, int, int] = NO_PRODUCER, **fields: Any) -> Batch:
+    """Records that all have one time, by default the present."""
+    sender = dict(zip(("producer_id", "producer_epoch", "base_sequence"), producer, strict=True))
+    return Batch(tuple(values), step_ms=0, **{"first_timestamp": now_ms()} | sender | fields)
 
 
 def now_ms() -> int:
@@ -84,7 +104,9 @@ def split(records: bytes) -> list[bytes]:
     """The whole batches in these bytes."""
     batches, at = [], 0
     while at + BATCH_PREFIX.size <= len(records):
-        end = at + BATCH_PREFIX.size + BATCH_PREFIX.unpack_from(records, at)[1]
+        _offset, length = BATCH_PREFIX.unpack_from(records, at)
+        assert length > 0, f"no batch at byte {at}"
+        end = at + BATCH_PREFIX.size + length
         batches += [records[at:end]] if end <= len(records) else []
         at = end
     return batches
@@ -92,6 +114,10 @@ def split(records: bytes) -> list[bytes]:
 
 def base_offset(batch: bytes) -> int:
     return BATCH_PREFIX.unpack_from(batch)[0]
+
+
+def leader_epoch(batch: bytes) -> int:
+    return HEADER.unpack_from(batch)[2]
 
 
 def next_offset(batch: bytes) -> int:

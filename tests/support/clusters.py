@@ -9,6 +9,7 @@ from confluent_kafka.admin import NewTopic
 
 from support import wire
 from support.admin import admin
+from support.codes import UNDECIDED
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.metrics import scrape
 from support.nodes import Node
@@ -24,18 +25,33 @@ class Partition(NamedTuple):
     replicas: list[int]
     isr: set[int]
 
+    def is_healed(self) -> bool:
+        return self.isr == set(self.replicas) and self.leader == self.replicas[0]
+
+
+class Metadata(NamedTuple):
+    # Hosts by node id.
+    brokers: dict[int, str]
+    controller: int
+    topics: dict[str, list[Partition]]
+
+
+def metadata(connection: wire.Connection, with_topics: bool = True) -> Metadata:
+    """All topics or none: to name one would create it."""
+    asked = wire.nullable_bytes(None) if with_topics else wire.array([])
+    brokers, controller, topics = wire.decode(METADATA, connection.call(wire.METADATA, 1, asked))
+    partitions = lambda rows: [
+        Partition(leader, [one for (one,) in replicas], {one for (one,) in isr})
+        for _error, _index, leader, replicas, isr in sorted(rows, key=lambda row: row[1])
+    ]
+    hosts = {node_id: host for node_id, host, _port, _rack in brokers}
+    return Metadata(hosts, controller, {name: partitions(rows) for _error, name, _internal, rows in topics})
+
 
 def partitions_of(node: Node, topic: str) -> list[Partition]:
     """What this node says now; nothing if it does not know the topic. A library would answer from any node."""
     with wire.Connection(node.port, PATIENCE_S, node.host) as connection:
-        # All topics: to name one would create it.
-        connection.send(wire.METADATA, 1, 1, wire.nullable_bytes(None))
-        _brokers, _controller, topics = wire.decode(METADATA, connection.receive()[1])
-    rows = next((rows for _error, name, _internal, rows in topics if name == topic), [])
-    return [
-        Partition(leader, [one for (one,) in replicas], {one for (one,) in isr})
-        for _error, _index, leader, replicas, isr in sorted(rows, key=lambda row: row[1])
-    ]
+        return metadata(connection).topics.get(topic, [])
 
 
 class Cluster:
@@ -101,7 +117,7 @@ class Cluster:
             code = error.args[0].code()
             if is_repeated and code == KafkaError.TOPIC_ALREADY_EXISTS:
                 return
-            if code not in (KafkaError.REQUEST_TIMED_OUT, KafkaError.NOT_CONTROLLER):
+            if code not in UNDECIDED:
                 raise error
             deadline.check(f"the creation of {new.topic}")
             is_repeated = True
@@ -130,8 +146,7 @@ class Cluster:
 
     def wait_healed(self, topic: str) -> list[Partition]:
         """Waits until all replicas are in sync and the preferred leaders are back."""
-        is_healed = lambda one: one.isr == set(one.replicas) and one.leader == one.replicas[0]
-        return self.wait_for(topic, "the full ISR and preferred leaders", is_healed)
+        return self.wait_for(topic, "the full ISR and preferred leaders", Partition.is_healed)
 
     def read(self, topic: str, written: int) -> list[list[Entry]]:
         """All records, once the end offsets add up to `written`: a new leader's high watermark lags for a moment."""

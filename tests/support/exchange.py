@@ -1,7 +1,6 @@
 """Sends requests to one broker, each in the version it is meant for, and keeps what later requests need to know."""
 
 import itertools
-import struct
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
@@ -106,13 +105,13 @@ Step = Request | AnswerOf
 
 
 class Peer:
-    """One broker, as the requests of a run see it."""
+    """One running broker, as the requests of a run see it."""
 
     transient = NO_COORDINATOR
     patience_s = 15.0
 
-    def __init__(self, broker: Broker):
-        self.port = broker.port
+    def __init__(self, broker: Broker, patience_s: float | None = None, port: int | None = None):
+        self.port, self.patience_s = port or broker.port, patience_s or self.patience_s
         self.served: dict[str, range] = {}
         self.first_epoch = 0
         self.ids: dict[Uuid, str] = {}
@@ -121,6 +120,7 @@ class Peer:
         self._connections: dict[str, wire.Connection] = {}
         self._waiting: dict[str, tuple[Request, int]] = {}
         self._settled = itertools.count(2_000_000)
+        self.learn_versions()
 
     def learn_versions(self) -> None:
         names = messages.apis()
@@ -128,8 +128,7 @@ class Peer:
         self.served = {names[key]: range(low, high + 1) for key, (low, high) in ranges.items() if key in names}
 
     def prepare(self) -> None:
-        """Learns what is served and waits until everything works that needs a moment after the first start."""
-        self.learn_versions()
+        """Waits until everything works that needs a moment after the first start."""
         self.ask("CreateTopics", topics=[{"name": SETTLING_TOPIC, "numPartitions": 1, "replicationFactor": 1}])
         self.settle()
         (settling,) = self.ask("Metadata", topics=[{"name": SETTLING_TOPIC}])["topics"]
@@ -152,6 +151,12 @@ class Peer:
     def ask(self, api: str, **body: Any) -> dict[str, Any]:
         """One request in its newest version, outside the comparison."""
         return self.exchange(Request(api, "", body), self.served[api][-1])
+
+    def must(self, api: str, **body: Any) -> dict[str, Any]:
+        """The same for an answer that may have no error."""
+        answer = self.ask(api, **body)
+        assert not any(error_codes(answer)), answer
+        return answer
 
     def exchange(self, request: Request, version: int) -> dict[str, Any]:
         """The answer as a dictionary. Of a request for `later` there is none yet."""
@@ -210,14 +215,10 @@ class Peer:
         return self._topic_ids.get(topic, UNKNOWN_ID)
 
     def _send(self, request: Request, version: int) -> None:
-        definition = messages.request(request.api)
-        body = definition.encode(version, self._resolve(request.body))
-        header = struct.pack(">hhi", definition.api_key, version, 1) + wire.string(CLIENT_ID)
-        if version in definition.flexible:
-            header += b"\0"
+        frame = messages.encode_request(request.api, version, self._resolve(request.body), CLIENT_ID)
         if request.on not in self._connections:
             self._connections[request.on] = self.connect()
-        self._connections[request.on].sock.sendall(struct.pack(">i", len(header) + len(body)) + header + body)
+        self._connections[request.on].sock.sendall(frame)
 
     def _receive(self, request: Request, version: int) -> dict[str, Any]:
         try:
@@ -228,11 +229,7 @@ class Peer:
         except TimeoutError:
             self._connections.pop(request.on).close()
             return {"connection": f"silent for {self.patience_s:g} s"}
-        definition = messages.response(request.api)
-        # Clients that do not know the server's versions yet must be able to read this one.
-        if version in definition.flexible and request.api != "ApiVersions":
-            raw = raw[1:]
-        answer = definition.decode(version, raw)
+        answer = messages.decode_response(request.api, version, raw)
         for name, way in request.keep.items():
             self.kept[name] = _follow(answer, way)
         return answer

@@ -2,6 +2,7 @@
 
 import subprocess
 from pathlib import Path
+from unittest import SkipTest
 
 from support.harness import KAFKA_LIB, REPOSITORY
 
@@ -23,6 +24,12 @@ DUMP_LOG = "org.apache.kafka.tools.DumpLogSegments"
 def installed() -> bool:
     """Whether Maven has fetched the jars."""
     return any(KAFKA_LIB.glob("kafka-tools-*.jar"))
+
+
+def require_jars() -> None:
+    """Skips the test without them. Programs that tests start call this too, and so it does not load pytest."""
+    if not installed():
+        raise SkipTest(f"no Kafka tools in {KAFKA_LIB}; run: tests/run --prepare")
 
 
 def java_command(tool: str, *arguments: str | Path) -> list[str]:

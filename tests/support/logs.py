@@ -2,6 +2,7 @@
 
 import contextlib
 import struct
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from support import raw, wire
@@ -32,12 +33,15 @@ def segment_bytes(broker: Broker, topic: str) -> int:
     return size
 
 
+def offsets_at(connection: wire.Connection, topic: str, partitions: Iterable[int], time: int) -> dict[int, int]:
+    """A partition is left out while the broker is not its leader, or not sure of its high watermark."""
+    wanted = wire.array([wire.string(topic) + wire.array(struct.pack(">iq", index, time) for index in partitions)])
+    ([(_name, rows)],) = wire.decode(OFFSETS, connection.call(wire.LIST_OFFSETS, 1, struct.pack(">i", -1) + wanted))
+    return {index: offset for index, error, _time, offset in rows if not error}
+
+
 def offset_at(connection: wire.Connection, topic: str, partition: int, time: int) -> int | None:
-    """Nothing while the broker is not the leader, or not sure of its high watermark."""
-    wanted = wire.array([wire.string(topic) + wire.array([struct.pack(">iq", partition, time)])])
-    connection.send(wire.LIST_OFFSETS, 1, 1, struct.pack(">i", -1) + wanted)
-    ([(_name, [(_index, error, _time, offset)])],) = wire.decode(OFFSETS, connection.receive()[1])
-    return None if error else offset
+    return offsets_at(connection, topic, [partition], time).get(partition)
 
 
 def fetch(connection: wire.Connection, topic: str, partition: int, offset: int) -> tuple[int, list[bytes]]:

@@ -10,11 +10,16 @@ import json
 import re
 import struct
 import zipfile
+from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from support import wire
+from support.deadline import PATIENCE_S
 from support.harness import KAFKA_LIB
+from support.kafka_tools import require_jars
+from support.wire import uvarint
 
 NUMBERS = {
     "bool": "?",
@@ -96,6 +101,59 @@ class Message:
         return body
 
 
+class ApiConnection(wire.Connection):
+    """Requests and answers as dictionaries. An API that `versions` does not name is asked in Kafka's newest version."""
+
+    def __init__(
+        self, port: int, timeout_s: float, versions: dict[str, int] | None = None, client_id: str = wire.CLIENT_ID
+    ):
+        super().__init__(port, timeout_s)
+        self._versions, self._client_id = versions or {}, client_id
+        self._sent = 0
+        # Correlation id, API and version of the requests that wait for their answers.
+        self.pending: deque[tuple[int, str, int]] = deque()
+
+    def ask(self, api: str, version: int | None = None, **body: Any) -> dict[str, Any]:
+        self.post(api, version, **body)
+        return self.answer()
+
+    def post(self, api: str, version: int | None = None, **body: Any) -> None:
+        """Does not wait for the answer."""
+        if version is None:
+            version = self._versions.get(api, request(api).versions[-1])
+        self._sent += 1
+        self.sock.sendall(encode_request(api, version, body, self._client_id, self._sent))
+        self.pending.append((self._sent, api, version))
+
+    def answer(self) -> dict[str, Any]:
+        """To the oldest pending request."""
+        answered, raw = self.receive()
+        asked, api, version = self.pending.popleft()
+        assert answered == asked, f"asked {asked}, answered {answered}"
+        return decode_response(api, version, raw)
+
+
+def ask_once(port: int, api: str, version: int, **body: Any) -> dict[str, Any]:
+    """One request on a connection of its own."""
+    with ApiConnection(port, PATIENCE_S) as connection:
+        return connection.ask(api, version, **body)
+
+
+def encode_request(api: str, version: int, body: dict[str, Any], client_id: str, correlation_id: int = 1) -> bytes:
+    """A whole frame."""
+    definition = request(api)
+    tags = b"\0" if version in definition.flexible else b""
+    return wire.request(definition.api_key, version, correlation_id, tags + definition.encode(version, body), client_id)
+
+
+def decode_response(api: str, version: int, raw: bytes) -> dict[str, Any]:
+    """`raw` begins behind the correlation id."""
+    definition = response(api)
+    # Clients that do not know the server's versions yet must be able to read ApiVersions.
+    has_tags = version in definition.flexible and api != "ApiVersions"
+    return definition.decode(version, raw[1:] if has_tags else raw)
+
+
 def request(api: str) -> Message:
     return _messages()[f"{api}Request"]
 
@@ -111,6 +169,7 @@ def apis() -> dict[int, str]:
 
 @functools.cache
 def _messages() -> dict[str, Message]:
+    require_jars()
     (jar,) = KAFKA_LIB.glob("kafka-clients-*.jar")
     found = {}
     with zipfile.ZipFile(jar) as archive:
@@ -173,9 +232,9 @@ def _write_struct(
         elif version in field.versions:
             yield from _write(field, version, flexible, value)
     if flexible:
-        yield _varint(len(tags))
+        yield uvarint(len(tags))
         for tag, raw in sorted(tags.items()):
-            yield _varint(tag) + _varint(len(raw)) + raw
+            yield uvarint(tag) + uvarint(len(raw)) + raw
 
 
 def _write(field: Field, version: int, flexible: bool, value: Any) -> Iterator[bytes]:
@@ -202,16 +261,7 @@ def _write(field: Field, version: int, flexible: bool, value: Any) -> Iterator[b
 def _length(kind: str, flexible: bool, value: Any) -> bytes:
     """A length prefix; None is the null of the type."""
     length = -1 if value is None else len(value)
-    return _varint(length + 1) if flexible else struct.pack(LENGTH_FORMATS[kind], length)
-
-
-def _varint(number: int) -> bytes:
-    encoded = bytearray()
-    while number >= 0x80:
-        encoded.append(number & 0x7F | 0x80)
-        number >>= 7
-    encoded.append(number)
-    return bytes(encoded)
+    return uvarint(length + 1) if flexible else struct.pack(LENGTH_FORMATS[kind], length)
 
 
 class _Reader:

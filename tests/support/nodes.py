@@ -4,7 +4,7 @@ import json
 import subprocess
 from pathlib import Path
 
-from support.batches import BATCH_PREFIX
+from support.batches import split
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import ChronikBroker, free_port, server_binary
 from support.metrics import scrape
@@ -78,12 +78,8 @@ class Node(ChronikBroker):
         """What the segments of a replica hold. That is everything after a graceful stop."""
         (folder,) = (self.data_dir / "topics").glob(f"{topic}-{partition}.*")
         stored = b"".join(path.read_bytes() for path in sorted(folder.glob("*.log")))
-        batches, position = [], 0
-        while position < len(stored):
-            _offset, length = BATCH_PREFIX.unpack_from(stored, position)
-            assert length > 0, f"{folder}: no batch at byte {position}"
-            batches.append(stored[position : position + BATCH_PREFIX.size + length])
-            position += len(batches[-1])
+        batches = split(stored)
+        assert sum(map(len, batches)) == len(stored), f"{folder} ends within a batch"
         return batches
 
 

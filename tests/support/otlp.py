@@ -3,6 +3,8 @@
 import struct
 import zlib
 
+from support.wire import uvarint
+
 NONE, GZIP, ZSTD = 0, 1, 4
 
 
@@ -27,8 +29,4 @@ def zstd_of_zeros(mebibytes: int) -> bytes:
 
 
 def _field(number: int, body: bytes) -> bytes:
-    return bytes([number << 3 | 2]) + _varint(len(body)) + body
-
-
-def _varint(number: int) -> bytes:
-    return bytes([number]) if number < 0x80 else bytes([number & 0x7F | 0x80]) + _varint(number >> 7)
+    return bytes([number << 3 | 2]) + uvarint(len(body)) + body

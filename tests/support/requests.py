@@ -6,7 +6,6 @@ from support.batches import Batch
 from support.exchange import Records, Request, TopicId
 
 NEVER_USED = "never-used"
-NO_TOPIC_ID = "A" * 22
 
 
 def ask(api: str, about: str, **body: Any) -> Request:

@@ -31,9 +31,7 @@ def add_forwarding_listener(node: Node, protocol: str = "PLAINTEXT") -> int:
 
 def call(node: Node, request: Request, version: int | None = None, port: int | None = None) -> dict[str, Any]:
     """The answer to one request, by default in its newest version."""
-    with closing(Peer(node)) as peer:
-        peer.port, peer.patience_s = port or node.port, PATIENCE_S
-        peer.learn_versions()
+    with closing(Peer(node, PATIENCE_S, port)) as peer:
         return peer.exchange(request, version or peer.served[request.api][-1])
 
 

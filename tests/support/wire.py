@@ -3,7 +3,7 @@
 import socket
 import struct
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 API_VERSIONS = 18
 METADATA = 3
@@ -22,8 +22,9 @@ HEARTBEAT = 12
 LEAVE_GROUP = 13
 SYNC_GROUP = 14
 LIST_GROUPS = 16
+CREATE_TOPICS = 19
 
-CLIENT_ID = b"chronik-suites"
+CLIENT_ID = "chronik-suites"
 
 
 class ApiRange(NamedTuple):
@@ -39,7 +40,7 @@ class Connection:
     def __init__(self, port: int, timeout_s: float = 10.0, host: str = "127.0.0.1", source: str | None = None):
         self.sock = socket.create_connection((host, port), timeout_s, (source, 0) if source else None)
 
-    def __enter__(self) -> "Connection":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_exc) -> None:
@@ -59,6 +60,15 @@ class Connection:
         (correlation_id,) = struct.unpack_from(">i", frame)
         return correlation_id, frame[4:]
 
+    def call(self, api_key: int, version: int, body: bytes = b"") -> bytes:
+        """The body of the answer to one request."""
+        return self.exchange(request(api_key, version, 1, body))
+
+    def exchange(self, frame: bytes) -> bytes:
+        """The same for a request that is framed already."""
+        self.sock.sendall(frame)
+        return self.receive()[1]
+
     def closed_by_peer(self) -> bool:
         """Waits for the peer's end of stream (or reset) and tells whether it came before any byte."""
         try:
@@ -76,20 +86,23 @@ class Connection:
         return bytes(parts)
 
 
-def request(api_key: int, version: int, correlation_id: int, body: bytes = b"") -> bytes:
+def request(api_key: int, version: int, correlation_id: int, body: bytes = b"", client_id: str = CLIENT_ID) -> bytes:
     """One framed request with header v1."""
-    header = struct.pack(">hhih", api_key, version, correlation_id, len(CLIENT_ID)) + CLIENT_ID
-    return struct.pack(">i", len(header) + len(body)) + header + body
+    return nullable_bytes(struct.pack(">hhi", api_key, version, correlation_id) + string(client_id) + body)
 
 
 def varint(number: int) -> bytes:
     """A number as records have it: zigzag, seven bits to a byte."""
-    rest = number * 2 if number >= 0 else -number * 2 - 1
+    return uvarint(number * 2 if number >= 0 else -number * 2 - 1)
+
+
+def uvarint(number: int) -> bytes:
+    """An unsigned number of the flexible encoding, and of Protobuf."""
     encoded = bytearray()
-    while rest >= 0x80:
-        encoded.append(rest & 0x7F | 0x80)
-        rest >>= 7
-    encoded.append(rest)
+    while number >= 0x80:
+        encoded.append(number & 0x7F | 0x80)
+        number >>= 7
+    encoded.append(number)
     return bytes(encoded)
 
 

@@ -1,6 +1,5 @@
 """A transactional producer that sends one request at a time, so that a test can act between any two."""
 
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
@@ -8,6 +7,7 @@ from typing import Any
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 
 from differential.scenarios.transacting import LONG_MS, Dialect, Writer, stable_commit, stable_offset
+from support.batches import now_ms
 from support.codes import MOVING
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.exchange import GROUP, TRANSACTION, Peer, Request, error_codes
@@ -44,9 +44,8 @@ class Brokers:
     def once(self, broker: Broker, request: Request) -> Answer:
         """The answer of this broker, whatever it is."""
         if broker.pid not in self._peers:
-            peer = self._peers[broker.pid] = Peer(broker)
-            peer.transient, peer.patience_s = set(), PATIENCE_S
-            peer.learn_versions()
+            peer = self._peers[broker.pid] = Peer(broker, PATIENCE_S)
+            peer.transient = frozenset()
         peer = self._peers[broker.pid]
         return peer.exchange(request, (request.among or peer.served[request.api][::-1])[0])
 
@@ -146,7 +145,9 @@ class ByHand:
         if self.protocol == 1:
             self.add(topic, partition)
         sequence = self._sequences.get((topic, partition), 0)
-        request = self.writer.produce("", topic, sequence, partition, values=values, keys=keys, first_timestamp=now())
+        request = self.writer.produce(
+            "", topic, sequence, partition, values=values, keys=keys, first_timestamp=now_ms()
+        )
         answer = self.brokers.must(lambda: self.brokers.leader(topic, partition), request)
         self._sequences[topic, partition] = sequence + len(values)
         return answer["responses"][0]["partitionResponses"][0]["baseOffset"]
@@ -181,7 +182,3 @@ class ByHand:
     def _take(self, answer: Answer) -> None:
         self.writer = replace(self.writer, producer=answer["producerId"], epoch=answer["producerEpoch"])
         self._sequences.clear()
-
-
-def now() -> int:
-    return int(time.time() * 1_000)

@@ -10,12 +10,13 @@ from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, Produc
 from confluent_kafka.admin import NewTopic
 
 from differential.scenarios.transacting import FIRST, SECOND
+from support.batches import now_ms
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
 from support.reading import messages
 from support.routes import CALM
-from transactions.by_hand import COMPACTED, SMALL, Brokers, ByHand, now
+from transactions.by_hand import COMPACTED, SMALL, Brokers, ByHand
 
 pytestmark = pytest.mark.chronik_only
 
@@ -79,7 +80,7 @@ def test_the_refusal_outlives_a_failover_a_compaction_and_a_start(cluster: Clust
         def assert_refused() -> None:
             payer.add(TOPIC)
             for sequence, count in ((0, 1), (1, 1), (1, 2)):
-                records = {"values": (b"new",) * count, "keys": (b"key",) * count, "first_timestamp": now()}
+                records = {"values": (b"new",) * count, "keys": (b"key",) * count, "first_timestamp": now_ms()}
                 request = payer.writer.produce("", TOPIC, sequence, **records)
                 answer = brokers.ask(lambda: brokers.leader(TOPIC, 0), request)
                 assert set(error_codes(answer)) == {KafkaError.UNKNOWN_PRODUCER_ID}, answer

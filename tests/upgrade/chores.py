@@ -12,6 +12,7 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 
+from security.acls import EVERY_ACL
 from support.admin import admin
 from support.clusters import Cluster, partitions_of
 from support.deadline import PATIENCE_S, wait_until
@@ -21,9 +22,6 @@ from support.routes import call
 
 RULE = (ResourcePatternType.LITERAL, "User:ann", "*", AclOperation.READ, AclPermissionType.ALLOW)
 SCRAM = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096)
-# Kafka's numbers for any resource, pattern, operation and permission.
-ANY_ACL = {"resourceTypeFilter": 1, "resourceNameFilter": None, "patternTypeFilter": 1}
-ANY_ACL |= {"principalFilter": None, "hostFilter": None, "operation": 1, "permissionType": 1}
 FIRST_RETENTION_MS = 86_400_000
 
 
@@ -64,7 +62,7 @@ class Chores:
             assert str(FIRST_RETENTION_MS + len(gone)) in node.run("config", "get", "--topic", last, "retention.ms")[-1]
 
     def _seen(self, node: Node) -> tuple[set[str], set[str], list[str]]:
-        acls = call(node, Request("DescribeAcls", "", ANY_ACL))["resources"]
+        acls = call(node, Request("DescribeAcls", "", EVERY_ACL))["resources"]
         users = call(node, Request("DescribeUserScramCredentials", "", {"users": None}))["results"]
         topics = [name for name in self._names if partitions_of(node, name)]
         return {one["resourceName"] for one in acls}, {one["user"] for one in users}, topics
