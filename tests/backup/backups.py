@@ -5,10 +5,10 @@ import json
 import subprocess
 from pathlib import Path
 
-from confluent_kafka import Producer
-
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import die_with_parent, server_binary
+from support.producing import IDEMPOTENT, write_records
+from support.reading import dotted
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
@@ -68,12 +68,8 @@ def data_files(place: Path) -> list[Path]:
 
 def produce(bootstrap: str, topic: str, records: list[tuple[str | None, str | None]], **config: object) -> None:
     """Keys and values, by an idempotent producer, in batches of up to 50."""
-    base = {"bootstrap.servers": bootstrap, "enable.idempotence": True, "batch.num.messages": 50}
-    producer, errors = Producer(base | {key.replace("_", "."): value for key, value in config.items()}), []
-    for key, value in records:
-        producer.produce(topic, value, key, headers={"h": "v"}, on_delivery=lambda error, _: errors.append(error))
-    assert producer.flush(PATIENCE_S) == 0
-    assert errors == [None] * len(records)
+    made = ({"key": key, "value": value, "headers": {"h": "v"}} for key, value in records)
+    write_records(bootstrap, topic, made, IDEMPOTENT | {"batch.num.messages": 50} | dotted(config))
 
 
 def orders(first: int, count: int, size: int = 100) -> list[tuple[str, str]]:

@@ -12,7 +12,7 @@ from confluent_kafka.admin import NewTopic
 
 from backup.backups import CODECS, backup, begin, orders, produce, refusal
 from backup.libraries import LIBRARIES, assert_all_go_on, read_first
-from support.admin import admin, committed, create_topic, own_settings
+from support.admin import admin, committed, create_topic, delete_records, own_settings
 from support.batches import base_offset
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
@@ -39,12 +39,6 @@ def places_in(bootstrap: str, topic: str) -> list[tuple[int, int]]:
     """Partition and offset of every committed record."""
     starts = [TopicPartition(topic, partition, -2) for partition in range(3)]
     return [(it.partition(), it.offset()) for it in messages(bootstrap, starts)]
-
-
-def delete_records(bootstrap: str, partition: TopicPartition) -> None:
-    client = admin(bootstrap)
-    for done in client.delete_records([partition]).values():
-        done.result(PATIENCE_S)
 
 
 @contextmanager

@@ -4,14 +4,15 @@ import os
 import shutil
 
 import pytest
-from confluent_kafka import KafkaError, Producer, TopicPartition
+from confluent_kafka import KafkaError, TopicPartition
 from confluent_kafka.admin import NewTopic
 
-from support.admin import admin, delete_topic
+from support.admin import admin, delete_records, delete_topic
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
 from support.disks import fill_up
 from support.nodes import Node
+from support.producing import deliver, new_producer
 
 pytestmark = pytest.mark.chronik_only
 
@@ -21,11 +22,9 @@ LEFT_BYTES = 40 << 20
 
 
 def write(cluster: Cluster, topic: str, count: int, acks: str = "all") -> None:
-    producer, errors = Producer({"bootstrap.servers": cluster.bootstrap, "acks": acks}), []
+    producer = new_producer(cluster.bootstrap, {"acks": acks})
     for _ in range(count):
-        producer.produce(topic, bytes(VALUE_BYTES), on_delivery=lambda error, _: errors.append(error))
-        assert producer.flush(PATIENCE_S) == 0
-    assert errors == [None] * count
+        assert deliver(producer, topic, [bytes(VALUE_BYTES)]) == [0]
 
 
 def segment_bytes(node: Node, topic: str) -> int:
@@ -36,13 +35,6 @@ def segment_bytes(node: Node, topic: str) -> int:
         except FileNotFoundError:
             continue
     return total
-
-
-def delete_records(node: Node, topic: str, before: int) -> int:
-    """The new log start."""
-    client = admin(node.bootstrap)
-    (done,) = client.delete_records([TopicPartition(topic, 0, before)]).values()
-    return done.result(PATIENCE_S).low_watermark
 
 
 @pytest.mark.root
@@ -59,14 +51,18 @@ def test_records_are_deleted_after_full_followers_have_left_the_isr(cluster: Clu
     write(cluster, "t", 40, acks="1")
     cluster.wait_in_sync("t", [leader])
 
-    assert delete_records(leader, "t", 100) == 100
+    assert delete_records(leader.bootstrap, TopicPartition("t", 0, 100)) == 100
     # One segment has them all, and goes with the last record that a follower has. If the followers end at different
     # offsets, the shorter one gets space first, and its return lets the high watermark pass the other.
-    wait_until("all records to be deleted", PATIENCE_S, lambda: delete_records(leader, "t", -1) == 240)
+    wait_until(
+        "all records to be deleted",
+        PATIENCE_S,
+        lambda: delete_records(leader.bootstrap, TopicPartition("t", 0, -1)) == 240,
+    )
 
     cluster.wait_in_sync("t")
     write(cluster, "t", 1)
-    assert delete_records(leader, "t", -1) == 241
+    assert delete_records(leader.bootstrap, TopicPartition("t", 0, -1)) == 241
     wait_until("free space", PATIENCE_S, lambda: not any(segment_bytes(node, "t") for node in cluster.nodes))
 
 
@@ -86,7 +82,7 @@ def test_a_deletion_that_an_eligible_replica_misses_frees_space_and_is_not_calle
 
     away.start()
     cluster.wait_in_sync("t", [leader, away])
-    assert delete_records(leader, "t", 2) == 2
+    assert delete_records(leader.bootstrap, TopicPartition("t", 0, 2)) == 2
     wait_until("free space", PATIENCE_S, lambda: segment_bytes(away, "t") == 0)
 
 

@@ -7,6 +7,7 @@ from support.clusters import Cluster
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import HOST
 from support.nodes import Node
+from support.producing import transactional
 from support.requests import ask
 from support.routes import add_forwarding_listener, call, partitions
 
@@ -22,12 +23,6 @@ def begin(producer: Producer, value: bytes) -> None:
     for index in PARTITIONS:
         producer.produce("t", value, partition=index)
     assert producer.flush(PATIENCE_S) == 0
-
-
-def transactional(address: str, name: str) -> Producer:
-    producer = Producer({"bootstrap.servers": address, "transactional.id": name, "log_level": 0})
-    producer.init_transactions(PATIENCE_S)
-    return producer
 
 
 def commit(producer: Producer) -> None:
@@ -69,7 +64,11 @@ def test_transactions_end_on_all_nodes_also_when_one_is_killed(cluster: Cluster)
     cluster.create_topic("t", len(PARTITIONS))
     cluster.wait_healed("t")
     # These ids have their coordinators on three nodes.
-    producers = [transactional(door.bootstrap, "a"), transactional(door.bootstrap, "b"), transactional(forwarding, "c")]
+    producers = [
+        transactional(door.bootstrap, "a", {"log_level": 0}),
+        transactional(door.bootstrap, "b", {"log_level": 0}),
+        transactional(forwarding, "c", {"log_level": 0}),
+    ]
 
     begin(producers[0], b"aborted")
     producers[0].abort_transaction(PATIENCE_S)

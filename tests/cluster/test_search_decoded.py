@@ -4,19 +4,8 @@ import pytest
 from confluent_kafka.admin import NewTopic
 
 from schemas.registries import Registry, as_dict
-from search.indexing import INDEXED, wait_indexed
-from search.orders import (
-    FORMATS,
-    LITTLE_BYTES,
-    ORDER,
-    ORDERS,
-    assert_indexed,
-    body,
-    found,
-    send,
-    serialize,
-    write_orders,
-)
+from search.indexing import INDEXED, LITTLE_BYTES, found, wait_indexed
+from search.orders import FORMATS, ORDER, ORDERS, assert_indexed, body, send, serialize, write_orders
 from search.searching import Port, search
 from support.admin import set_config
 from support.clusters import Cluster

@@ -10,6 +10,7 @@ from support.clusters import Cluster
 from support.codes import final_code
 from support.deadline import PATIENCE_S, Deadline
 from support.harness import HOST
+from support.producing import transactional
 from support.requests import ask, create, topic
 from support.routes import CALM, add_forwarding_listener, call
 
@@ -22,9 +23,7 @@ INIT_PRODUCER_ID, UNSUPPORTED_VERSION, NO_TIMEOUT = 22, 35, 2**31 - 1
 
 
 def producer_of(address: str, name: str) -> Producer:
-    producer = Producer({"bootstrap.servers": address, "transactional.id": name, "transaction.timeout.ms": 600_000})
-    producer.init_transactions(PATIENCE_S)
-    return producer
+    return transactional(address, name, {"transaction.timeout.ms": 600_000})
 
 
 def write(producer: Producer, value: str) -> None:

@@ -4,12 +4,14 @@ import http.client
 import json
 import re
 import ssl
+from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, TopicPartition
 
 from support.harness import ChronikBroker
+from support.producing import write_records
 
 PATIENCE_S = 60.0
 # What a proxy on this machine adds. The console takes such a request for one from the network.
@@ -89,12 +91,7 @@ def escaped(name: str) -> str:
     return quote(name, safe="")
 
 
-def write(bootstrap: str, topic: str, records: list[dict], config: dict | None = None) -> None:
-    """Each record as the arguments of librdkafka's produce."""
-    producer, errors = Producer({"bootstrap.servers": bootstrap} | (config or {})), set()
-    for record in records:
-        producer.produce(topic, on_delivery=lambda error, _message: errors.add(error), **record)
-    assert producer.flush(PATIENCE_S) == 0 and errors == {None}, errors
+write = partial(write_records, timeout_s=PATIENCE_S)
 
 
 def commit(bootstrap: str, group: str, topic: str, offsets: list[int]) -> None:

@@ -14,7 +14,7 @@ from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer
 from playwright.sync_api import expect
 
 from console.browsing import Person
@@ -28,6 +28,7 @@ from support.clusters import Cluster
 from support.deadline import wait_until
 from support.harness import REPOSITORY, SMALL, SMALL_JOURNAL, ChronikBroker, server_binary
 from support.injecting import SYNCS, WRITES, SlowCalls
+from support.producing import transactional
 from support.serving import new_cluster
 from support.writer import Writer
 
@@ -428,8 +429,7 @@ def test_a_failed_partition_hides_no_gap_of_the_tail(cluster: Cluster):
 
 def test_an_open_transaction_is_named_where_it_hides_records(server: ChronikBroker, topic: str, visit):
     Api(server).ask("POST", "topics", {"topic": topic, "partitions": 1})
-    producer = Producer({"bootstrap.servers": server.bootstrap, "transactional.id": topic})
-    producer.init_transactions(PATIENCE_S)
+    producer = transactional(server.bootstrap, topic, timeout_s=PATIENCE_S)
     producer.begin_transaction()
     producer.produce(topic, "undecided")
     assert producer.flush(PATIENCE_S) == 0

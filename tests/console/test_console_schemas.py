@@ -1,10 +1,8 @@
 """Records with schemas and the pages of subjects, in a browser and through the API."""
 
-import io
 import json
 from contextlib import closing
 
-import fastavro
 import pytest
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.serialization import MessageField, SerializationContext
@@ -13,6 +11,7 @@ from playwright.sync_api import Locator, expect
 from console.browsing import Person
 from console.consoles import FROM_NETWORK, MARKUP, Api, escaped, write
 from schemas.registries import Registry, avro, basic, protobuf
+from search.orders import framed
 from security.acls import AUTHORIZER, Acl, grant
 from security.logins import ADMIN, PLAIN, Session, bootstrap, plain_users, sasl_listener
 from support.admin import create_topic
@@ -41,11 +40,6 @@ def record(*fields: dict, **more: str) -> dict:
 def register(api: Api, subject: str, schema: dict | str, kind: str = "AVRO") -> int:
     body = {"type": kind, "schema": schema if kind == "PROTOBUF" else json.dumps(schema)}
     return api.ask("POST", f"subjects/{escaped(subject)}/versions", body)["id"]
-
-
-def framed(schema_id: int, schema: dict | str, value: object) -> bytes:
-    fastavro.schemaless_writer(out := io.BytesIO(), schema, value)
-    return b"\0" + schema_id.to_bytes(4) + out.getvalue()
 
 
 def shown(person: Person, name: str) -> Locator:

@@ -20,6 +20,7 @@ from crash.refusing import refusal, refusal_or_start
 from support.admin import admin
 from support.deadline import Deadline
 from support.harness import server_binary
+from support.producing import deliver, new_producer
 from support.reading import Entry, consumer
 
 pytestmark = pytest.mark.chronik_only
@@ -302,12 +303,8 @@ def test_a_segment_that_is_shorter_than_promised_takes_its_partition_offline(sto
 
 def produce_once(filled: Filled, partition: int) -> int | None:
     """Sends one record without retries; the code of its error."""
-    outcomes: list[int | None] = []
-    producer = confluent_kafka.Producer({"bootstrap.servers": filled.broker.bootstrap, "retries": 0})
-    report = lambda error, _message: outcomes.append(error and error.code())
-    producer.produce(TOPIC, value=b"one more", partition=partition, on_delivery=report)
-    assert producer.flush(READ_DEADLINE_S) == 0, "no answer"
-    return outcomes[0]
+    producer = new_producer(filled.broker.bootstrap, {"retries": 0})
+    return deliver(producer, TOPIC, [{"value": b"one more", "partition": partition}], READ_DEADLINE_S)[0] or None
 
 
 def others() -> set[int]:

@@ -4,12 +4,11 @@ import contextlib
 import os
 import shutil
 import time
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from confluent_kafka import KafkaError, Message, Producer
+from confluent_kafka import KafkaError
 
 from crash.filled import Filled, fill
 from crash.load import PROPERTIES, Load
@@ -18,6 +17,7 @@ from support.admin import create_topic, delete_topic
 from support.deadline import Deadline
 from support.disks import LoopDisk, broker_on, make_disk
 from support.harness import Broker
+from support.producing import deliver, new_producer
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 
@@ -196,15 +196,10 @@ def stay_full(load: Load) -> None:
 
 def fill_with(broker: Broker, topic: str, size: int) -> None:
     """So many bytes in a topic, acknowledged."""
-    errors: Counter[int | None] = Counter()
-    producer = Producer({"bootstrap.servers": broker.bootstrap, "acks": "all"})
-    value = os.urandom(900_000)
+    producer, value = new_producer(broker.bootstrap, {"acks": "all"}), os.urandom(900_000)
+    # A little at a time: what waits counts as used too.
     for _ in range(size // len(value)):
-        producer.produce(topic, value=value, on_delivery=lambda error, _: errors.update([error and error.code()]))
-        # A little at a time: what waits counts as used too.
-        producer.flush(REFUSAL_DEADLINE_S)
-    assert producer.flush(REFUSAL_DEADLINE_S) == 0
-    assert set(errors) == {None}, errors
+        assert deliver(producer, topic, [value], REFUSAL_DEADLINE_S) == [0]
 
 
 def occupy(disk: Path, ballast: Path, left: int = LEFT_BYTES) -> None:
@@ -240,22 +235,13 @@ def produce_until(
 
     Returns the bytes taken.
     """
-    deadline = Deadline(seconds)
-    # Codes, not errors: those can not be compared with None.
-    outcomes: list[int | None] = []
-
-    def on_delivery(error: KafkaError | None, _message: Message) -> None:
-        outcomes.append(error and error.code())
-
-    producer = Producer({"bootstrap.servers": broker.bootstrap, "acks": "all", "retries": 0, "linger.ms": 5})
-    value, taken = bytes(value_bytes), 0
+    deadline, taken = Deadline(seconds), 0
+    producer = new_producer(broker.bootstrap, {"acks": "all", "retries": 0, "linger.ms": 5})
+    some = [{"value": bytes(value_bytes), "partition": number % partitions} for number in range(records)]
     while True:
         deadline.check("a refusal" if refused else "space to be used again")
-        for number in range(records):
-            producer.produce(topic, value=value, partition=number % partitions, on_delivery=on_delivery)
-        assert producer.flush(seconds) == 0, "no answer at all"
-        taken += len(value) * outcomes.count(None)
-        assert set(outcomes) <= {None, KafkaError.KAFKA_STORAGE_ERROR}, set(outcomes)
-        if any(outcomes) if refused else None in outcomes:
+        codes = deliver(producer, topic, some, seconds)
+        taken += value_bytes * codes.count(0)
+        assert set(codes) <= {0, KafkaError.KAFKA_STORAGE_ERROR}, set(codes)
+        if any(codes) if refused else 0 in codes:
             return taken
-        outcomes.clear()

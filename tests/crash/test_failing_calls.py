@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from confluent_kafka import Producer
 
 from crash.load import PROPERTIES, Load, read_topics
 from crash.test_journal_failure import ready
 from support.deadline import Deadline, wait_until
 from support.harness import STOP_DEADLINE_S, Broker
 from support.injecting import SYNCS, WRITES, FailingCalls, SlowCalls
+from support.producing import deliver, new_producer
 
 pytestmark = pytest.mark.chronik_only
 
@@ -145,13 +145,10 @@ def test_slow_calls_cost_time_only(start_broker, topic: str, slowness: Slowness)
 
 def acknowledged_after_s(broker: Broker, topic: str) -> float:
     """How long one record waits for its acknowledgement, once its topic and the connection are there."""
-    errors = []
-    producer = Producer({"bootstrap.servers": broker.bootstrap, "acks": "all", "linger.ms": 0})
+    producer = new_producer(broker.bootstrap, {"acks": "all", "linger.ms": 0})
     for _ in range(2):
         began = time.monotonic()
-        producer.produce(topic, b"value", on_delivery=lambda error, _message: errors.append(error))
-        assert producer.flush(FAILURE_DEADLINE_S) == 0
-    assert errors == [None, None], errors
+        assert deliver(producer, topic, [b"value"], FAILURE_DEADLINE_S) == [0]
     return time.monotonic() - began
 
 

@@ -10,11 +10,11 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 
 from crash.filled import PARTITIONS, PROPERTIES, TOPIC
-from support.admin import admin, create_topic
+from support.admin import admin, create_topic, error_code
 from support.deadline import Deadline, wait_until
 from support.harness import Broker
 from support.injecting import WRITES, FailingCalls, HangingCalls
@@ -158,17 +158,9 @@ def change(broker: Broker) -> dict[str, int | None]:
         "grow": client.create_partitions([NewPartitions(TOPIC, PARTITIONS + 1)]),
         "alter": client.incremental_alter_configs([resource]),
     }
-    codes = {what: error_code(next(iter(futures.values()))) for what, futures in asked.items()}
+    codes = {what: error_code(next(iter(futures.values())), ANSWER_DEADLINE_S) for what, futures in asked.items()}
     assert time.monotonic() - began < ANSWER_DEADLINE_S
     return codes
-
-
-def error_code(future) -> int | None:
-    try:
-        future.result(ANSWER_DEADLINE_S)
-    except KafkaException as error:
-        return error.args[0].code()
-    return None
 
 
 def produce(broker: Broker, sent: list[Sent], acks: list[tuple[int, int] | None], enough) -> list[int | None]:

@@ -6,7 +6,6 @@ and again while it recovers, and compares everything once it is back. In one rou
 CHRONIK_ROUNDS is the number of rounds; 50 is the full length.
 """
 
-import hashlib
 import os
 import random
 from collections import Counter
@@ -16,6 +15,7 @@ import pytest
 from crash.cuts import cut_at_random
 from crash.journal import Directory, Frame
 from crash.killing import Assassin
+from crash.load import fingerprint
 from support.admin import create_topic
 from support.deadline import Deadline, wait_until
 from support.harness import SMALL_JOURNAL, Broker
@@ -213,10 +213,4 @@ def is_acked(frame: Frame, producer: RecordingProducer, directory: Directory, to
 
 def fingerprints(partitions: list[list[Entry]]) -> list[str]:
     """A digest of everything that was read, by partition."""
-    digests = []
-    for entries in partitions:
-        digest = hashlib.sha256()
-        for entry in entries:
-            digest.update(b"%d %s %s\n" % (entry.offset, entry.key, entry.value))
-        digests.append(digest.hexdigest())
-    return digests
+    return [fingerprint([entries]) for entries in partitions]

@@ -11,6 +11,7 @@ from confluent_kafka import Producer
 from support.admin import create_topic
 from support.deadline import wait_until
 from support.harness import Broker, server_binary
+from support.producing import write_records
 
 pytestmark = pytest.mark.chronik_only
 
@@ -28,10 +29,8 @@ SESSION_S = 10
 def filled(eager_broker: Broker, topic: str) -> str:
     """A topic with ten records in each of its partitions."""
     create_topic(eager_broker.bootstrap, topic, PARTITIONS)
-    producer = Producer({"bootstrap.servers": eager_broker.bootstrap})
-    for number in range(RECORDS):
-        producer.produce(topic, value=b"%d" % number, partition=number % PARTITIONS)
-    assert producer.flush(DEADLINE_S) == 0
+    records = ({"value": b"%d" % number, "partition": number % PARTITIONS} for number in range(RECORDS))
+    write_records(eager_broker.bootstrap, topic, records, timeout_s=DEADLINE_S)
     return topic
 
 

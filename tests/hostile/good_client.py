@@ -1,12 +1,12 @@
 """A client that does nothing wrong, and notes how long it waits."""
 
-import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
 from support import raw, wire
 from support.deadline import wait_until
+from support.threads import Working
 
 PATIENCE_S = 60.0
 PAUSE_S = 0.005
@@ -14,44 +14,27 @@ CALLS_AT_LEAST = 30
 VALUE = b"a small record of a client that does nothing wrong"
 
 
-class GoodClient(threading.Thread):
-    """Produces a record, fetches it, and pauses, until it is told to stop."""
+class GoodClient(Working):
+    """Pauses, produces a record and fetches it, until it is closed."""
 
-    def __init__(self, port: int, topic: str):
-        super().__init__(daemon=True)
-        self._port = port
-        self._topic = topic
-        self._ending = threading.Event()
-        self.failure: BaseException | None = None
+    def __init__(self, connection: wire.Connection, topic: str):
+        self._connection, self._topic = connection, topic
         # Seconds from the first byte sent to the last one received.
         self.produces: list[float] = []
         self.fetches: list[float] = []
+        super().__init__(self._round)
 
-    def run(self) -> None:
-        try:
-            with wire.Connection(self._port, PATIENCE_S) as connection:
-                while not self._ending.wait(PAUSE_S):
-                    request = raw.produce_request(self._topic, 0, raw.record_batch(VALUE))
-                    answer = self._call(connection, request, self.produces)
-                    assert raw.produce_error(answer) == wire.ERROR_NONE
-                    request = raw.fetch_request(self._topic, 0, raw.produce_result(answer)[1], 1 << 20)
-                    answer = self._call(connection, request, self.fetches)
-                    assert VALUE in answer, "what was acknowledged can not be fetched"
-        except BaseException as failure:
-            self.failure = failure
+    def _round(self) -> None:
+        time.sleep(PAUSE_S)
+        answer = self._call(raw.produce_request(self._topic, 0, raw.record_batch(VALUE)), self.produces)
+        error, offset = raw.produce_result(answer)
+        assert error == wire.ERROR_NONE
+        answer = self._call(raw.fetch_request(self._topic, 0, offset, 1 << 20), self.fetches)
+        assert VALUE in answer, "what was acknowledged can not be fetched"
 
-    def end(self) -> None:
-        """Stops it; whatever went wrong is raised here."""
-        self._ending.set()
-        self.join(PATIENCE_S)
-        assert not self.is_alive(), "the good client is not answered"
-        if self.failure is not None:
-            raise self.failure
-
-    @staticmethod
-    def _call(connection: wire.Connection, request: bytes, times: list[float]) -> bytes:
+    def _call(self, request: bytes, times: list[float]) -> bytes:
         began = time.monotonic()
-        answer = connection.exchange(request)
+        answer = self._connection.exchange(request)
         times.append(time.monotonic() - began)
         return answer
 
@@ -59,13 +42,12 @@ class GoodClient(threading.Thread):
 @contextmanager
 def good_client(port: int, topic: str) -> Iterator[GoodClient]:
     """A client at work for the length of the block, and until enough can be said of it."""
-    client = GoodClient(port, topic)
-    client.start()
-    try:
+    with wire.Connection(port, PATIENCE_S) as connection, GoodClient(connection, topic) as client:
         yield client
-        wait_until("the good client", PATIENCE_S, lambda: len(client.fetches) >= CALLS_AT_LEAST or client.failure)
-    finally:
-        client.end()
+        wait_until(
+            "the good client", PATIENCE_S, lambda: len(client.fetches) >= CALLS_AT_LEAST or not client.is_alive()
+        )
+    assert not client.is_alive(), "the good client is not answered"
 
 
 def p99_ms(seconds: list[float]) -> float:

@@ -1,7 +1,6 @@
 """The two sides of a mirror, and clients that write while it is promoted."""
 
 import json
-import logging
 import socket
 import struct
 import threading
@@ -13,7 +12,7 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Any, NamedTuple, Self
 
-from confluent_kafka import OFFSET_BEGINNING, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import KafkaError, Message, Producer, TopicPartition
 
 from mirror.moves import run
 from security.acls import EVERY_ACL
@@ -21,12 +20,10 @@ from support import harness
 from support.deadline import PATIENCE_S, wait_until
 from support.exchange import Peer
 from support.harness import Broker, free_port
-from support.producing import DURABLE
-from support.reading import assert_same, consumer, messages
+from support.producing import DURABLE, UNHEARD, deliver
+from support.reading import assert_same, consumer, read_topic
 
 SMALL = harness.SMALL | {"transaction.state.log.num.partitions": "3"}
-# Refusals and lost connections are what these tests are about.
-UNHEARD = logging.Logger("librdkafka", logging.CRITICAL)
 TOPIC, SET_ON_TOPIC = 2, 1
 # Chronik's own API, and the first two kinds of its requests.
 MIRROR, KINDS = 10008, {0: "describe", 1: "change"}
@@ -94,17 +91,12 @@ class Side:
         return {row["key"]: row["value"] for row in rows}
 
     def write(self, topic: str, *values: str, partition: int = 0) -> None:
-        producer, errors = self.producer(), []
-        for value in values:
-            producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: errors.append(error))
-        assert producer.flush(PATIENCE_S) == 0 and not any(errors), errors
+        assert not any(deliver(self.producer(), topic, ({"value": it, "partition": partition} for it in values)))
 
     def takes(self, topic: str, value: str = "a record of some length") -> bool:
         """Whether one attempt to write to the first partition succeeds."""
-        producer, errors = self.producer(**{"enable.idempotence": False, "retries": 0}), []
-        producer.produce(topic, value, partition=0, on_delivery=lambda error, _: errors.append(error))
-        assert producer.flush(PATIENCE_S) == 0
-        return errors[0] is None
+        producer = self.producer(**{"enable.idempotence": False, "retries": 0})
+        return deliver(producer, topic, [{"value": value, "partition": 0}]) == [0]
 
     def producer(self, **config: object) -> Producer:
         return Producer({"bootstrap.servers": self.bootstrap, "logger": UNHEARD, **DURABLE} | config)
@@ -117,8 +109,8 @@ class Side:
         return producer
 
     def messages(self, topic: str, **config: str) -> list[Message]:
-        starts = [TopicPartition(topic, it, OFFSET_BEGINNING) for it in range(self.partitions(topic))]
-        found = list(messages(self.bootstrap, starts, fetch_wait_max_ms=10, **config)) if starts else []
+        count = self.partitions(topic)
+        found = read_topic(self.bootstrap, topic, count, fetch_wait_max_ms=10, **config) if count else []
         return sorted(found, key=lambda it: (it.partition(), it.offset()))
 
     def read(self, topic: str) -> list[Record]:

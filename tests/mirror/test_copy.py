@@ -1,7 +1,6 @@
 """The copier, with Apache Kafka as the source. Kafka starts once, and each test has topics of its own there."""
 
 import json
-import logging
 import random
 import re
 import shutil
@@ -13,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from confluent_kafka import OFFSET_BEGINNING, Message, Producer, TopicPartition
+from confluent_kafka import Message, Producer
 
 from mirror.mirrors import QUICK_KAFKA, Logs, Mirror
 from mirror.moves import run
@@ -26,12 +25,12 @@ from support.harness import REPOSITORY, SMALL, Broker, ChronikBroker, KafkaBroke
 from support.logs import EARLIEST, LATEST
 from support.metrics import scrape
 from support.nodes import make_nodes
-from support.reading import assert_same, messages
+from support.producing import UNHEARD, deliver
+from support.reading import assert_same, dotted, read_topic
 from support.serving import scratch, serve
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 
-UNHEARD = logging.Logger("librdkafka", logging.CRITICAL)
 SECURE_PORT = free_port()
 READER = Login(SHA_512, "reader", "password-of-reader")
 COMPACTED = ("cleanup.policy=compact", "segment.ms=100", "min.cleanable.dirty.ratio=0.001")
@@ -65,17 +64,15 @@ def mirror(kafka: Broker, target: Broker, topic: str) -> Mirror:
 
 
 def producer(broker: Broker, **config: object) -> Producer:
-    settings = {key.replace("_", "."): value for key, value in config.items()}
+    settings = dotted(config)
     return Producer({"bootstrap.servers": broker.bootstrap, "logger": UNHEARD, "linger.ms": 1} | settings)
 
 
 def write(broker: Broker, topic: str, *values: str | bytes | None, key: str | None = None, **fields: int) -> None:
     """Each value in a batch of its own."""
-    client, errors = producer(broker), []
+    client = producer(broker)
     for value in values:
-        client.produce(topic, value, key, on_delivery=lambda error, _: errors.append(error), **fields)
-        assert client.flush(PATIENCE_S) == 0
-    assert not any(errors), errors
+        assert deliver(client, topic, [{"value": value, "key": key, **fields}], timeout_s=PATIENCE_S) == [0]
 
 
 def transaction(broker: Broker, topic: str, name: str, *values: str, key: str | None = None) -> Producer:
@@ -91,7 +88,7 @@ def transaction(broker: Broker, topic: str, name: str, *values: str, key: str | 
 
 def read(broker: Broker, topic: str) -> list[Message]:
     """The committed records of the first partition."""
-    return list(messages(broker.bootstrap, [TopicPartition(topic, 0, OFFSET_BEGINNING)], fetch_wait_max_ms=10))
+    return read_topic(broker.bootstrap, topic, fetch_wait_max_ms=10)
 
 
 def values(broker: Broker, topic: str) -> list[str]:

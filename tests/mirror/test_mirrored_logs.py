@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, TopicPartition
 from confluent_kafka.admin import NewPartitions
 
 from mirror.hand_copier import (
@@ -33,6 +33,7 @@ from support.batches import TRANSACTIONAL
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker
+from support.producing import transactional
 from support.reading import messages
 from support.serving import BrokerFactory, new_cluster
 
@@ -152,8 +153,7 @@ def test_an_opened_log_aborts_skips_and_knows_its_producers_under_every_leader(c
         # One empty batch and one marker, however often the leader changes.
         ends = copy.leader()[1]
         assert (ends.end, ends.last_stable) == (1005, 1005)
-    producer = Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": "here"})
-    producer.init_transactions(PATIENCE_S)
+    producer = transactional(cluster.bootstrap, "here")
     producer.begin_transaction()
     producer.produce("t", b"here")
     producer.commit_transaction(PATIENCE_S)

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from confluent_kafka import Producer
 
 from mirror.moves import findings, imported, mechanisms, properties, run, secured, subjects
 from security.acls import AUTHORIZER, Acl, grant
@@ -25,6 +24,7 @@ from support.deadline import wait_until
 from support.exchange import Peer, Request, error_codes
 from support.harness import SMALL_JOURNAL, Broker, ChronikBroker, KafkaBroker, free_port
 from support.kafka_tools import CONFIGS, DUMP_LOG, run_tool
+from support.producing import transactional
 from support.serving import scratch, serve
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
@@ -240,8 +240,7 @@ def test_a_transaction_hangs_only_without_a_coordinator(source: Source, target: 
     source.create(topic, partitions=2)
     adopt_users(source, target)
     yesterday = int(time.time() - 86_400) * 1_000
-    alive = Producer({"bootstrap.servers": source.broker.bootstrap, "transactional.id": topic})
-    alive.init_transactions(PATIENCE_S)
+    alive = transactional(source.broker.bootstrap, topic, timeout_s=PATIENCE_S)
     alive.begin_transaction()
     alive.produce(topic, b"open", partition=0, timestamp=yesterday)
     assert alive.flush(PATIENCE_S) == 0

@@ -15,6 +15,7 @@ from security.logins import PATIENCE_S
 from support.deadline import wait_until
 from support.harness import Broker, server_binary
 from support.logs import LATEST
+from support.producing import transactional
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 
@@ -43,8 +44,7 @@ def verify(mirror: Mirror, *options: str, status: int = 0) -> dict[str, Any]:
 
 def test_a_copy_equals_its_source_as_far_as_it_has_come(mirror: Mirror) -> None:
     Logs(mirror.source).create(mirror.name, partitions=2)
-    dealer = Producer({"bootstrap.servers": mirror.source.bootstrap, "transactional.id": mirror.name})
-    dealer.init_transactions(PATIENCE_S)
+    dealer = transactional(mirror.source.bootstrap, mirror.name, timeout_s=PATIENCE_S)
     for end in (dealer.commit_transaction, dealer.abort_transaction, dealer.commit_transaction):
         dealer.begin_transaction()
         write(dealer, mirror.name, "a=1", "b=2")

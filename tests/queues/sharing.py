@@ -15,6 +15,7 @@ from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
 from support.harness import Broker
 from support.messages import ApiConnection
+from support.reading import dotted
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 BATCH_OPTIMIZED, RECORD_LIMIT = 0, 1
@@ -134,7 +135,7 @@ class Queue:
         """A member of confluent-kafka that has subscribed. It acknowledges explicitly, unless `config` says other."""
         base = {"bootstrap.servers": self.bootstrap, "group.id": self.group, "share.acknowledgement.mode": "explicit"}
         quick = {"reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200}
-        consumer = ShareConsumer(base | quick | {key.replace("_", "."): value for key, value in config.items()})
+        consumer = ShareConsumer(base | quick | dotted(config))
         consumer.subscribe([self.topic])
         return consumer
 

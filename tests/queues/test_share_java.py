@@ -13,6 +13,8 @@ from mirror.hand_copier import Copy, batch
 from queues.sharing import Member, Queue, kill_and_start
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, Deadline, wait_until
+from support.producing import transactional
+from support.reading import dotted
 from transactions.jvm import Jvm
 
 LOCK_MS = 3_000
@@ -32,7 +34,7 @@ class JavaMember:
         self.jvm, self.name = jvm, name
         base = {"bootstrap.servers": queue.bootstrap, "group.id": queue.group, "share.acknowledgement.mode": "explicit"}
         quick = {"fetch.max.wait.ms": 100, "reconnect.backoff.max.ms": 200}
-        given = base | quick | {key.replace("_", "."): value for key, value in config.items()}
+        given = base | quick | dotted(config)
         self.ask("open", queue.topic, *(f"{key}={value}" for key, value in given.items()))
 
     def ask(self, command: str, *words: object) -> list[str]:
@@ -183,8 +185,7 @@ def test_the_group_says_whether_aborted_records_are_delivered(
     servers: Cluster, topic: str, join: Join, isolation: str, expected: list[str]
 ):
     queue = Queue(servers.bootstrap, topic, settings={"share.isolation.level": isolation})
-    producer = Producer({"bootstrap.servers": servers.bootstrap, "transactional.id": topic})
-    producer.init_transactions(PATIENCE_S)
+    producer = transactional(servers.bootstrap, topic)
     for value in ("aborted", "kept") * 2:
         producer.begin_transaction()
         producer.produce(topic, value, partition=0)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from confluent_kafka import KafkaException, Producer, TopicPartition
 
 from support.deadline import PATIENCE_S, Deadline
-from support.reading import consumer
+from support.reading import consumer, dotted
 
 # A prime, so that the values of a partition begin at all places.
 PLACES = 1_000_003
@@ -22,7 +22,7 @@ class Flow:
         self.failures: list[str] = []
         base = {"bootstrap.servers": bootstrap, "enable.idempotence": True, "message.timeout.ms": 0, "log_level": 2}
         base |= {"queue.buffering.max.kbytes": 16_384, "reconnect.backoff.max.ms": 500, "retry.backoff.max.ms": 300}
-        self.producer = Producer(base | {key.replace("_", "."): value for key, value in config.items()})
+        self.producer = Producer(base | dotted(config))
 
     @property
     def acked_bytes(self) -> int:

@@ -21,6 +21,7 @@ from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import SMALL, Broker
 from support.logs import assert_equal, logs_of, segment_bytes
 from support.nodes import make_nodes
+from support.producing import transactional
 from support.reading import read_partitions
 
 pytestmark = pytest.mark.chronik_only
@@ -129,8 +130,7 @@ def test_nothing_is_written_to_an_attached_topic_and_its_deletion_keeps_the_buck
     writer.produce("view", "x", on_delivery=lambda error, _: errors.append(error.code()))
     assert (writer.flush(PATIENCE_S), errors) == (0, [KafkaError.POLICY_VIOLATION])
     assert "send its records there" in command(reader.bootstrap, "produce", "view", "x").stderr
-    writer = Producer({"bootstrap.servers": reader.bootstrap, "transactional.id": "t"})
-    writer.init_transactions(PATIENCE_S)
+    writer = transactional(reader.bootstrap, "t")
     writer.begin_transaction()
     writer.produce("view", "x")
     with pytest.raises(KafkaException):
@@ -179,8 +179,7 @@ def test_only_a_listed_bucket_and_a_tiered_topic_are_attached(started, reading, 
 def test_times_transactions_and_compaction_are_read_as_at_the_source(started, reading, tmp_path):
     source, reader = started(tmp_path), reading(tmp_path)
     create_topic(source.bootstrap, "orders", 1, TIERED | {"retention.ms": "-1", "file.delete.delay.ms": "0"})
-    writer = Producer({"bootstrap.servers": source.bootstrap, "transactional.id": "t"})
-    writer.init_transactions(PATIENCE_S)
+    writer = transactional(source.bootstrap, "t")
     for time_ms, is_kept in [(1_000, True), (2_000, False), (3_000, True)]:
         writer.begin_transaction()
         writer.produce("orders", str(time_ms), "key", timestamp=time_ms)

@@ -28,7 +28,7 @@ from remote.remotes import (
     with_bucket,
 )
 from support import raw, wire
-from support.admin import admin, commit, committed, create_topic
+from support.admin import commit, committed, create_topic, delete_records
 from support.deadline import PATIENCE_S, wait_until, watch
 from support.disks import HARSH, broker_on, cut_power, make_disk
 from support.harness import Broker
@@ -201,18 +201,12 @@ def test_a_deletion_that_overtakes_a_read_gives_out_of_range(started, store: Fak
         if by == "retention":
             configure(broker.bootstrap, "--topic", "orders", f"retention.bytes={2 * MB}")
         else:
-            delete_records(broker, 200)
+            assert delete_records(broker.bootstrap, TopicPartition("orders", 0, 200)) == 200
         wait_until("the deletion", PATIENCE_S, lambda: not set(oldest) & set(store.names()))
         may_answer.set()
         assert fetch(slow, "orders", 0, 0) == (OUT_OF_RANGE, [])
     assert edge(broker, "orders", START) == 200
     assert_heals(broker, store, flow)
-
-
-def delete_records(broker: Broker, offset: int) -> None:
-    client = admin(broker.bootstrap)
-    (answer,) = client.delete_records([TopicPartition("orders", 0, offset)]).values()
-    assert answer.result(PATIENCE_S).low_watermark == offset
 
 
 def test_records_are_deleted_while_the_store_is_away_and_stay_so(started, store: FakeS3):
@@ -222,7 +216,7 @@ def test_records_are_deleted_while_the_store_is_away_and_stay_so(started, store:
     flow.write(2 * MB)
     # Within the bucket, and then behind it.
     for offset in (77, 301):
-        delete_records(broker, offset)
+        assert delete_records(broker.bootstrap, TopicPartition("orders", 0, offset)) == offset
         broker.kill9()
         broker.start()
         wait_edge(broker, "orders", START, offset)

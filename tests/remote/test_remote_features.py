@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from confluent_kafka import Producer
 from confluent_kafka.admin import NewTopic
 
 from backup.backups import backup, orders, produce
@@ -39,6 +38,7 @@ from support.disks import LoopDisk, broker_on, make_disk
 from support.harness import SMALL_JOURNAL, Broker, ChronikBroker, free_port, server_binary
 from support.logs import assert_equal, logs_of, segment_bytes
 from support.metrics import scrape
+from support.producing import transactional
 
 pytestmark = pytest.mark.chronik_only
 
@@ -323,8 +323,7 @@ def test_the_status_names_a_transaction_that_holds_uploads_back_and_what_nobody_
     (tmp_path / "stranger").write_text("x")
     broker = started(tmp_path, {"transaction.state.log.num.partitions": "1"})
     create_topic(broker.bootstrap, "orders", 1, TIERED)
-    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "billing-7"})
-    producer.init_transactions(PATIENCE_S)
+    producer = transactional(broker.bootstrap, "billing-7")
     producer.begin_transaction()
     producer.produce("orders", b"open")
     assert producer.flush(PATIENCE_S) == 0

@@ -7,12 +7,10 @@ from ssl import SSLContext
 from typing import Any
 from urllib.parse import urlsplit
 
-from confluent_kafka import OFFSET_BEGINNING, Message, Producer, TopicPartition
-
 from support.deadline import Deadline
 from support.harness import ChronikBroker, free_port
 from support.nodes import Node
-from support.reading import messages
+from support.producing import write_records
 
 PATIENCE_S = 60.0
 V2 = "application/vnd.kafka.v2+json"
@@ -129,14 +127,6 @@ def values(records: list[dict]) -> list[Any]:
     return [it["value"] for it in records]
 
 
-def stored(bootstrap: str, topic: str, partitions: int = 1) -> list[Message]:
-    """What librdkafka reads in a topic that nobody writes to."""
-    return list(messages(bootstrap, [TopicPartition(topic, it, OFFSET_BEGINNING) for it in range(partitions)]))
-
-
 def write(bootstrap: str, topic: str, *records: dict, **config: Any) -> None:
     """With librdkafka. Each record has the arguments of `produce`."""
-    producer, errors = Producer({"bootstrap.servers": bootstrap} | config), []
-    for record in records:
-        producer.produce(topic, on_delivery=lambda error, _message: errors.append(error), **record)
-    assert producer.flush(PATIENCE_S) == 0 and not any(errors), errors
+    write_records(bootstrap, topic, records, config, PATIENCE_S)

@@ -8,13 +8,14 @@ from contextlib import closing
 from urllib.parse import urlsplit
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import NewPartitions
 
 from rest.proxies import PATIENCE_S, SMALL, Instance, Proxy, b64, media, open_port, values, write
 from support.admin import admin, create_topic
 from support.deadline import wait_until
 from support.metrics import scrape
+from support.producing import transactional
 
 pytestmark = pytest.mark.chronik_only
 
@@ -67,8 +68,7 @@ def test_a_read_waits_for_a_record_and_names_what_it_can_not_show(proxy: Proxy, 
 
 def test_read_committed_leaves_aborted_records_out(proxy: Proxy, bootstrap: str, topic: str):
     create_topic(bootstrap, topic)
-    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": topic})
-    producer.init_transactions(PATIENCE_S)
+    producer = transactional(bootstrap, topic, timeout_s=PATIENCE_S)
     for value, end in ((b"1", producer.abort_transaction), (b"2", producer.commit_transaction)):
         producer.begin_transaction()
         producer.produce(topic, value)

@@ -11,12 +11,13 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from rest.proxies import PATIENCE_S, SMALL, Proxy, media, open_port, stored, write
+from rest.proxies import PATIENCE_S, SMALL, Proxy, media, open_port, write
 from security.quotas import limited
 from support import raw, wire
 from support.admin import create_topic, delete_topic
 from support.deadline import wait_until
 from support.exchange import Peer
+from support.reading import read_topic
 
 pytestmark = pytest.mark.chronik_only
 
@@ -92,7 +93,7 @@ def test_a_topic_that_is_replaced_during_a_slow_write_loses_no_later_record(site
         create_topic(bootstrap, topic, 2, config)
         writing.result(PATIENCE_S)
     told = proxy.produce(topic, [{"value": 2, "partition": 1}])["offsets"][0]
-    assert (told["offset"], b"2") in [(it.offset(), it.value()) for it in stored(bootstrap, topic, 2)]
+    assert (told["offset"], b"2") in [(it.offset(), it.value()) for it in read_topic(bootstrap, topic, 2)]
 
 
 def test_consumers_take_no_more_open_files_than_connections_may(new_broker, topic: str):

@@ -8,9 +8,10 @@ from contextlib import closing
 import pytest
 from confluent_kafka.admin import NewPartitions
 
-from rest.proxies import PATIENCE_S, SMALL, V2, Proxy, b64, media, open_port, records_path, stored, values, write
+from rest.proxies import PATIENCE_S, SMALL, V2, Proxy, b64, media, open_port, records_path, values, write
 from support.admin import admin, create_topic, delete_topic
 from support.metrics import scrape
+from support.reading import read_topic
 
 pytestmark = pytest.mark.chronik_only
 
@@ -38,7 +39,7 @@ def test_records_go_through_the_port_both_ways_and_outlive_a_kill(new_broker):
     broker.start()
     write(broker.bootstrap, "orders", {"value": b"3"})
     assert values(proxy.consumer("group", "orders").take(1)) == [3]
-    assert [it.value() for it in stored(broker.bootstrap, "orders")] == [b'{"id":1}', b"2", b"3"]
+    assert [it.value() for it in read_topic(broker.bootstrap, "orders")] == [b'{"id":1}', b"2", b"3"]
 
 
 def test_json_keeps_its_digits_and_order_and_binary_its_bytes(proxy: Proxy, bootstrap: str, topic: str):
@@ -47,7 +48,7 @@ def test_json_keeps_its_digits_and_order_and_binary_its_bytes(proxy: Proxy, boot
     proxy.get(f"POST /topics/{topic}", body, {"Content-Type": media("json") + "; charset=utf-8"})
     proxy.produce(topic, [{"key": "", "value": b64(bytes(range(256)))}], "binary")
     proxy.get(f"POST /topics/{topic}/partitions/0/", {"records": [{"value": b64(b"plain")}]})
-    assert [(it.key(), it.value()) for it in stored(bootstrap, topic)] == [
+    assert [(it.key(), it.value()) for it in read_topic(bootstrap, topic)] == [
         (b"[1,2]", '{"z":12345678901234567890123.50,"a":["x y","\u00e4\\n"]}'.encode()),
         (None, None),
         (b"", bytes(range(256))),
@@ -63,7 +64,7 @@ def test_keys_go_where_java_puts_them_also_in_new_partitions(proxy: Proxy, boots
     keys = [f"key-{it}".encode() for it in range(200)]
     write(bootstrap, topic, *({"key": it} for it in keys), partitioner="murmur2_random")
     told = proxy.produce(topic, [{"key": b64(it), "value": b64(it)} for it in keys], "binary")["offsets"]
-    records = stored(bootstrap, topic, 7)
+    records = read_topic(bootstrap, topic, 7)
     wanted = {it.key(): it.partition() for it in records if it.value() is None}
     assert [it["partition"] for it in told] == [wanted[it] for it in keys]
     by_place = {(it.partition(), it.offset()): it.value() for it in records}
@@ -123,7 +124,7 @@ def test_a_bad_request_gets_its_code_and_writes_nothing(proxy: Proxy, bootstrap:
             # A stream ends with its refusal, also while its caller sends.
             assert line.endswith("/records") and code == 413
     assert proxy.error(post, None, {"Content-Encoding": "gzip"}) == 415
-    assert stored(bootstrap, topic) == []
+    assert read_topic(bootstrap, topic) == []
 
 
 def test_a_page_in_a_browser_writes_nothing(proxy: Proxy, bootstrap: str, topic: str):
@@ -143,7 +144,7 @@ def test_a_page_in_a_browser_writes_nothing(proxy: Proxy, bootstrap: str, topic:
         ]:
             assert proxy.error(line, body, JSON | headers) == code, headers
         assert proxy.error(line.replace("POST", "OPTIONS"), None, {"Origin": "http://shop.example"}) == 40301
-    assert stored(bootstrap, topic) == []
+    assert read_topic(bootstrap, topic) == []
 
 
 def test_a_record_that_is_too_large_fails_alone(site, topic: str):
@@ -196,7 +197,7 @@ def test_v3_reports_on_each_record_in_its_turn(proxy: Proxy, bootstrap: str, top
     }
     assert [it["error_code"] for it in refused] == [400] * 8 + [40402]
     assert (last["offset"], broken["error_code"]) == (1, 400)
-    one, two = stored(bootstrap, topic)
+    one, two = read_topic(bootstrap, topic)
     assert (one.key(), one.value().decode(), one.headers()) == (b"key", "\u00e4}", [("a", b"1"), ("a", None)])
     assert (one.timestamp()[1], two.key(), two.value()) == (1_770_318_882_123, None, None)
 
@@ -223,7 +224,7 @@ def test_a_stream_answers_while_it_is_open(proxy: Proxy, bootstrap: str, topic: 
         send(b'{"value":')
         send(b"")
         assert "ends within a record" in json.loads(answer.read())["message"]
-    assert [json.loads(it.value())[0] for it in stored(bootstrap, topic)[2:]] == list(range(count))
+    assert [json.loads(it.value())[0] for it in read_topic(bootstrap, topic)[2:]] == list(range(count))
 
 
 def test_many_callers_write_at_once(proxy: Proxy, bootstrap: str, topic: str):
@@ -231,7 +232,7 @@ def test_many_callers_write_at_once(proxy: Proxy, bootstrap: str, topic: str):
     one = lambda number: proxy.produce(topic, [{"value": number}])["offsets"][0]["offset"]
     with ThreadPoolExecutor(100) as pool:
         offsets = list(pool.map(one, range(500)))
-    assert {it.offset(): int(it.value()) for it in stored(bootstrap, topic)} == dict(zip(offsets, range(500)))
+    assert {it.offset(): int(it.value()) for it in read_topic(bootstrap, topic)} == dict(zip(offsets, range(500)))
 
 
 @pytest.mark.alone

@@ -9,9 +9,10 @@ from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory, text_format, timestamp_pb2
 
-from rest.proxies import SMALL, Proxy, b64, media, open_port, stored, values, write
+from rest.proxies import SMALL, Proxy, b64, media, open_port, values, write
 from schemas.registries import as_dict, avro, json_schema, protobuf
 from support.admin import create_topic
+from support.reading import read_topic
 
 pytestmark = pytest.mark.chronik_only
 
@@ -58,7 +59,7 @@ def test_serializers_and_the_port_read_each_other(site, topic: str, make, kind: 
     assert site.proxy.produce(topic, [{"value": as_dict(8)}], kind, value_schema_id=known)["value_schema_id"] == known
     assert site.proxy.stream(topic, {"value": {"data": as_dict(9)}})[0]["value"]["schema_id"] == known
     context = SerializationContext(topic, MessageField.VALUE, [])
-    records = stored(site.broker.bootstrap, topic)[2:]
+    records = read_topic(site.broker.bootstrap, topic)[2:]
     assert [serde.deserializer(it.value(), context) for it in records] == [as_dict(8), as_dict(9)]
 
 
@@ -74,7 +75,7 @@ def test_avro_is_the_json_of_its_specification(proxy: Proxy, bootstrap: str, top
     records = [{"key": 5, "value": value}, {"key": 6, "value": None}]
     told = proxy.produce(topic, records, "avro", key_schema='"int"', value_schema=json.dumps(EVERYTHING))
     assert [(it["key"], it["value"]) for it in proxy.read(topic, "avro")] == [(5, value), (6, None)]
-    record, tombstone = stored(bootstrap, topic)
+    record, tombstone = read_topic(bootstrap, topic)
     assert record.key() == b"\0" + told["key_schema_id"].to_bytes(4) + b"\x0a" and tombstone.value() is None
     wanted = next(fastavro.json_reader(io.StringIO(json.dumps(value)), EVERYTHING))
     assert fastavro.schemaless_reader(io.BytesIO(record.value()[5:]), EVERYTHING) == wanted
@@ -97,7 +98,7 @@ def test_protobuf_is_the_json_of_its_own_library(proxy: Proxy, bootstrap: str, t
     ]
     proxy.produce(topic, [{"value": it} for it in given], "protobuf", value_schema=PROTO)
     wanted = [json_format.ParseDict(it, order()) for it in given]
-    assert [order.FromString(it.value()[6:]) for it in stored(bootstrap, topic)] == wanted
+    assert [order.FromString(it.value()[6:]) for it in read_topic(bootstrap, topic)] == wanted
     printed = [json_format.MessageToDict(it, always_print_fields_with_no_presence=True) for it in wanted]
     assert values(proxy.read(topic, "protobuf")) == printed
 
@@ -122,7 +123,7 @@ def test_a_wrong_schema_or_value_gets_its_code_and_writes_nothing(site, topic: s
     ]:
         body = {"records": [{}, record]} | fields
         assert site.proxy.error(f"POST /topics/{topic}", body, {"Content-Type": media(kind)}, says) == code, fields
-    assert stored(site.broker.bootstrap, topic) == []
+    assert read_topic(site.broker.bootstrap, topic) == []
 
 
 def test_the_defaults_of_a_schema_fill_no_memory(proxy: Proxy, topic: str):

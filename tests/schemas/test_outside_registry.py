@@ -16,8 +16,8 @@ from confluent_kafka import KafkaError, Producer
 
 from console.consoles import Api
 from schemas.registries import PATIENCE_S, Registry, basic, call, fixed
-from search.indexing import INDEXED, slices, wait_indexed
-from search.orders import ORDERS, assert_indexed, found, send
+from search.indexing import INDEXED, found, slices, wait_indexed
+from search.orders import ORDERS, assert_indexed, send
 from security.acls import AUTHORIZER, Acl, grant
 from security.certificates import Authority
 from security.logins import ADMIN, Session, bootstrap, plain_users, sasl_listener

@@ -19,10 +19,10 @@ from typing import Any
 
 import fastavro
 import pytest
-from confluent_kafka import Producer
 
 from security.certificates import Authority
 from support import harness
+from support.producing import write_records
 from support.serving import BrokerFactory
 
 pytestmark = pytest.mark.chronik_only
@@ -71,10 +71,7 @@ class Node:
         return [json.loads(line, parse_float=decimal.Decimal) for line in out.splitlines()]
 
     def write(self, topic: str, *records: dict[str, Any]) -> None:
-        producer = Producer({"bootstrap.servers": self.broker.bootstrap})
-        for record in records:
-            producer.produce(topic, partition=0, **record)
-        assert producer.flush(30) == 0
+        write_records(self.broker.bootstrap, topic, (it | {"partition": 0} for it in records), timeout_s=30)
 
 
 def start(new_broker: BrokerFactory) -> Node:

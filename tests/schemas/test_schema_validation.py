@@ -47,6 +47,7 @@ from support.deadline import wait_until
 from support.harness import SMALL, Broker
 from support.metrics import scrape
 from support.proc import of_threads
+from support.producing import deliver, transactional
 from support.reading import read_partitions
 from support.serving import BrokerFactory
 
@@ -88,10 +89,7 @@ def stored(broker: Broker, topic: str) -> list[bytes | None]:
 
 def produce(producer: Producer, topic: str, **record) -> int:
     """The error code of one record."""
-    errors: list[KafkaError | None] = []
-    producer.produce(topic, **record, on_delivery=lambda error, _: errors.append(error))
-    assert producer.flush(PATIENCE_S) == 0
-    return errors[0].code() if errors[0] else 0
+    return deliver(producer, topic, [record], timeout_s=PATIENCE_S)[0]
 
 
 def switches(broker: Broker) -> list[str]:
@@ -234,8 +232,7 @@ def test_old_versions_and_producers_without_answers_are_checked_too(start: Start
 def test_a_transaction_with_a_bad_record_is_aborted_and_its_producer_goes_on(start: Start):
     registry = start()
     broker, number = registry.broker, with_note(registry, "t", level("payload"))
-    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "one"})
-    producer.init_transactions(PATIENCE_S)
+    producer = transactional(broker.bootstrap, "one", timeout_s=PATIENCE_S)
     for values in ([note(number, "aborted"), b"bad"], [b"bad"]):
         producer.begin_transaction()
         assert [produce(producer, "t", value=it) for it in values][-1] == INVALID_RECORD

@@ -4,15 +4,15 @@ import glob
 from collections.abc import Iterable
 from pathlib import Path
 
-from confluent_kafka import Producer
-
 from search.searching import search
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import ChronikBroker
 from support.metrics import scrape
+from support.producing import IDEMPOTENT, write_records
 
 KEY = "chronik.search.enable"
 INDEXED = {KEY: "true"}
+SMALL_BATCHES = IDEMPOTENT | {"batch.size": 16_384}
 RECORD_BYTES = 500
 # What a search for one record reads with an index is far less, and the topics of the tests have far more.
 LITTLE_BYTES = 300_000
@@ -20,12 +20,8 @@ LITTLE_BYTES = 300_000
 
 def write(bootstrap: str, topic: str, numbers: Iterable[int], word: str = "order", keys: int | None = None) -> None:
     """Record N has the key `key-N`, or one of so many keys, and the word with N behind it. Batches are small."""
-    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "batch.size": 16_384})
-    failures = []
-    for n in numbers:
-        value = f"{word}{n} all".ljust(RECORD_BYTES, ".")
-        producer.produce(topic, value, f"key-{n % keys if keys else n}", on_delivery=lambda it, _: failures.append(it))
-    assert producer.flush(PATIENCE_S) == 0 and not any(failures)
+    record = lambda n: {"key": f"key-{n % keys if keys else n}", "value": f"{word}{n} all".ljust(RECORD_BYTES, ".")}
+    write_records(bootstrap, topic, map(record, numbers), SMALL_BATCHES)
 
 
 def wait_indexed(broker: ChronikBroker) -> None:
@@ -46,12 +42,18 @@ def fetched_bytes(brokers: list[ChronikBroker]) -> float:
     return sum(scrape(broker)["kafka_server_brokertopicmetrics_bytesout_total"] for broker in brokers)
 
 
+def found(brokers: list[ChronikBroker], topic: str, *arguments: str) -> tuple[list[dict], dict, float]:
+    """The hits of a complete search, its coverage, and the bytes that it has fetched."""
+    before = fetched_bytes(brokers)
+    result = search(brokers[0].bootstrap, topic, *arguments)
+    assert result.status == 0 and result.coverage["complete"], result.complaint
+    return result.records, result.coverage, fetched_bytes(brokers) - before
+
+
 def find(brokers: list[ChronikBroker], topic: str, *arguments: str) -> tuple[list[str], float]:
     """The first word of each hit of a complete search, and the bytes that it has fetched."""
-    before = fetched_bytes(brokers)
-    found = search(brokers[0].bootstrap, topic, *arguments)
-    assert found.status == 0 and found.coverage["complete"], found.complaint
-    return [record["value"].split()[0] for record in found.records], fetched_bytes(brokers) - before
+    records, _coverage, fetched = found(brokers, topic, *arguments)
+    return [record["value"].split()[0] for record in records], fetched
 
 
 def assert_looked_up(brokers: list[ChronikBroker], topic: str, query: str, expected: list[str]) -> None:

@@ -6,22 +6,20 @@ from collections.abc import Iterable
 from typing import Any
 
 import fastavro
-from confluent_kafka import Producer
 from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 
 from schemas.registries import avro, json_schema, protobuf
-from search.indexing import fetched_bytes
-from search.searching import search
+from search.indexing import LITTLE_BYTES, SMALL_BATCHES, found
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import ChronikBroker
+from support.producing import write_records
 
 FORMATS = {"avro": avro, "protobuf": protobuf, "json": json_schema}
 FRAMINGS = {"prefix": {}, "header": {"schema.id.serializer": header_schema_id_serializer}}
 ORDERS = 4_000
 # It makes a topic of 2 MB, of which a search with an index reads a small part.
 PADDING = ("padding", b"." * 500)
-LITTLE_BYTES = 300_000
 STATUS = {"type": "enum", "name": "Status", "symbols": ["paid", "failed"]}
 ORDER = {
     "type": "record",
@@ -32,12 +30,8 @@ ORDER = {
 
 def send(bootstrap: str, topic: str, records: Iterable[dict[str, Any]], **conf: Any) -> None:
     """Each has the arguments of `produce`. Batches are small."""
-    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "batch.size": 16_384} | conf)
-    failures = []
-    for record in records:
-        headers = [*record.pop("headers", []), PADDING]
-        producer.produce(topic, headers=headers, on_delivery=lambda it, _: failures.append(it), **record)
-    assert producer.flush(PATIENCE_S) == 0 and not any(failures)
+    padded = (record | {"headers": [*record.get("headers", []), PADDING]} for record in records)
+    write_records(bootstrap, topic, padded, SMALL_BATCHES | conf)
 
 
 def serialize(bootstrap: str, url: str, topic: str, kind: str, framing: str) -> None:
@@ -67,14 +61,6 @@ def write_orders(bootstrap: str, topic: str, schema_id: int, **conf: Any) -> Non
 
 def body(schema: Any, **more: Any) -> dict[str, Any]:
     return {"schema": json.dumps(schema)} | more
-
-
-def found(brokers: list[ChronikBroker], topic: str, *arguments: str) -> tuple[list[dict], dict, float]:
-    """The hits of a complete search, its coverage, and the bytes that it has fetched."""
-    before = fetched_bytes(brokers)
-    result = search(brokers[0].bootstrap, topic, *arguments)
-    assert result.status == 0 and result.coverage["complete"], result.complaint
-    return result.records, result.coverage, fetched_bytes(brokers) - before
 
 
 def assert_indexed(brokers: list[ChronikBroker], topic: str, query: str, expected: list[Any], *more: str) -> None:

@@ -6,7 +6,6 @@ from pathlib import Path
 from urllib.parse import quote
 
 import pytest
-from confluent_kafka import Producer
 from elasticsearch import Elasticsearch
 
 from console.consoles import Api
@@ -15,6 +14,7 @@ from search.searching import Port, run, search
 from support.admin import create_topic
 from support.deadline import PATIENCE_S
 from support.harness import SMALL_JOURNAL, ChronikBroker
+from support.producing import transactional, write_records
 from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
@@ -44,10 +44,7 @@ def fill(port: Port, topic: str, values: list[bytes], config: dict[str, str] | N
 
 
 def append(port: Port, topic: str, values: list[bytes]) -> None:
-    producer = Producer({"bootstrap.servers": port.broker.bootstrap, "batch.size": 16_384})
-    for value in values:
-        producer.produce(topic, value)
-    assert producer.flush(PATIENCE_S) == 0
+    write_records(port.broker.bootstrap, topic, values, {"batch.size": 16_384})
 
 
 def everywhere(port: Port, topic: str, query: str) -> tuple[list[int], dict]:
@@ -80,8 +77,7 @@ def test_fields_are_found_behind_a_frame_and_values_without_any_are_counted(port
 @pytest.mark.gate
 def test_offsets_behind_an_open_transaction_are_named(port: Port, topic: str):
     fill(port, topic, [b"before"])
-    producer = Producer({"bootstrap.servers": port.broker.bootstrap, "transactional.id": topic})
-    producer.init_transactions(PATIENCE_S)
+    producer = transactional(port.broker.bootstrap, topic)
     producer.begin_transaction()
     producer.produce(topic, b"open")
     assert producer.flush(PATIENCE_S) == 0

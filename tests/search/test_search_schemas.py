@@ -9,17 +9,15 @@ import pytest
 
 from console.consoles import Api
 from schemas.registries import Registry, as_dict
-from search.indexing import INDEXED, slices
+from search.indexing import INDEXED, LITTLE_BYTES, found, slices
 from search.orders import (
     FORMATS,
     FRAMINGS,
-    LITTLE_BYTES,
     ORDER,
     ORDERS,
     STATUS,
     assert_indexed,
     body,
-    found,
     framed,
     send,
     serialize,

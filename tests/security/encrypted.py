@@ -4,13 +4,12 @@ import socket
 import ssl
 from pathlib import Path
 
-from confluent_kafka import OFFSET_BEGINNING, Producer, TopicPartition
-
 from security.certificates import Authority, Certificate
 from support import wire
 from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, Broker, ChronikBroker, free_port
-from support.reading import messages
+from support.producing import IDEMPOTENT, write_records
+from support.reading import read_topic
 
 PATIENCE_S = 60.0
 
@@ -93,16 +92,11 @@ def logged(broker: Broker, *parts: str) -> list[str]:
 
 def round_trip(bootstrap: str, topic: str, values: list[bytes], ca: Authority, own: Certificate | None = None) -> None:
     """Writes to partition 0 of an empty topic with librdkafka, and reads it back."""
-    config, errors = ca.librdkafka(own), []
-    producer = Producer(config | {"bootstrap.servers": bootstrap, "enable.idempotence": True})
-    for value in values:
-        producer.produce(topic, value, partition=0, on_delivery=lambda error, _message: errors.append(error))
-    assert producer.flush(PATIENCE_S) == 0
-    assert errors == [None] * len(values)
+    records = ({"value": value, "partition": 0} for value in values)
+    write_records(bootstrap, topic, records, ca.librdkafka(own) | IDEMPOTENT, PATIENCE_S)
     assert read(bootstrap, topic, ca, own) == values
 
 
 def read(bootstrap: str, topic: str, ca: Authority, own: Certificate | None = None) -> list[bytes]:
-    start = [TopicPartition(topic, 0, OFFSET_BEGINNING)]
     config = ca.librdkafka(own) | {"fetch.wait.max.ms": 20, "check.crcs": True}
-    return [message.value() for message in messages(bootstrap, start, **config)]
+    return [message.value() for message in read_topic(bootstrap, topic, **config)]

@@ -15,17 +15,19 @@ import struct
 import subprocess
 import time
 import uuid
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
 from support import wire
-from support.deadline import wait_until
+from support.deadline import wait_for_all
 from support.exchange import Peer
 from support.harness import Broker, ChronikBroker
+from support.producing import write_records
 
 PLAIN, SHA_256, SHA_512, BEARER = MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
 SCRAM_CODES = {SHA_256: 1, SHA_512: 2}
@@ -199,29 +201,19 @@ class Session(Peer):
 
 def round_trip(address: str, topic: str, values: list[bytes], config: dict[str, Any]) -> None:
     """Writes to partition 0 of an empty topic with librdkafka, and reads it back."""
-    producer, errors = Producer(config | {"bootstrap.servers": address}), []
-    for value in values:
-        producer.produce(topic, value, partition=0, on_delivery=lambda error, _message: errors.append(error))
-    assert producer.flush(PATIENCE_S) == 0
-    assert errors == [None] * len(values)
-    reader, found = (
-        Consumer(
-            config
-            | {"bootstrap.servers": address, "group.id": topic, "enable.auto.commit": False, "fetch.wait.max.ms": 20}
-        ),
-        [],
-    )
+    config = config | {"bootstrap.servers": address}
+    write_records(address, topic, ({"value": value, "partition": 0} for value in values), config, PATIENCE_S)
+    found: list[bytes | None] = []
 
-    def has_all() -> bool:
+    def read() -> list[bytes | None]:
         found.extend(message.value() for message in reader.consume(len(values), 0.05) if not message.error())
-        return len(found) >= len(values)
+        return found
 
-    reader.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
-    try:
-        wait_until(f"the records of {topic}", PATIENCE_S, has_all)
-    finally:
-        reader.close()
-    assert found == values
+    with closing(
+        Consumer(config | {"group.id": topic, "enable.auto.commit": False, "fetch.wait.max.ms": 20})
+    ) as reader:
+        reader.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
+        wait_for_all(f"the records of {topic}", PATIENCE_S, read, list(values))
 
 
 def base64url(raw: bytes) -> str:

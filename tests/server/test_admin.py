@@ -21,7 +21,8 @@ from kafka import KafkaAdminClient, KafkaConsumer
 from support.admin import ADMIN_DEADLINE_S, admin, create_topic, delete_topic, error_code
 from support.deadline import wait_until
 from support.harness import Broker
-from support.reading import consumer, messages, read_partitions
+from support.producing import deliver, new_producer, write_records
+from support.reading import consumer, dotted, messages, read_partitions
 
 pytestmark = pytest.mark.gate
 
@@ -38,20 +39,14 @@ def client(broker: Broker) -> AdminClient:
 
 def fill(broker: Broker, topic: str, count: int = RECORDS) -> None:
     """Records 0..count in partition 0, one second apart."""
-    producer = confluent_kafka.Producer({"bootstrap.servers": broker.bootstrap})
-    for number in range(count):
-        producer.produce(topic, str(number).encode(), partition=0, timestamp=FIRST_TIMESTAMP_MS + number * STEP_MS)
-    assert producer.flush(DELIVERY_DEADLINE_S) == 0
+    records = ({"value": str(n), "partition": 0, "timestamp": FIRST_TIMESTAMP_MS + n * STEP_MS} for n in range(count))
+    write_records(broker.bootstrap, topic, records, timeout_s=DELIVERY_DEADLINE_S)
 
 
 def delivery_error(broker: Broker, topic: str, payload: bytes = b"x", key: bytes | None = None, **config) -> int | None:
     """The error code the broker answers one record with, None when it takes it."""
-    outcome: list[KafkaError | None] = []
-    settings = {"bootstrap.servers": broker.bootstrap} | {k.replace("_", "."): v for k, v in config.items()}
-    producer = confluent_kafka.Producer(settings)
-    producer.produce(topic, payload, key, on_delivery=lambda error, _message: outcome.append(error))
-    assert producer.flush(DELIVERY_DEADLINE_S) == 0
-    return outcome[0].code() if outcome[0] is not None else None
+    producer = new_producer(broker.bootstrap, dotted(config))
+    return deliver(producer, topic, [{"value": payload, "key": key}], DELIVERY_DEADLINE_S)[0] or None
 
 
 def configs(client: AdminClient, kind: ResourceType, name: str) -> dict[str, ConfigEntry]:

@@ -14,12 +14,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer
 from confluent_kafka.admin import ConfigResource, NewTopic
 
 from support.admin import admin, create_topic
 from support.deadline import wait_until
 from support.harness import die_with_parent, server_binary
+from support.producing import transactional
 from support.reading import read_partitions
 from support.tools import require_tool
 
@@ -84,8 +85,7 @@ def servers(tmp_path: Path) -> Iterator[Servers]:
 
 
 def produce(bootstrap: str, topic: str, values: list[bytes]) -> None:
-    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": topic})
-    producer.init_transactions(PATIENCE_S)
+    producer = transactional(bootstrap, topic, timeout_s=PATIENCE_S)
     producer.begin_transaction()
     for value in values:
         producer.produce(topic, value)

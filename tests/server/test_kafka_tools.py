@@ -3,13 +3,13 @@
 import re
 from pathlib import Path
 
-import confluent_kafka
 import pytest
 
 from support import kafka_tools
 from support.admin import create_topic
 from support.harness import Broker
 from support.kafka_tools import run_tool, try_tool
+from support.producing import IDEMPOTENT, write_records
 from support.tools import require_tool
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
@@ -31,12 +31,9 @@ def jars() -> None:
 
 
 def produce(broker: Broker, topic: str, codec: str = "none", count: int = RECORDS_PER_CODEC) -> None:
-    producer = confluent_kafka.Producer(
-        {"bootstrap.servers": broker.bootstrap, "compression.type": codec, "linger.ms": 100, "enable.idempotence": True}
-    )
-    for number in range(count):
-        producer.produce(topic, f"{codec} {number} ".encode() * 10, f"key {number}".encode(), headers={"codec": codec})
-    assert producer.flush(DELIVERY_DEADLINE_S) == 0
+    records = ({"value": f"{codec} {n} " * 10, "key": f"key {n}", "headers": {"codec": codec}} for n in range(count))
+    config = IDEMPOTENT | {"compression.type": codec, "linger.ms": 100}
+    write_records(broker.bootstrap, topic, records, config, DELIVERY_DEADLINE_S)
 
 
 def segments(broker: Broker, topic: str) -> list[Path]:

@@ -10,7 +10,7 @@ from kafka import KafkaConsumer, KafkaProducer
 
 from support.admin import create_topic
 from support.harness import Broker
-from support.reading import Entry, assert_same, consumer, messages, read_partitions
+from support.reading import Entry, assert_same, consumer, dotted, messages, read_partitions
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 RECORDS = 500
@@ -35,7 +35,7 @@ def produce_with_librdkafka(bootstrap: str, topic: str, count: int = RECORDS, **
         assert error is None, error
         offsets.append(message.offset())
 
-    settings = {"bootstrap.servers": bootstrap, "linger.ms": 20} | {k.replace("_", "."): v for k, v in config.items()}
+    settings = {"bootstrap.servers": bootstrap, "linger.ms": 20} | dotted(config)
     producer = confluent_kafka.Producer(settings)
     for number in range(count):
         producer.produce(

@@ -11,9 +11,10 @@ import hashlib
 import json
 import sys
 
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic, ResourceType
 
+from support.producing import write_records
 from support.reading import consumer
 
 DEADLINE_S = 30.0
@@ -74,24 +75,17 @@ def _wait(futures: dict) -> None:
 
 def _produce(bootstrap: str, topic: str, count: int, partitions: int = 1, size: int = 60, keys: int = 0, **config):
     """Records with and without keys, values and headers, in turns."""
-    failures: list[str] = []
-    producer = Producer({"bootstrap.servers": bootstrap, "acks": "all", "linger.ms": 5, **config})
-    for index in range(count):
-        key = f"k{index % keys if keys else index}".encode() if keys or index % 7 else None
-        value = f"{topic}-{index}-{'x' * size}".encode() if keys or index % 11 else None
-        while len(producer) > 50_000:
-            producer.poll(0.1)
-        producer.produce(
-            topic,
-            value,
-            key,
-            partition=index % partitions,
-            headers=[("n", str(index)), ("empty", b"")] if index % 5 == 0 else None,
-            timestamp=FIRST_TIME_MS + index,
-            on_delivery=lambda error, _message: error and failures.append(str(error)),
-        )
-    assert producer.flush(60) == 0
-    assert not failures, failures[:3]
+
+    def record(index: int) -> dict:
+        return {
+            "key": f"k{index % keys if keys else index}" if keys or index % 7 else None,
+            "value": f"{topic}-{index}-{'x' * size}" if keys or index % 11 else None,
+            "partition": index % partitions,
+            "headers": [("n", str(index)), ("empty", b"")] if index % 5 == 0 else None,
+            "timestamp": FIRST_TIME_MS + index,
+        }
+
+    write_records(bootstrap, topic, map(record, range(count)), {"acks": "all", "linger.ms": 5, **config}, 60)
 
 
 def _commit(bootstrap: str, group: str, protocol: str) -> None:

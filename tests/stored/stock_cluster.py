@@ -20,14 +20,14 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka import admin as kafka
 
 from stored import stock
 from support.admin import admin
 from support.deadline import wait_until
 from support.harness import Broker, server_binary
-from support.reading import messages
+from support.reading import read_topic
 
 PATIENCE_S = 120.0
 CLONE_NEWNET = 0x40000000
@@ -99,8 +99,7 @@ def run(*words: str | Path, brokers: str = BROKERS) -> str:
 
 def ledger(bootstrap: str, **config: str) -> list[str]:
     """The values of committed transactions."""
-    starts = [TopicPartition(LEDGER, partition, OFFSET_BEGINNING) for partition in (0, 1)]
-    found = messages(bootstrap, starts, group_id="ledger-reader", isolation_level="read_committed", **config)
+    found = read_topic(bootstrap, LEDGER, 2, group_id="ledger-reader", isolation_level="read_committed", **config)
     return sorted(message.value().decode() for message in found)
 
 

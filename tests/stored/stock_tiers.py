@@ -16,7 +16,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from confluent_kafka import Producer, TopicPartition
+from confluent_kafka import TopicPartition
 
 from backup.backups import CODECS, orders, produce
 from remote.remotes import LOCAL_START, TIERED, configure, edge, remote, wait_uploaded, with_bucket
@@ -24,6 +24,7 @@ from stored import stock
 from support.admin import admin, commit, create_topic, delete_topic
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker, ChronikBroker
+from support.producing import transactional
 
 # The bucket lies in the server's working directory.
 PROPERTIES = with_bucket("bucket") | {"transaction.state.log.num.partitions": "1"}
@@ -55,8 +56,7 @@ def fill(broker: Broker) -> None:
         produce(bootstrap, "compacted", [(f"key-{n}", f"{turn}" if n % 5 != turn else None) for n in range(50 - turn)])
     for topic in ("tail", "gone"):
         produce(bootstrap, topic, orders(0, 100))
-    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": "ledger"})
-    producer.init_transactions(PATIENCE_S)
+    producer = transactional(bootstrap, "ledger")
     for turn in range(7):
         producer.begin_transaction()
         producer.produce("ledger", f"entry {turn}")

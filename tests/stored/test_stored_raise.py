@@ -20,6 +20,7 @@ from support import kafka_tools
 from support.commands import command
 from support.deadline import wait_for_all, wait_until
 from support.harness import Broker
+from support.producing import transactional
 from support.reading import messages
 from support.statuses import NEWEST_LEVEL
 
@@ -200,8 +201,7 @@ def test_a_directory_from_before_transactions_has_them_at_both_transaction_versi
 
     def transact_at(level: int) -> None:
         assert re.search(rf"transaction\.version\s.*FinalizedVersionLevel: {level}\s", features("describe"))
-        producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "writer"})
-        producer.init_transactions(PATIENCE_S)
+        producer = transactional(broker.bootstrap, "writer", timeout_s=PATIENCE_S)
         for word, end in (("aborted", producer.abort_transaction), ("committed", producer.commit_transaction)):
             producer.begin_transaction()
             producer.produce(CUT, f"{word} at {level}")

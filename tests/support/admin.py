@@ -1,6 +1,5 @@
 """Topics, settings and committed offsets, through the admin client of librdkafka."""
 
-import confluent_kafka
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, TopicPartition
 from confluent_kafka.admin import (
     AdminClient,
@@ -41,6 +40,13 @@ def delete_topic(bootstrap: str, name: str) -> None:
         wait_until(f"{name} to be gone", ADMIN_DEADLINE_S, lambda: name not in client.list_topics(timeout=5).topics)
 
 
+def delete_records(bootstrap: str, before: TopicPartition) -> int:
+    """Returns the new log start."""
+    client = admin(bootstrap)
+    (done,) = client.delete_records([before]).values()
+    return done.result(PATIENCE_S).low_watermark
+
+
 def set_config(bootstrap: str, topic: str, values: dict[str, str | None]) -> None:
     """`None` leaves a key to its default."""
     operations = {True: AlterConfigOpType.DELETE, False: AlterConfigOpType.SET}
@@ -75,10 +81,10 @@ def committed(bootstrap: str, group: str) -> dict[tuple[str, int], tuple[int, st
     return {(it.topic, it.partition): (it.offset, it.metadata or "") for it in found}
 
 
-def error_code(future) -> int | None:
+def error_code(future, timeout_s: float = ADMIN_DEADLINE_S) -> int | None:
     """The Kafka error a request failed with, None when it succeeded."""
     try:
-        future.result(ADMIN_DEADLINE_S)
+        future.result(timeout_s)
     except KafkaException as failure:
         return failure.args[0].code()
     return None
@@ -89,6 +95,6 @@ def _led(client: AdminClient, topic: str, partitions: int) -> bool:
     try:
         for future in client.list_offsets(asked).values():
             future.result(ADMIN_DEADLINE_S)
-    except confluent_kafka.KafkaException:
+    except KafkaException:
         return False
     return True

@@ -1,12 +1,14 @@
-"""An idempotent producer that remembers what it sent and where the broker said it went."""
+"""Producers of librdkafka: for a few records, for transactions, and one that remembers where each record went."""
 
 import logging
-from typing import NamedTuple
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
 
 from confluent_kafka import KafkaError, Message, Producer
 
-from support.deadline import Deadline
-from support.reading import Entry, assert_same
+from support.deadline import PATIENCE_S, Deadline
+from support.reading import Entry, assert_same, dotted
 
 # What one producer holds back at most: keeps the input and the acknowledgements close together.
 QUEUE_RECORDS = 2_000
@@ -27,6 +29,11 @@ DURABLE = {
 }
 # Lost connections are what these tests are about: the library need not print them.
 UNHEARD = logging.Logger("librdkafka", logging.CRITICAL)
+IDEMPOTENT = {"enable.idempotence": True}
+
+Config = Mapping[str, Any]
+# The keyword arguments of librdkafka's `produce`, or only a value.
+Record = dict[str, Any] | str | bytes
 
 
 class Sent(NamedTuple):
@@ -47,7 +54,7 @@ class RecordingProducer:
         self._topic = topic
         self._deadline = deadline
         self._abandoned = False
-        self._producer = Producer({"bootstrap.servers": bootstrap, **DURABLE} | _dotted(config))
+        self._producer = Producer({"bootstrap.servers": bootstrap, **DURABLE} | dotted(config))
 
     def outstanding(self) -> int:
         """Records sent and not acknowledged, as of the callbacks that ran."""
@@ -107,8 +114,34 @@ class RecordingProducer:
         self.acked_count += 1
 
 
-def _dotted(config: dict[str, str | int]) -> dict[str, str | int]:
-    return {key.replace("_", "."): value for key, value in config.items()}
+def write_records(
+    bootstrap: str, topic: str, records: Iterable[Record], config: Config | None = None, timeout_s: float = PATIENCE_S
+) -> None:
+    """With a new producer. Every record must be acknowledged."""
+    codes = deliver(new_producer(bootstrap, config), topic, records, timeout_s)
+    assert not any(codes), f"the error codes of {topic}: {Counter(codes)}"
+
+
+def deliver(producer: Producer, topic: str, records: Iterable[Record], timeout_s: float = PATIENCE_S) -> list[int]:
+    """Sends the records, and returns an error code or 0 for each, in the order of the answers."""
+    sent, codes = 0, []
+    for record in records:
+        fields = record if isinstance(record, dict) else {"value": record}
+        producer.produce(topic, on_delivery=lambda error, _: codes.append(error.code() if error else 0), **fields)
+        sent += 1
+    assert producer.flush(timeout_s) == 0 and len(codes) == sent, f"{len(codes)} of {sent} records were answered"
+    return codes
+
+
+def new_producer(bootstrap: str, config: Config | None = None) -> Producer:
+    return Producer({"bootstrap.servers": bootstrap, **(config or {})})
+
+
+def transactional(bootstrap: str, name: str, config: Config | None = None, timeout_s: float = PATIENCE_S) -> Producer:
+    """A producer that has its id and epoch, and has begun no transaction."""
+    producer = new_producer(bootstrap, {"transactional.id": name, **(config or {})})
+    producer.init_transactions(timeout_s)
+    return producer
 
 
 def assert_stored(sent: list[Sent], acks: list[tuple[int, int]], partitions: list[list[Entry]]) -> None:

@@ -2,10 +2,10 @@
 
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import confluent_kafka
-from confluent_kafka import Consumer, KafkaError, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
 
 from support.deadline import Deadline
 
@@ -29,7 +29,12 @@ def consumer(bootstrap: str, **config: str | int | bool) -> Consumer:
         "auto.offset.reset": "error",
         "enable.partition.eof": True,
     }
-    return Consumer(base | {key.replace("_", "."): value for key, value in config.items()})
+    return Consumer(base | dotted(config))
+
+
+def dotted(config: dict[str, Any]) -> dict[str, Any]:
+    """Keyword arguments as settings of librdkafka."""
+    return {key.replace("_", "."): config[key] for key in config}
 
 
 def messages(bootstrap: str, partitions: Iterable[TopicPartition], **config) -> Iterator[confluent_kafka.Message]:
@@ -53,6 +58,13 @@ def messages(bootstrap: str, partitions: Iterable[TopicPartition], **config) -> 
                     raise confluent_kafka.KafkaException(error)
     finally:
         reader.close()
+
+
+def read_topic(bootstrap: str, topic: str, partitions: int = 1, **config) -> list[confluent_kafka.Message]:
+    """Every record of the first so many partitions."""
+    return list(
+        messages(bootstrap, [TopicPartition(topic, it, OFFSET_BEGINNING) for it in range(partitions)], **config)
+    )
 
 
 def read_partitions(bootstrap: str, topic: str, partitions: int) -> list[list[Entry]]:

@@ -2,6 +2,7 @@
 
 import threading
 from collections.abc import Callable
+from typing import Self
 
 from support.deadline import PATIENCE_S
 
@@ -13,6 +14,12 @@ class Working(threading.Thread):
         super().__init__(daemon=True)
         self._step, self._ended, self._error = step, threading.Event(), None
         self.start()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self.close()
 
     def run(self) -> None:
         try:

@@ -9,12 +9,11 @@ from contextlib import closing
 from typing import NamedTuple
 
 import pytest
-from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 
 from differential.scenarios.transacting import FIRST, SECOND
 from support.admin import create_topic
 from support.deadline import PATIENCE_S, wait_until
-from support.reading import assert_same, messages
+from support.reading import assert_same, read_topic
 from transactions.by_hand import COMPACTED, SMALL, TINY, Brokers, ByHand
 
 pytestmark = pytest.mark.chronik_only
@@ -78,8 +77,7 @@ class Story:
     def stored(self) -> set[bytes]:
         """What the compacted topic still has, aborted records included."""
         settings = {"isolation_level": "read_uncommitted", "fetch_wait_max_ms": 10}
-        whole = [TopicPartition("compacted", 0, OFFSET_BEGINNING)]
-        return {one.value() for one in messages(self.brokers.bootstrap, whole, **settings)}
+        return {one.value() for one in read_topic(self.brokers.bootstrap, "compacted", **settings)}
 
 
 def test_a_new_reader_sees_the_committed_records_and_no_others(start_broker):

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from schemas.registries import Registry
-from search.indexing import INDEXED, slices, wait_indexed
-from search.orders import ORDER, assert_indexed, body, found, send, write_orders
+from search.indexing import INDEXED, found, slices, wait_indexed
+from search.orders import ORDER, assert_indexed, body, send, write_orders
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import server_binary
