@@ -53,6 +53,8 @@ mod topics_create;
 mod turn;
 
 #[cfg(test)]
+mod bytes_tests;
+#[cfg(test)]
 mod tests;
 
 pub use acls::AlterAcls;

@@ -22,6 +22,9 @@ mod topics;
 mod transaction;
 mod warrant;
 
+#[cfg(test)]
+mod bytes_tests;
+
 pub use chronik_streams::used_topics;
 pub use group::config::GroupConfig;
 pub use group::coordinator::GroupCoordinator;

@@ -30,6 +30,9 @@ pub mod topic;
 pub mod unsupported;
 pub mod wire;
 
+#[cfg(test)]
+mod bytes_tests;
+
 pub use api_key::{ApiKey, ApiVersionRange};
 pub use frame::{FrameError, FrameLimits, FrameReader};
 pub use header::{RequestHeader, RequestHeaderError};

@@ -35,7 +35,7 @@ use chronik_model::ErrorCode;
 use crate::outcome::Waiter;
 use groups::Groups;
 use offsets::OffsetRules;
-use record::CoordinatorRecord;
+pub(crate) use record::CoordinatorRecord;
 use request::{Heartbeat, JoinGroup, LeavingMember, SyncGroup};
 use step::Step;
 use timers::{GroupTimer, Timers};
