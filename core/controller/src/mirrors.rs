@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_model::codec::field::Field;
+use chronik_model::codec::own;
 use chronik_model::mirror::{Mirrored, Phase, Seam};
 use chronik_model::{
     LeaderEpoch, Level, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition, fields, mutant,
@@ -72,15 +73,17 @@ pub enum MirrorRecord {
     TopicIdRetired(TopicId),
 }
 
-fields!(struct Mirror { version, document });
-fields!(struct LogCut { leader_epoch, end });
-fields!(enum MirrorRecord {
-    0 => Mirror { name, mirror },
-    1 => Topic { topic_id, mirrored, is_fenced },
-    2 => Cut { partition, cut },
-    3 => ProducerIdsJumped(given_out),
-    4 => TopicIdRetired(topic_id),
-});
+fields! { own:
+    struct Mirror { version, document }
+    struct LogCut { leader_epoch, end }
+    enum MirrorRecord {
+        0 => Mirror { name, mirror },
+        1 => Topic { topic_id, mirrored, is_fenced },
+        2 => Cut { partition, cut },
+        3 => ProducerIdsJumped(given_out),
+        4 => TopicIdRetired(topic_id),
+    }
+}
 
 /// The part of an image that belongs to no topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

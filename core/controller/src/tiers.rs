@@ -10,6 +10,7 @@ pub(crate) mod switch;
 
 use bytes::Bytes;
 use chronik_model::codec::field::Field;
+use chronik_model::codec::own;
 use chronik_model::config::broker_key;
 use chronik_model::rng::Rng;
 use chronik_model::tier::{
@@ -133,28 +134,30 @@ pub enum TierRecord {
     },
 }
 
-fields!(enum TierRequest {
-    0 => Commit { partition, commit },
-    1 => Catalog { node_id, change },
-    2 => Purged(topic_id),
-    3 => Swept { partition, revision },
-    4 => Recover(step),
-    5 => Return { topic_id, step },
-    6 => Holds { partition, since, holding },
-    10 => Attach(attach),
-    11 => Follow(follow),
-});
-fields!(enum TierRecord {
-    0 => Heads { partition, heads },
-    1 => Catalogs(catalogs),
-    2 => Published(as_of),
-    3 => Deleted { topic_id, at },
-    4 => Emptied(topic_id),
-    5 => Forgotten(partition),
-    6 => Leaving { topic_id, leaving },
-    7 => Holdings { partition, holdings },
-    10 => Attach(record),
-});
+fields! { own:
+    enum TierRequest {
+        0 => Commit { partition, commit },
+        1 => Catalog { node_id, change },
+        2 => Purged(topic_id),
+        3 => Swept { partition, revision },
+        4 => Recover(step),
+        5 => Return { topic_id, step },
+        6 => Holds { partition, since, holding },
+        10 => Attach(attach),
+        11 => Follow(follow),
+    }
+    enum TierRecord {
+        0 => Heads { partition, heads },
+        1 => Catalogs(catalogs),
+        2 => Published(as_of),
+        3 => Deleted { topic_id, at },
+        4 => Emptied(topic_id),
+        5 => Forgotten(partition),
+        6 => Leaving { topic_id, leaving },
+        7 => Holdings { partition, holdings },
+        10 => Attach(record),
+    }
+}
 
 /// The part of an image for tiered storage. It lies beside the topics, so that a commit copies no list of partitions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use chronik_messages::ClusterView;
+use chronik_model::codec::Encode;
 use chronik_protocol::api::Api;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::mirror::{Field, MirrorRequest, MirrorResponse, Refusal};

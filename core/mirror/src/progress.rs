@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::codec::own;
 use chronik_model::{Offset, fields};
 
 /// How the copy of one partition stands. Times are in ms since 1970, by the leader's clock.
@@ -150,6 +151,8 @@ impl Counts {
     }
 }
 
-fields!(struct Progress { state, reason, source_end, caught_up_ms, begun_ms, reported_ms, is_at_risk, counts });
-fields!(struct Counts { copied_bytes, missed_offsets, aside_records, new_starts });
-fields!(enum State { 0 => Starting, 1 => Copying, 2 => Paused, 3 => Waiting, 4 => Stopped, 5 => Diverged });
+fields! { own:
+    struct Progress { state, reason, source_end, caught_up_ms, begun_ms, reported_ms, is_at_risk, counts }
+    struct Counts { copied_bytes, missed_offsets, aside_records, new_starts }
+    enum State { 0 => Starting, 1 => Copying, 2 => Paused, 3 => Waiting, 4 => Stopped, 5 => Diverged }
+}

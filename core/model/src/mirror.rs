@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 
+use crate::codec::own;
 use crate::{LeaderEpoch, Offset, TopicId, TopicPartition, fields};
 
 /// The largest document of a mirror.
@@ -153,24 +154,26 @@ pub struct Mirrored {
     pub seams: Vec<Seam>,
 }
 
-fields!(struct MirrorChange { mirror, expected_version, document, topics });
-fields!(enum DocumentChange { 0 => Keep, 1 => Put(document), 2 => Delete });
-fields!(enum TopicChange {
-    0 => Create(topic),
-    1 => Grow { topic, partitions },
-    2 => RaiseEpoch { partition, at_least },
-    3 => Cut { partition, leader_epoch, end },
-    4 => Orphan(topic),
-    5 => Seal(topic),
-    6 => Unseal(topic),
-    7 => Open { topic, seams },
-    8 => Fence(topic),
-    9 => Unfence(topic),
-    10 => Follow { topic, source_id },
-});
-fields!(struct NewMirroredTopic {
-    name, source_id, partitions, replication_factor, configs, first_epoch, restored_epoch,
-});
-fields!(struct Seam { leader_epoch, end, last_epoch, skip });
-fields!(enum Phase { 0 => Following, 1 => Sealed, 2 => Orphaned, 3 => Open });
-fields!(struct Mirrored { mirror, source_id, phase, seams });
+fields! { own:
+    struct MirrorChange { mirror, expected_version, document, topics }
+    enum DocumentChange { 0 => Keep, 1 => Put(document), 2 => Delete }
+    enum TopicChange {
+        0 => Create(topic),
+        1 => Grow { topic, partitions },
+        2 => RaiseEpoch { partition, at_least },
+        3 => Cut { partition, leader_epoch, end },
+        4 => Orphan(topic),
+        5 => Seal(topic),
+        6 => Unseal(topic),
+        7 => Open { topic, seams },
+        8 => Fence(topic),
+        9 => Unfence(topic),
+        10 => Follow { topic, source_id },
+    }
+    struct NewMirroredTopic {
+        name, source_id, partitions, replication_factor, configs, first_epoch, restored_epoch,
+    }
+    struct Seam { leader_epoch, end, last_epoch, skip }
+    enum Phase { 0 => Following, 1 => Sealed, 2 => Orphaned, 3 => Open }
+    struct Mirrored { mirror, source_id, phase, seams }
+}

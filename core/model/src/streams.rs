@@ -2,7 +2,8 @@
 //!
 //! An application's *topology* consists of subtopologies. A *task* is one partition of the sources of one subtopology.
 
-use crate::{ErrorCode, flexible};
+use crate::codec::kafka::{self, Nullable};
+use crate::{ErrorCode, fields};
 
 /// Partition numbers under a name: of a subtopology for tasks, else of a topic.
 pub type Numbered = Vec<(String, Vec<i32>)>;
@@ -272,21 +273,29 @@ pub struct DescribedMember {
     pub is_classic: bool,
 }
 
-flexible! { Topology { epoch, subtopologies } }
-flexible! { Subtopology { id, sources, source_patterns, changelogs, repartition_sinks, repartition_sources, copartition_groups } }
-flexible! { InternalTopic { name, partitions, replication_factor, configs } }
-flexible! { CopartitionGroup { sources, source_patterns, repartition_sources } }
-flexible! { Endpoint { host, port } }
-flexible! { TaskOffset { subtopology, partition, offset } }
-flexible! { Heartbeat {
-    group_id, member_id, member_epoch, endpoint_epoch, instance_id, rack_id, rebalance_timeout_ms, topology, active, standby,
-    warmup, process_id, endpoint, client_tags, task_offsets, task_end_offsets, shutdown
-} }
-flexible! { EndpointPartitions { endpoint, active, standby } }
-flexible! { Roles { active, standby, warmup } }
-flexible! { DescribedGroup { error, message, group_id, state, group_epoch, assignment_epoch, topology, members, authorized_operations } }
-flexible! { DescribedSubtopology { id, sources, repartition_sinks, changelogs, repartition_sources } }
-flexible! { DescribedMember {
-    member_id, member_epoch, instance_id, rack_id, client_id, client_host, topology_epoch, process_id, endpoint, client_tags,
-    task_offsets, task_end_offsets, assignment, target, is_classic
-} }
+fields! { kafka:
+    struct Topology { epoch, subtopologies }
+    struct Subtopology {
+        id, sources, source_patterns, changelogs, repartition_sinks, repartition_sources, copartition_groups,
+    }
+    struct InternalTopic { name, partitions, replication_factor, configs }
+    struct CopartitionGroup { sources, source_patterns, repartition_sources }
+    struct Endpoint { host, port }
+    struct TaskOffset { subtopology, partition, offset }
+    struct Heartbeat {
+        group_id, member_id, member_epoch, endpoint_epoch, instance_id, rack_id, rebalance_timeout_ms,
+        topology with Nullable, active, standby, warmup, process_id, endpoint with Nullable, client_tags,
+        task_offsets, task_end_offsets, shutdown,
+    }
+    struct EndpointPartitions { endpoint, active, standby }
+    struct Roles { active, standby, warmup }
+    struct DescribedGroup {
+        error, message, group_id, state, group_epoch, assignment_epoch, topology with Nullable, members,
+        authorized_operations,
+    }
+    struct DescribedSubtopology { id, sources, repartition_sinks, changelogs, repartition_sources }
+    struct DescribedMember {
+        member_id, member_epoch, instance_id, rack_id, client_id, client_host, topology_epoch, process_id,
+        endpoint with Nullable, client_tags, task_offsets, task_end_offsets, assignment, target, is_classic,
+    }
+}

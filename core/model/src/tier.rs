@@ -17,6 +17,7 @@ pub use self::attach::{Attach, AttachedTopic, Attachment, Source};
 pub use self::catalogs::{CatalogChange, CatalogToken, Catalogs};
 pub use self::leaving::{Holding, Holdings, Keep, Leaving, ReturnStep};
 pub use self::recovery::{CatalogPartitions, CatalogTopic, Recovery};
+use crate::codec::own;
 use crate::{LeaderEpoch, NodeId, Offset, fields, mutant};
 
 /// Orders the objects of one partition by when they were begun.
@@ -248,16 +249,18 @@ impl Heads {
     }
 }
 
-fields!(struct Stamp { epoch, number });
-fields!(struct ObjectId { first, stamp, incarnation });
-fields!(struct Link { id, bytes, checksum });
-fields!(struct Piece { end, bytes, newest_ms });
-fields!(struct Head {
-    revision, start, all, oldest, max_timestamp_ms, last_epoch, last_checksum, uploaded_ms, clean_end, exclusive_end, floor, root
-});
-fields!(struct Heads { committed, committed_at, published });
-fields!(struct Commit { leader, epoch, change });
-fields!(enum HeadChange { 0 => Next(head), 1 => Start(start) });
-fields!(enum Refusal {
-    0 => NotLeader, 1 => Overtaken, 2 => Unpublished, 3 => Backwards, 4 => Foreign, 5 => Unknown
-});
+fields! { own:
+    struct Stamp { epoch, number }
+    struct ObjectId { first, stamp, incarnation }
+    struct Link { id, bytes, checksum }
+    struct Piece { end, bytes, newest_ms }
+    struct Head {
+        revision, start, all, oldest, max_timestamp_ms, last_epoch, last_checksum, uploaded_ms, clean_end, exclusive_end, floor, root
+    }
+    struct Heads { committed, committed_at, published }
+    struct Commit { leader, epoch, change }
+    enum HeadChange { 0 => Next(head), 1 => Start(start) }
+    enum Refusal {
+        0 => NotLeader, 1 => Overtaken, 2 => Unpublished, 3 => Backwards, 4 => Foreign, 5 => Unknown
+    }
+}

@@ -1,23 +1,23 @@
 //! The request of WriteTxnMarkers, versions 1 and 2. The generated structs end at version 1, and the response is the same
 //! in both.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use chronik_model::batch::{ControlKind, Marker};
-use chronik_model::{LeaderEpoch, ProducerEpoch, ProducerId};
+use chronik_model::codec::{Encode, Present, kafka};
+use chronik_model::{LeaderEpoch, ProducerEpoch, ProducerId, fields};
 
 use crate::frame::{FrameTooLong, seal_frame, start_frame};
 use crate::header::RequestHeader;
-use crate::wire::{PartitionCount, Reader, WireError, Writer};
+use crate::schema;
+use crate::wire::WireError;
 
 /// The first version that names the protocol of the transaction (KIP-1228).
 pub const PROTOCOL_VERSION: i16 = 2;
 
 /// A tagged field of Chronik's own in each marker: its [`Dispatch`]. Kafka ignores it.
 const DISPATCH_TAG: u32 = 10_000;
-/// Producer, result, topic count, coordinator epoch, tagged fields.
-const MIN_MARKER_BYTES: usize = 17;
-/// Name, partition count, tagged fields.
-const MIN_TOPIC_BYTES: usize = 3;
 
 /// One marker of a request, and where it is to be written.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,19 +40,52 @@ pub struct Dispatch {
     pub number: u64,
 }
 
+struct Request<'a> {
+    markers: Vec<WritableTxnMarker<'a>>,
+}
+
+/// An [`AddressedMarker`] in the shape of Kafka's schema.
+struct WritableTxnMarker<'a> {
+    producer_id: ProducerId,
+    producer_epoch: ProducerEpoch,
+    is_commit: bool,
+    topics: Cow<'a, [(&'a str, Vec<i32>)]>,
+    coordinator_epoch: i32,
+    transaction_version: i8,
+    dispatch: Option<Dispatch>,
+}
+
+fields! { kafka:
+    struct Request<'a> { markers }
+    struct WritableTxnMarker<'a> {
+        producer_id, producer_epoch, is_commit, topics, coordinator_epoch,
+        transaction_version (versions PROTOCOL_VERSION.., else 0);
+        tagged DISPATCH_TAG => dispatch with Present
+    }
+    bare Dispatch { leader_epoch, number }
+}
+
 /// Reads the body of a request. Bytes behind its end are passed over.
 ///
 /// # Errors
 /// The first malformed field, or more markers, topics and partitions than anybody sends at once.
 pub fn decode(body: &Bytes, version: i16) -> Result<Vec<AddressedMarker<'_>>, WireError> {
-    let mut reader = Reader::new(body, true);
-    let mut parts = PartitionCount::default();
-    let count = reader.array_len(MIN_MARKER_BYTES)?;
-    parts.add(count)?;
-    let markers = (0..count).map(|_| read_marker(&mut reader, version, &mut parts));
-    let markers = markers.collect::<Result<_, _>>()?;
-    reader.skip_tags()?;
-    Ok(markers)
+    let Request { markers } = schema::decode(body, version)?;
+    let markers = markers.into_iter().map(|it| AddressedMarker {
+        marker: Marker {
+            producer_id: it.producer_id,
+            producer_epoch: it.producer_epoch,
+            kind: match it.is_commit {
+                true => ControlKind::Commit,
+                false => ControlKind::Abort,
+            },
+            coordinator_epoch: it.coordinator_epoch,
+            transaction_version: it.transaction_version,
+        },
+        dispatch: it.dispatch,
+        topics: it.topics.into_owned(),
+    });
+    Ok(markers.collect())
 }
 
 /// Writes a whole request frame, length prefix included.
@@ -66,97 +99,20 @@ pub fn encode(
     const USUAL_MARKER_BYTES: usize = 96;
     let mut frame = start_frame(USUAL_MARKER_BYTES * (markers.len() + 1));
     header.write(&mut frame);
-    let mut writer = Writer::new(&mut frame, true);
-    writer.long_length(markers.len());
-    for marker in markers {
-        write_marker(&mut writer, header.api_version, marker);
-    }
-    writer.tag_count(0);
+    let markers = markers.iter().map(|it| WritableTxnMarker {
+        producer_id: it.marker.producer_id,
+        producer_epoch: it.marker.producer_epoch,
+        is_commit: it.marker.kind == ControlKind::Commit,
+        topics: Cow::Borrowed(&it.topics),
+        coordinator_epoch: it.marker.coordinator_epoch,
+        transaction_version: it.marker.transaction_version,
+        dispatch: it.dispatch,
+    });
+    let markers = markers.collect();
+    let out = &mut kafka::Writer::new(&mut frame, header.api_version, true);
+    Request { markers }.write(out);
     seal_frame(&mut frame, 0)?;
     Ok(frame.freeze())
-}
-
-fn read_marker<'a>(
-    reader: &mut Reader<'a>,
-    version: i16,
-    parts: &mut PartitionCount,
-) -> Result<AddressedMarker<'a>, WireError> {
-    let (producer_id, producer_epoch) = (ProducerId(reader.i64()?), ProducerEpoch(reader.i16()?));
-    let kind = match reader.i8()? {
-        0 => ControlKind::Abort,
-        _ => ControlKind::Commit,
-    };
-    let count = reader.array_len(MIN_TOPIC_BYTES)?;
-    parts.add(count)?;
-    let topics = (0..count).map(|_| read_topic(reader, parts));
-    let topics = topics.collect::<Result<_, _>>()?;
-    let coordinator_epoch = reader.i32()?;
-    let transaction_version = match version {
-        PROTOCOL_VERSION.. => reader.i8()?,
-        _ => 0,
-    };
-    let mut dispatch = None;
-    reader.visit_tags(|tag, mut field| {
-        if tag == DISPATCH_TAG {
-            dispatch = Some(Dispatch {
-                leader_epoch: LeaderEpoch(field.i32()?),
-                number: field.i64()?.cast_unsigned(),
-            });
-        }
-        Ok(())
-    })?;
-    let marker = Marker {
-        producer_id,
-        producer_epoch,
-        kind,
-        coordinator_epoch,
-        transaction_version,
-    };
-    Ok(AddressedMarker {
-        marker,
-        dispatch,
-        topics,
-    })
-}
-
-fn read_topic<'a>(
-    reader: &mut Reader<'a>,
-    parts: &mut PartitionCount,
-) -> Result<(&'a str, Vec<i32>), WireError> {
-    let name = reader.string()?;
-    let count = reader.array_len(size_of::<i32>())?;
-    parts.add(count)?;
-    let indexes = (0..count).map(|_| reader.i32());
-    let indexes = indexes.collect::<Result<_, _>>()?;
-    reader.skip_tags()?;
-    Ok((name, indexes))
-}
-
-fn write_marker(writer: &mut Writer<'_>, version: i16, addressed: &AddressedMarker<'_>) {
-    let marker = &addressed.marker;
-    writer.i64(marker.producer_id.0);
-    writer.i16(marker.producer_epoch.0);
-    writer.i8((marker.kind == ControlKind::Commit).into());
-    writer.long_length(addressed.topics.len());
-    for (name, indexes) in &addressed.topics {
-        writer.string(name);
-        writer.long_length(indexes.len());
-        for index in indexes {
-            writer.i32(*index);
-        }
-        writer.tag_count(0);
-    }
-    writer.i32(marker.coordinator_epoch);
-    if version >= PROTOCOL_VERSION {
-        writer.i8(marker.transaction_version);
-    }
-    writer.tag_count(addressed.dispatch.is_some().into());
-    if let Some(dispatch) = addressed.dispatch {
-        writer.tag(DISPATCH_TAG, |field| {
-            field.i32(dispatch.leader_epoch.0);
-            field.i64(dispatch.number.cast_signed());
-        });
-    }
 }
 
 #[cfg(test)]

@@ -14,6 +14,9 @@ pub use fetch::{FetchGroup, FetchRequest, FetchedGroup, FetchedPartition, encode
 /// The first version of both APIs that is read and written here.
 pub const BY_ID_VERSION: i16 = 10;
 
+/// The throttle time with which a response begins.
+const NOT_THROTTLED_MS: i32 = 0;
+
 /// A topic, and something for each of its partitions.
 pub type ById<T> = (TopicId, Vec<T>);
 

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use proto_kafka::protocol::buf::{ByteBuf, ByteBufMut};
 
 use crate::messages::{Decodable, Encodable, HeaderVersion, ProtoError};
+use crate::wire::{Reader, WireError, Writer};
 
 /// The software name with which a client asks ApiVersions for these requests, too.
 pub const OWN_CLIENT: &str = "chronik-cli";
@@ -53,5 +54,18 @@ impl Decodable for OwnResponse {
 impl HeaderVersion for OwnResponse {
     fn header_version(_version: i16) -> i16 {
         0
+    }
+}
+
+/// Adapter for a message to a person. It is sent as bytes or null, so it may be longer than a string.
+struct LongText;
+
+impl LongText {
+    fn write(self, text: &Option<String>, out: &mut Writer<'_>) {
+        out.nullable_bytes(text.as_deref().map(str::as_bytes));
+    }
+
+    fn read(self, input: &mut Reader<'_>) -> Result<Option<String>, WireError> {
+        Ok((input.nullable_slice()?).map(|text| String::from_utf8_lossy(text).into_owned()))
     }
 }

@@ -2,31 +2,30 @@
 //! neither. The parts of the messages are in [`chronik_model::streams`].
 
 use bytes::{Bytes, BytesMut};
-use chronik_model::codec::flexible::{Budget, Flexible};
+use chronik_model::codec::kafka::{self, Limit, Reader, Writer};
+use chronik_model::codec::{Decode, Encode};
 use chronik_model::streams::{
     DescribedGroup, EndpointPartitions, HeartbeatReply, Numbered, Roles, Status,
 };
-use chronik_model::{ErrorCode, flexible};
+use chronik_model::{ErrorCode, fields};
 
 use crate::ApiKey;
 use crate::api::{Api, Versions};
-use crate::schema::{Input, Output, Wire, messages};
-use crate::wire::{MAX_PARTITIONS, Reader, WireError, Writer};
+use crate::schema::{self, messages};
+use crate::wire::{MAX_PARTITIONS, WireError};
 
 /// The body of a message.
 #[must_use]
-pub fn encode(message: &impl Flexible) -> BytesMut {
-    let mut body = BytesMut::new();
-    message.write(&mut Writer::new(&mut body, true));
-    body
+pub fn encode(message: &impl for<'a> Encode<Writer<'a>>) -> BytesMut {
+    schema::encode(message, 0)
 }
 
 /// Reads the body of a message. Bytes behind its end are passed over.
 ///
 /// # Errors
 /// The first malformed field, or more than [`MAX_PARTITIONS`] elements in all lists together.
-pub fn decode<T: Flexible>(body: &Bytes) -> Result<T, WireError> {
-    T::read(&mut Reader::new(body, true), &mut Budget(MAX_PARTITIONS))
+pub fn decode<T: for<'a> Decode<Reader<'a>>>(body: &Bytes) -> Result<T, WireError> {
+    schema::decode(body, 0)
 }
 
 /// The answer to a [`chronik_model::streams::Heartbeat`]: a reply, or an error with its message.
@@ -123,30 +122,17 @@ pub struct DescribeResponse {
     pub groups: Vec<DescribedGroup>,
 }
 
-flexible! { HeartbeatResponse {
-    throttle_time_ms, error, message, member_id, member_epoch, heartbeat_interval_ms, acceptable_recovery_lag,
-    task_offset_interval_ms, statuses, active, standby, warmup, endpoint_epoch, endpoints
-} }
-flexible! { DescribeRequest { group_ids, include_authorized_operations } }
-flexible! { DescribeResponse { throttle_time_ms, groups } }
-
-/// For clients, which send a message as they send generated ones.
-macro_rules! on_the_wire {
-    ($($message:ty),*) => {$(
-        impl Wire for $message {
-            fn read(input: &mut Input<'_>) -> Result<Self, WireError> {
-                Flexible::read(&mut input.reader, &mut Budget(MAX_PARTITIONS))
-            }
-
-            fn write(&self, output: &mut Output<'_>) {
-                Flexible::write(self, &mut output.writer);
-            }
-        }
-    )*};
+fields! { kafka:
+    struct HeartbeatResponse {
+        throttle_time_ms, error, message, member_id, member_epoch, heartbeat_interval_ms, acceptable_recovery_lag,
+        task_offset_interval_ms, statuses, active, standby, warmup, endpoint_epoch, endpoints,
+    }
+    struct DescribeRequest { group_ids, include_authorized_operations }
+    struct DescribeResponse { throttle_time_ms, groups }
 }
 
-on_the_wire!(DescribeRequest, DescribeResponse);
-messages! { DescribeRequest => DescribeResponse, 0..=0; }
+// For clients, which send a message as they send generated ones.
+messages! { DescribeRequest => DescribeResponse, 0..=0, Limit::Elements(MAX_PARTITIONS); }
 
 impl Api for DescribeRequest {
     type Response = DescribeResponse;

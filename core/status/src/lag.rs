@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use chronik_model::codec::field::Field;
+use chronik_model::codec::own;
 use chronik_model::{Form, NodeId, Offset, TopicPartition, fields};
 
 /// A partition, and the offset at which a consumer goes on.
@@ -50,8 +51,10 @@ pub struct Inquiry {
     open: BTreeMap<NodeId, Vec<Position>>,
 }
 
-fields!(struct Ahead { records, since_ms });
-fields!(enum LagNote { 0 => Ask { round, positions }, 1 => Tell { round, found } });
+fields! { own:
+    struct Ahead { records, since_ms }
+    enum LagNote { 0 => Ask { round, positions }, 1 => Tell { round, found } }
+}
 
 impl LagNote {
     /// A node that does not know this form never answers.

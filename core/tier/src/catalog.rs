@@ -1,6 +1,7 @@
 //! What a cluster needs beside its partitions to come back from its bucket: the catalog, and the offsets of groups.
 
 use bytes::Bytes;
+use chronik_model::codec::own;
 use chronik_model::tier::CatalogToken;
 pub use chronik_model::tier::CatalogTopic as Topic;
 use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, fields};
@@ -85,7 +86,9 @@ impl Sealed for GroupOffsets {
     }
 }
 
-fields!(struct Catalog { token, number, written_ms, contents });
-fields!(struct Contents { cluster_id, topics, deleted, records });
-fields!(struct GroupOffsets { written_ms, groups });
-fields!(struct CommittedOffset { topic, partition, offset, leader_epoch, metadata, committed_ms });
+fields! { own:
+    struct Catalog { token, number, written_ms, contents }
+    struct Contents { cluster_id, topics, deleted, records }
+    struct GroupOffsets { written_ms, groups }
+    struct CommittedOffset { topic, partition, offset, leader_epoch, metadata, committed_ms }
+}

@@ -2,7 +2,9 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use chronik_model::codec::field::Field;
-use chronik_model::codec::wire::{Reader, WireError, Writer};
+use chronik_model::codec::own::{LongList, Reader, Writer};
+use chronik_model::codec::wire::WireError;
+use chronik_model::codec::{Decode, Encode};
 use chronik_model::tier::Link;
 
 /// Version of every object that has an envelope.
@@ -96,14 +98,15 @@ impl<T> Default for Many<T> {
     }
 }
 
-impl<T: Field> Field for Many<T> {
+impl<T: Field> Encode<Writer<'_>> for Many<T> {
     fn write(&self, out: &mut Writer<'_>) {
-        self.0.write(out);
+        LongList.write(&self.0, out);
     }
+}
 
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-        let elements = (0..it.array_len(1)?).map(|_| T::read(it));
-        elements.collect::<Result<_, _>>().map(Self)
+impl<T: Field> Decode<Reader<'_>> for Many<T> {
+    fn read(input: &mut Reader<'_>) -> Result<Self, WireError> {
+        LongList.read(input).map(Self)
     }
 }
 

@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use chronik_model::batch::{BatchHeader, batches};
+use chronik_model::codec::own;
 use chronik_model::tier::{Link, ObjectId, Piece};
 use chronik_model::{LeaderEpoch, Offset, ProducerId, fields, mutant};
 
@@ -414,7 +415,7 @@ impl Sealed for Page {
     }
 }
 
-fields!(struct SentBase { end, base });
+fields! { own: struct SentBase { end, base } }
 
 impl Sealed for SentBase {
     const MAGIC: [u8; 4] = *b"CTBA";
@@ -441,13 +442,15 @@ impl Sealed for AbortedList {
     }
 }
 
-fields!(struct Span { first, end, bytes, max_timestamp_ms, oldest_ms, newest_ms });
-fields!(enum Node { 0 => Object(entry), 1 => Page(branch) });
-fields!(struct Entry { id, span, blocks, aborted });
-fields!(struct Block { end, bytes, max_timestamp_ms, checksum });
-fields!(struct Branch { link, height, span, oldest });
-fields!(struct Page { 0 });
-fields!(struct Root { nodes, base });
-fields!(struct Base { epochs, producers });
-fields!(struct Aborted { producer_id, marker_offset, first_offset });
-fields!(struct AbortedList { 0 });
+fields! { own:
+    struct Span { first, end, bytes, max_timestamp_ms, oldest_ms, newest_ms }
+    enum Node { 0 => Object(entry), 1 => Page(branch) }
+    struct Entry { id, span, blocks, aborted }
+    struct Block { end, bytes, max_timestamp_ms, checksum }
+    struct Branch { link, height, span, oldest }
+    struct Page { 0 }
+    struct Root { nodes, base }
+    struct Base { epochs, producers }
+    struct Aborted { producer_id, marker_offset, first_offset }
+    struct AbortedList { 0 }
+}

@@ -2,6 +2,7 @@
 //!
 //! Their heads lie apart from those of tiered topics. So no round, sweep or tombstone ever meets them.
 
+use chronik_model::codec::own;
 use chronik_model::config::TopicTiering;
 use chronik_model::rng::Rng;
 use chronik_model::tier::{Attach, Attachment, Head};
@@ -53,8 +54,10 @@ pub enum AttachRecord {
     },
 }
 
-fields!(struct Follow { node_id, topic_id, is_gone, heads });
-fields!(enum AttachRecord { 0 => Topic { topic_id, attachment }, 1 => Head { partition, head } });
+fields! { own:
+    struct Follow { node_id, topic_id, is_gone, heads }
+    enum AttachRecord { 0 => Topic { topic_id, attachment }, 1 => Head { partition, head } }
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Attached {

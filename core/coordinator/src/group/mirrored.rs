@@ -12,19 +12,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::codec::wire::{Reader, WireError};
-use chronik_model::{ErrorCode, Mono, mutant};
+use chronik_model::codec::{Encode, kafka};
+use chronik_model::{ErrorCode, Mono, fields, mutant};
 
 use super::offsets::record::OffsetValue;
 use super::request::{CommittedPartition, GroupRequest};
 use super::response::{GroupResponse, JoinResponse};
 use super::{CoordinatorRecord, Group, Groups, Step};
 use crate::outcome::Record;
-use crate::record::versioned;
+use crate::record::{Versions, versioned};
 use crate::warrant::Warrant;
 
 /// Key version of a mark. Kafka's tools pass over versions that they do not know.
 pub(super) const MARK_KEY: i16 = 10_000;
+/// The value of a mark has one version, which is not flexible.
+pub(super) const MARK_VERSIONS: Versions = Versions {
+    newest: 0,
+    first_flexible: i16::MAX,
+};
 /// So long a held group counts as wanted after a client has tried it.
 const WANTED_MS: i64 = 10_000;
 /// An offset that stands still is written again after this time, so that its retention does not run out.
@@ -53,9 +58,9 @@ pub struct MirrorGroup {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MirrorStage {
     /// At the source.
-    Held = 0,
+    Held,
     /// Here.
-    Opened = 1,
+    Opened,
 }
 
 /// A group that has a mark.
@@ -323,31 +328,18 @@ impl Mark {
     }
 }
 
+fields! { kafka:
+    struct MarkValue { mirror, stage }
+    enum MirrorStage { 0 => Held, 1 => Opened; otherwise Opened }
+}
+
 impl MarkValue {
     /// The record of a group's mark.
     pub(super) fn encode(group_id: &str, value: Option<&Self>) -> Record {
-        let encode = |value: &Self| {
-            versioned(0, false, |out| {
-                out.string(&value.mirror);
-                out.i8(value.stage as i8);
-            })
-        };
         Record {
             key: versioned(MARK_KEY, false, |key| key.string(group_id)),
-            value: value.map(encode),
+            value: value.map(|it| versioned(0, false, |out| it.write(out))),
         }
-    }
-
-    pub(super) fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Option<Self>, WireError> {
-        if version != 0 {
-            return Ok(None);
-        }
-        let mirror = reader.string()?.into();
-        let stage = match reader.i8()? {
-            0 => MirrorStage::Held,
-            _ => MirrorStage::Opened,
-        };
-        Ok(Some(Self { mirror, stage }))
     }
 }
 

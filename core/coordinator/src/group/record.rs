@@ -6,19 +6,19 @@
 
 use std::sync::Arc;
 
-use chronik_model::codec::wire::Reader;
+use chronik_model::codec::{Decode, Input};
 
 use super::classic::record::{self as classic, GroupMetadataValue};
-use super::consumer::record::ConsumerRecord;
-use super::mirrored::{MARK_KEY, MarkValue};
+use super::consumer::record::{ConsumerChange, ConsumerRecord};
+use super::mirrored::{MARK_KEY, MARK_VERSIONS, MarkValue};
 use super::offsets::record::{self as offset, OffsetValue};
-use super::share::record::{self as share, ShareRecord};
-use super::streams::record::{self as streams, StreamsChange};
+use super::share::record::{self as share, ShareChange, ShareRecord};
+use super::streams::record::StreamsChange;
 use crate::outcome::Record;
-use crate::record::{RecordError, decode_value};
+use crate::record::{Reader, RecordError};
 
-/// Key versions of offsets; both mean the same.
-const OFFSET_KEYS: [i16; 2] = [0, 1];
+/// An older key version of offsets, which means the same.
+const OLD_OFFSET_KEY: i16 = 0;
 /// Key version of offsets that are written.
 const OFFSET_KEY: i16 = 1;
 
@@ -102,44 +102,41 @@ impl CoordinatorRecord {
 
     /// From bytes.
     pub(crate) fn decode(record: &Record) -> Result<Self, RecordError> {
-        let mut key = Reader::new(&record.key, false);
-        let version = key.i16().map_err(RecordError::Key)?;
-        if OFFSET_KEYS.contains(&version) {
-            let (group_id, topic, partition) =
-                offset::decode_key(&mut key).map_err(RecordError::Key)?;
-            return Ok(Self::OffsetCommit {
-                group_id,
-                topic,
-                partition,
-                value: decode_value(version, record, OffsetValue::decode)?,
-            });
-        }
-        if version == classic::KEY {
-            let group_id = key.string().map_err(RecordError::Key)?;
-            return Ok(Self::GroupMetadata {
-                group_id: group_id.into(),
-                value: decode_value(version, record, GroupMetadataValue::decode)?,
-            });
-        }
-        if streams::KEYS.contains(&version) {
-            return streams::decode(version, key, record);
-        }
-        if share::KEYS.contains(&version) {
-            return ShareRecord::decode(version, key, record).map(Self::Share);
-        }
-        if version == share::STATE_EPOCH_KEY {
-            return Ok(Self::StateEpoch {
+        let input = &mut Reader::new(record)?;
+        Ok(match input.key_version() {
+            OLD_OFFSET_KEY | OFFSET_KEY => Self::OffsetCommit {
+                group_id: input.key()?,
+                topic: input.key()?,
+                partition: input.key()?,
+                value: input.value(offset::VERSIONS, Decode::read)?,
+            },
+            classic::KEY => Self::GroupMetadata {
+                group_id: input.key()?,
+                value: input.value(classic::VERSIONS, Decode::read)?,
+            },
+            MARK_KEY => Self::Mark {
+                group_id: input.key()?,
+                value: input.value(MARK_VERSIONS, Decode::read)?,
+            },
+            share::STATE_EPOCH_KEY => Self::StateEpoch {
                 group_id: Arc::default(),
-                value: share::decode_state_epoch(record)?,
-            });
+                value: input.read::<Option<i32>>()?.unwrap_or_default(),
+            },
+            kind => Self::decode_change(kind, input)?,
+        })
+    }
+
+    fn decode_change(kind: i16, input: &mut Reader<'_>) -> Result<Self, RecordError> {
+        // A key of an unknown version need not name a group, so this error waits until the version is known.
+        let group_id = input.key();
+        if let Some(change) = ConsumerChange::read_fields(kind, input)? {
+            group_id.map(|group_id| Self::Consumer(ConsumerRecord { group_id, change }))
+        } else if let Some(change) = ShareChange::read_fields(kind, input)? {
+            group_id.map(|group_id| Self::Share(ShareRecord { group_id, change }))
+        } else if let Some(change) = StreamsChange::read_fields(kind, input)? {
+            group_id.map(|group_id| Self::Streams(group_id, change))
+        } else {
+            Err(RecordError::UnknownKey(kind))
         }
-        if version == MARK_KEY {
-            let group_id = key.string().map_err(RecordError::Key)?;
-            return Ok(Self::Mark {
-                group_id: group_id.into(),
-                value: decode_value(version, record, MarkValue::decode)?,
-            });
-        }
-        ConsumerRecord::decode(version, key, record).map(Self::Consumer)
     }
 }

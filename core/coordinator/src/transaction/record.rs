@@ -1,19 +1,26 @@
 //! The records of `__transaction_state`, in Kafka's formats: see `docs/internals/formats/transaction-state.md`.
+//!
+//! The value is no list of fields, because the state decides how the partitions and the next producer id are stored.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_model::codec::wire::{Reader, WireError, Writer};
+use chronik_model::codec::kafka::{Reader, Writer};
+use chronik_model::codec::wire::WireError;
 use chronik_model::{PartitionIndex, ProducerEpoch, ProducerId};
 
 use super::state::{Producer, Transaction, TxnPartition, TxnState};
 use crate::outcome::Record;
-use crate::record::{RecordError, decode_value, versioned};
+use crate::record::{self, RecordError, Versions, versioned};
 
 const KEY_VERSION: i16 = 0;
 /// The version that is written, and the first with tagged fields.
 const VALUE_VERSION: i16 = 1;
+const VERSIONS: Versions = Versions {
+    newest: VALUE_VERSION,
+    first_flexible: VALUE_VERSION,
+};
 
 const PREVIOUS_ID_TAG: u32 = 0;
 const NEXT_ID_TAG: u32 = 1;
@@ -34,16 +41,14 @@ pub(super) fn encode(transactional_id: &str, value: Option<&Transaction>) -> Rec
 /// The transactional id of a record, and what is stored of it from there on.
 pub(super) fn decode(record: &Record) -> Result<(Arc<str>, Option<Transaction>), String> {
     let read = || {
-        let mut key = Reader::new(&record.key, false);
-        let version = key.i16().map_err(RecordError::Key)?;
-        if version != KEY_VERSION {
-            return Err(RecordError::UnknownKey(version));
+        let mut input = record::Reader::new(record)?;
+        match input.key_version() {
+            KEY_VERSION => Ok((input.key()?, input.value(VERSIONS, read_value)?)),
+            unknown => Err(RecordError::UnknownKey(unknown)),
         }
-        let transactional_id = key.string().map_err(RecordError::Key)?;
-        Ok((transactional_id, decode_value(version, record, read_value)?))
     };
     let (transactional_id, value) = read().map_err(|error| error.to_string())?;
-    Ok((transactional_id.into(), value.transpose()?))
+    Ok((transactional_id, value.transpose()?))
 }
 
 fn encode_value(value: &Transaction) -> Bytes {
@@ -100,14 +105,7 @@ fn write_partitions(out: &mut Writer<'_>, partitions: &BTreeSet<TxnPartition>) {
 }
 
 /// The inner error is about a value that is well formed, and that no coordinator writes.
-fn read_value(
-    version: i16,
-    reader: &mut Reader<'_>,
-) -> Result<Option<Result<Transaction, String>>, WireError> {
-    if !(0..=VALUE_VERSION).contains(&version) {
-        return Ok(None);
-    }
-    let mut reader = reader.with_flexible(version == VALUE_VERSION);
+fn read_value(reader: &mut Reader<'_>) -> Result<Result<Transaction, String>, WireError> {
     let producer = Producer {
         id: ProducerId(reader.i64()?),
         epoch: ProducerEpoch(reader.i16()?),
@@ -117,7 +115,7 @@ fn read_value(
     let Some(state) = found.filter(|_| producer.id.0 >= 0 && producer.epoch.0 >= 0) else {
         let (id, epoch) = (producer.id.0, producer.epoch.0);
         let problem = format!("no transaction has state {number}, producer {id} and epoch {epoch}");
-        return Ok(Some(Err(problem)));
+        return Ok(Err(problem));
     };
     let mut value = Transaction {
         state,
@@ -126,7 +124,7 @@ fn read_value(
         previous_id: None,
         next_id: None,
         timeout_ms,
-        partitions: read_partitions(&mut reader)?,
+        partitions: read_partitions(reader)?,
         updated_ms: reader.i64()?,
         started_ms: reader.i64()?,
         version: 0,
@@ -146,7 +144,7 @@ fn read_value(
         }
         Ok(())
     })?;
-    Ok(Some(Ok(value)))
+    Ok(Ok(value))
 }
 
 fn read_partitions(reader: &mut Reader<'_>) -> Result<BTreeSet<TxnPartition>, WireError> {

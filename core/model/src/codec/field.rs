@@ -1,31 +1,191 @@
-//! Values that know their own bytes, in Kafka's primitive types. A struct or an enum gets them from one list of its fields.
+//! The macro that declares bytes.
 
 use bytes::{Bytes, BytesMut};
 
-use super::wire::{Reader, WireError, Writer};
-use crate::{
-    ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId,
-    TopicPartition,
-};
+use super::wire::WireError;
+use super::{Decode, Encode, own};
 
-/// Of one list: as many as a topic may have partitions.
-const MAX_ELEMENTS: usize = 100_000;
+/// Implements [`Encode`] and [`Decode`] in a [dialect](super), from lists of fields in the order of their bytes.
+///
+/// ```text
+/// fields! { kafka:
+///     struct Commit {
+///         offset,
+///         leader_epoch (versions 3.., else -1),    other versions lack it, and read this default
+///         expire_ms with NoneAs(-1);               an adapter writes and reads it, and not its type
+///         tagged 0 => topic_id                     left out while it has the default of its type
+///     }
+///     bare Dispatch { epoch, number }              without the tagged fields that end a flexible struct
+/// }
+/// fields! { metadata:
+///     struct Member { node_id, rack; valid if |it| it.node_id.0 >= 0 }
+///     struct Entry { term, index; ..Self::default() }
+///     enum Resource {                              a kind (u8), then the fields of the variant
+///         0 => Topic(name),
+///         1 => Broker(Some(id)) as [id],           a nested pattern lists its fields; the first match is written
+///         2 => Broker(None) as [],
+///         3 => Group { id } uses Form::Field("group");    it needs the level of this form
+///         each uses Form::Question;                and each kind needs the level of its own
+///         otherwise Unknown                        what other kinds are read as, instead of being refused
+///     }
+/// }
+/// ```
+///
+/// An *adapter* is a value with the methods `write` and `read`, such as [`NoneAs`](super::NoneAs). The fields of a variant
+/// take one in their list: `as [id with Present]`.
+///
+/// Where the kind does not stand right before the fields, write `variants Name: KindType` for `enum Name`. The type then
+/// gets only the methods `stored_kind`, `write_fields` and `read_fields`.
+///
+/// A clause that the dialect has no method for, such as `tagged` in `metadata`, does not compile. A type that borrows from
+/// the bytes calls its lifetime `'a`.
+#[macro_export]
+macro_rules! fields {
+    ($dialect:ident: $($keyword:ident $type:ty $(: $kind_type:ty)? { $($body:tt)* })+) => {
+        const _: () = {
+            #[allow(unused_imports, reason = "not every list needs each")]
+            use $crate::codec::{Decode, Encode, Input, ReadPrimitives, WritePrimitives};
+            use self::$dialect::{Reader, Writer};
+            $($crate::fields!(@item $keyword $type $(: $kind_type)? { $($body)* });)+
+        };
+    };
 
-/// A value with one form in bytes. A list is its length (i32) and its elements, and an option a flag (i8) and its value.
-pub trait Field: Sized {
-    /// Appends the bytes.
-    fn write(&self, out: &mut Writer<'_>);
+    (@item enum $type:ty { $($body:tt)* }) => {
+        $crate::fields!(@item variants $type: u8 { $($body)* });
 
-    /// Reads what [`Field::write`] wrote.
-    ///
-    /// # Errors
-    /// The bytes are malformed.
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError>;
+        impl Encode<Writer<'_>> for $type {
+            fn write(&self, out: &mut Writer<'_>) {
+                self.stored_kind().write(out);
+                self.write_fields(out);
+            }
+        }
 
+        impl<'a> Decode<Reader<'a>> for $type {
+            fn read(input: &mut Reader<'a>) -> Result<Self, <Reader<'a> as Input>::Error> {
+                let kind = input.read()?;
+                Self::read_fields(kind, input)?.ok_or_else(|| Reader::unknown_kind(stringify!($type), kind))
+            }
+        }
+    };
+
+    // A variant with its fields is a pattern in writing, and an expression in reading.
+    (@item variants $type:ty: $kind_type:ty {
+        $($kind:tt => $variant:ident $(($($tuple:tt)*))? $({$($named:tt)*})? $(as $list:tt)? $(uses $form:expr)?),+ $(,)?
+        $(; each uses $form_of:expr)?
+        $(; otherwise $other:ident)?
+    }) => {
+        impl $type {
+            #[allow(unused_variables, reason = "the patterns bind the fields")]
+            pub(crate) const fn stored_kind(&self) -> $kind_type {
+                match self {
+                    $(Self::$variant $(($($tuple)*))? $({$($named)*})? => $kind,)+
+                }
+            }
+
+            pub(crate) fn write_fields(&self, _out: &mut Writer<'_>) {
+                $(_out.uses($form_of(self.stored_kind()));)?
+                match self {
+                    $(Self::$variant $(($($tuple)*))? $({$($named)*})? => {
+                        $(_out.uses($form);)?
+                        $crate::fields!(@write_variant _out $($list)? [$($($tuple)*)? $($($named)*)?]);
+                    })+
+                }
+            }
+
+            /// `None` for an unknown kind.
+            pub(crate) fn read_fields<'a>(
+                kind: $kind_type,
+                _input: &mut Reader<'a>,
+            ) -> Result<Option<Self>, <Reader<'a> as Input>::Error> {
+                Ok(match kind {
+                    $($kind => {
+                        $crate::fields!(@read_variant _input $($list)? [$($($tuple)*)? $($($named)*)?]);
+                        Some(Self::$variant $(($($tuple)*))? $({$($named)*})?)
+                    })+
+                    _ => None $(.or(Some(Self::$other)))?,
+                })
+            }
+        }
+    };
+
+    // The keyword is `struct` or `bare`. Rust evaluates the fields of a literal in the order in which they stand.
+    (@item $keyword:ident $type:ty {
+        $($field:tt $((versions $versions:pat, else $default:expr))? $(with $adapter:expr)?),+ $(,)?
+        $(; tagged $($tag:tt => $tagged:ident $(with $tag_adapter:expr)?),+)?
+        $(; valid if $is_valid:expr)?
+        $(; ..$rest:expr)?
+    }) => {
+        #[allow(unused_lifetimes, clippy::extra_unused_lifetimes, reason = "only some types borrow")]
+        impl<'a> Encode<Writer<'_>> for $type {
+            fn write(&self, out: &mut Writer<'_>) {
+                $($(if matches!(out.version(), $versions))? {
+                    $crate::fields!(@write out, &self.$field $(, $adapter)?);
+                })+
+                $crate::fields!(@write_end $keyword out self $($([$tag $tagged $($tag_adapter)?])+)?);
+            }
+        }
+
+        impl<'a> Decode<Reader<'a>> for $type {
+            fn read(input: &mut Reader<'a>) -> Result<Self, <Reader<'a> as Input>::Error> {
+                let value = Self {
+                    $($field: $(if !matches!(input.version(), $versions) { $default } else)? {
+                        input.begin_field(stringify!($field));
+                        $crate::fields!(@read input $(, $adapter)?)
+                    },)+
+                    $($($tagged: Default::default(),)+)?
+                    $(..$rest)?
+                };
+                $crate::fields!(@read_end $keyword input value $($([$tag $tagged $($tag_adapter)?])+)?);
+                $(Reader::require(&value, $is_valid, stringify!($type))?;)?
+                Ok(value)
+            }
+        }
+    };
+
+    // One field.
+    (@write $out:ident, $value:expr) => { Encode::write($value, $out) };
+    (@write $out:ident, $value:expr, $adapter:expr) => { $adapter.write($value, $out) };
+    (@read $input:ident) => { Decode::read($input)? };
+    (@read $input:ident, $adapter:expr) => { $adapter.read($input)? };
+
+    // The fields of a variant are the first list: the one behind `as`, or else that of the pattern.
+    (@write_variant $out:ident [$($field:ident $(with $adapter:expr)?),*] $($pattern:tt)?) => {
+        $($crate::fields!(@write $out, $field $(, $adapter)?);)*
+    };
+    (@read_variant $input:ident [$($field:ident $(with $adapter:expr)?),*] $($pattern:tt)?) => {$(
+        $input.begin_field(stringify!($field));
+        let $field = $crate::fields!(@read $input $(, $adapter)?);
+    )*};
+
+    // What follows the fields of a struct.
+    (@write_end bare $out:ident $value:ident) => {};
+    (@write_end struct $out:ident $value:ident) => { $out.end_struct() };
+    (@write_end struct $out:ident $value:ident $([$tag:tt $field:ident $($adapter:expr)?])+) => {
+        $(let $field = $out.writes_tagged(&$value.$field);)+
+        $out.tag_count(0 $(+ u32::from($field))+);
+        $(if $field {
+            $out.tag($tag, |out| $crate::fields!(@write out, &$value.$field $(, $adapter)?));
+        })+
+    };
+    (@read_end bare $input:ident $value:ident) => {};
+    (@read_end struct $input:ident $value:ident) => { $input.end_struct()? };
+    (@read_end struct $input:ident $value:ident $([$tag:tt $field:ident $($adapter:expr)?])+) => {
+        let mut $value = $value;
+        $input.tagged_fields(|tag, input| {
+            $(if tag == $tag {
+                $value.$field = $crate::fields!(@read input $(, $adapter)?);
+            })+
+            Ok(())
+        })?;
+    };
+}
+
+/// A value of the dialect [`own`], as the whole body of a message or an object.
+pub trait Field: for<'a> Encode<own::Writer<'a>> + for<'a> Decode<own::Reader<'a>> {
     /// The bytes of this value alone.
     fn encode(&self) -> Bytes {
         let mut body = BytesMut::new();
-        self.write(&mut Writer::new(&mut body, false));
+        self.write(&mut own::Writer::new(&mut body, false));
         body.freeze()
     }
 
@@ -34,203 +194,10 @@ pub trait Field: Sized {
     /// # Errors
     /// The bytes are malformed, or some are left.
     fn decode(body: &Bytes) -> Result<Self, WireError> {
-        let mut reader = Reader::new(body, false);
+        let mut reader = own::Reader::new(body, false);
         let value = Self::read(&mut reader)?;
         reader.finish().map(|()| value)
     }
 }
 
-/// Implements [`Field`]: a struct is its fields in this order, and an enum its kind (i8) and the fields of the variant.
-#[macro_export]
-macro_rules! fields {
-    (struct $name:ident { $($field:tt),* $(,)? }) => {
-        impl $crate::codec::field::Field for $name {
-            fn write(&self, out: &mut $crate::codec::wire::Writer<'_>) {
-                $($crate::codec::field::Field::write(&self.$field, out);)*
-            }
-
-            fn read(
-                it: &mut $crate::codec::wire::Reader<'_>,
-            ) -> Result<Self, $crate::codec::wire::WireError> {
-                Ok(Self { $($field: $crate::codec::field::Field::read(it)?,)* })
-            }
-        }
-    };
-    (enum $name:ident {
-        $($kind:literal => $variant:ident $(($only:ident))? $({ $($field:ident),* })?),* $(,)?
-    }) => {
-        impl $crate::codec::field::Field for $name {
-            fn write(&self, out: &mut $crate::codec::wire::Writer<'_>) {
-                match self {
-                    $(Self::$variant $(($only))? $({ $($field),* })? => {
-                        out.i8($kind);
-                        $($crate::codec::field::Field::write($only, out);)?
-                        $($($crate::codec::field::Field::write($field, out);)*)?
-                    })*
-                }
-            }
-
-            fn read(
-                it: &mut $crate::codec::wire::Reader<'_>,
-            ) -> Result<Self, $crate::codec::wire::WireError> {
-                match it.i8()? {
-                    $($kind => {
-                        $(let $only = $crate::codec::field::Field::read(it)?;)?
-                        $($(let $field = $crate::codec::field::Field::read(it)?;)*)?
-                        Ok(Self::$variant $(($only))? $({ $($field),* })?)
-                    })*
-                    kind => Err($crate::codec::wire::WireError::InvalidValue {
-                        field: stringify!($name),
-                        value: kind.into(),
-                    }),
-                }
-            }
-        }
-    };
-}
-
-macro_rules! primitives {
-    ($($type:ty: $method:ident),*) => {$(
-        impl Field for $type {
-            fn write(&self, out: &mut Writer<'_>) {
-                out.$method(*self);
-            }
-
-            fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-                it.$method()
-            }
-        }
-    )*};
-}
-
-primitives!(i16: i16, i32: i32, i64: i64, [u8; 16]: uuid);
-fields!(struct LeaderEpoch { 0 });
-fields!(struct NodeId { 0 });
-fields!(struct Offset { 0 });
-fields!(struct PartitionIndex { 0 });
-fields!(struct ProducerEpoch { 0 });
-fields!(struct ProducerId { 0 });
-fields!(struct TopicId { 0 });
-fields!(struct TopicPartition { topic_id, partition });
-
-macro_rules! unsigned {
-    ($($type:ty: $signed:ty),*) => {$(
-        impl Field for $type {
-            fn write(&self, out: &mut Writer<'_>) {
-                self.cast_signed().write(out);
-            }
-
-            fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-                <$signed>::read(it).map(<$signed>::cast_unsigned)
-            }
-        }
-    )*};
-}
-
-unsigned!(u32: i32, u64: i64);
-
-impl Field for bool {
-    fn write(&self, out: &mut Writer<'_>) {
-        out.i8((*self).into());
-    }
-
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-        Ok(it.i8()? != 0)
-    }
-}
-
-impl Field for ErrorCode {
-    fn write(&self, out: &mut Writer<'_>) {
-        out.i16(self.code());
-    }
-
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-        Ok(Self::from_code(it.i16()?).unwrap_or(Self::UnknownServerError))
-    }
-}
-
-impl Field for String {
-    fn write(&self, out: &mut Writer<'_>) {
-        out.string(self);
-    }
-
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-        it.string().map(str::to_owned)
-    }
-}
-
-impl Field for Bytes {
-    fn write(&self, out: &mut Writer<'_>) {
-        out.bytes(self);
-    }
-
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-        it.bytes()
-    }
-}
-
-impl<T: Field> Field for Box<T> {
-    fn write(&self, out: &mut Writer<'_>) {
-        T::write(self, out);
-    }
-
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-        T::read(it).map(Self::new)
-    }
-}
-
-impl<T: Field> Field for Option<T> {
-    fn write(&self, out: &mut Writer<'_>) {
-        self.is_some().write(out);
-        self.iter().for_each(|value| value.write(out));
-    }
-
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-        bool::read(it)?.then(|| T::read(it)).transpose()
-    }
-}
-
-impl<T: Field, E: Field> Field for Result<T, E> {
-    fn write(&self, out: &mut Writer<'_>) {
-        self.is_ok().write(out);
-        match self {
-            Ok(value) => value.write(out),
-            Err(error) => error.write(out),
-        }
-    }
-
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-        if bool::read(it)? {
-            T::read(it).map(Ok)
-        } else {
-            E::read(it).map(Err)
-        }
-    }
-}
-
-impl<A: Field, B: Field> Field for (A, B) {
-    fn write(&self, out: &mut Writer<'_>) {
-        self.0.write(out);
-        self.1.write(out);
-    }
-
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-        Ok((A::read(it)?, B::read(it)?))
-    }
-}
-
-impl<T: Field> Field for Vec<T> {
-    fn write(&self, out: &mut Writer<'_>) {
-        out.long_length(self.len());
-        self.iter().for_each(|element| element.write(out));
-    }
-
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-        let count = it.array_len(1)?;
-        if count > MAX_ELEMENTS {
-            let limit = MAX_ELEMENTS;
-            return Err(WireError::TooManyElements { count, limit });
-        }
-        (0..count).map(|_| T::read(it)).collect()
-    }
-}
+impl<T: for<'a> Encode<own::Writer<'a>> + for<'a> Decode<own::Reader<'a>>> Field for T {}

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::Head;
+use crate::codec::own;
 use crate::ids::base_url_decode_16;
 use crate::{TopicId, fields};
 
@@ -100,10 +101,12 @@ impl Source {
     }
 }
 
-fields!(struct Source { url, topic_id, name });
-fields!(struct Attachment { source, is_gone });
-fields!(struct Attach { name, source, partitions, replication_factor, configs });
-fields!(struct AttachedTopic { name, attachment, heads });
+fields! { own:
+    struct Source { url, topic_id, name }
+    struct Attachment { source, is_gone }
+    struct Attach { name, source, partitions, replication_factor, configs }
+    struct AttachedTopic { name, attachment, heads }
+}
 
 #[cfg(test)]
 mod tests {

@@ -4,6 +4,7 @@
 //! topics, which begins a new *series* of numbers.
 
 use super::Refusal;
+use crate::codec::own;
 use crate::{Offset, fields, mutant};
 
 /// Attempts at one number that are remembered. Each controller makes one.
@@ -156,10 +157,12 @@ impl CatalogToken {
     }
 }
 
-fields!(struct CatalogToken { 0 });
-fields!(struct Catalogs { number, published, attempts, is_stopped });
-fields!(enum CatalogChange {
-    0 => Attempt { number, token },
-    1 => Found { number, token, is_whole },
-    2 => Foreign { number },
-});
+fields! { own:
+    struct CatalogToken { 0 }
+    struct Catalogs { number, published, attempts, is_stopped }
+    enum CatalogChange {
+        0 => Attempt { number, token },
+        1 => Found { number, token, is_whole },
+        2 => Foreign { number },
+    }
+}

@@ -4,6 +4,7 @@
 //!  tiered - leaving: the bucket stands still, and replicas download - all have all, and are in sync - heads emptied - swept
 //! ```
 
+use crate::codec::own;
 use crate::{NodeId, Offset, PartitionIndex, fields};
 
 /// A topic that leaves its bucket. It counts as tiered until that is over, whatever its settings say.
@@ -74,8 +75,10 @@ impl Holdings {
     }
 }
 
-fields!(struct Leaving { since, keep });
-fields!(enum Keep { 0 => All, 1 => OnDisks });
-fields!(enum ReturnStep { 0 => Begin, 1 => Cancel, 2 => Abandon, 3 => Trim { partition, start } });
-fields!(struct Holding { node, partition_epoch, log_start, local_start, trouble });
-fields!(struct Holdings { is_decided, replicas });
+fields! { own:
+    struct Leaving { since, keep }
+    enum Keep { 0 => All, 1 => OnDisks }
+    enum ReturnStep { 0 => Begin, 1 => Cancel, 2 => Abandon, 3 => Trim { partition, start } }
+    struct Holding { node, partition_epoch, log_start, local_start, trouble }
+    struct Holdings { is_decided, replicas }
+}

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{CatalogToken, Head};
+use crate::codec::own;
 use crate::config::TopicTiering;
 use crate::{LeaderEpoch, PartitionIndex, TopicId, TopicName, fields};
 
@@ -81,12 +82,14 @@ impl CatalogTopic {
     }
 }
 
-fields!(struct CatalogTopic { name, id, replication_factor, configs, partitions });
-fields!(struct CatalogPartitions { topic_id, first, partitions, replaced });
-fields!(enum Recovery {
-    0 => Begin,
-    1 => Records(records),
-    2 => Topic(topic),
-    3 => Finish { number, token, newest_number, deleted },
-    10 => Partitions(partitions),
-});
+fields! { own:
+    struct CatalogTopic { name, id, replication_factor, configs, partitions }
+    struct CatalogPartitions { topic_id, first, partitions, replaced }
+    enum Recovery {
+        0 => Begin,
+        1 => Records(records),
+        2 => Topic(topic),
+        3 => Finish { number, token, newest_number, deleted },
+        10 => Partitions(partitions),
+    }
+}

@@ -1,10 +1,12 @@
 //! OffsetFetch.
 
 use bytes::{Bytes, BytesMut};
-use chronik_model::{ErrorCode, TopicId};
+use chronik_model::codec::kafka;
+use chronik_model::{ErrorCode, fields};
 
-use super::ById;
-use crate::wire::{PartitionCount, Reader, WireError, Writer};
+use super::{BY_ID_VERSION, ById, NOT_THROTTLED_MS};
+use crate::schema;
+use crate::wire::WireError;
 
 /// A question for offsets of groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,10 +56,12 @@ pub struct FetchedPartition {
     pub error: ErrorCode,
 }
 
-/// Group, member, epoch, topic count, tagged fields.
-const MIN_GROUP_BYTES: usize = 8;
-/// Id, partition count, tagged fields.
-const MIN_TOPIC_BYTES: usize = 18;
+fields! { kafka:
+    struct FetchRequest<'a> { groups, require_stable }
+    struct FetchGroup<'a> { group_id, member_id, member_epoch, topics }
+    struct FetchedGroup { group_id, topics, error }
+    struct FetchedPartition { index, offset, leader_epoch, metadata, error }
+}
 
 impl<'a> FetchRequest<'a> {
     /// Reads the body of a request. Bytes behind its end are passed over, as in older versions.
@@ -65,86 +69,12 @@ impl<'a> FetchRequest<'a> {
     /// # Errors
     /// The first malformed field, or more groups, topics and partitions than anybody asks for at once.
     pub fn decode(body: &'a Bytes) -> Result<Self, WireError> {
-        let mut reader = Reader::new(body, true);
-        let mut parts = PartitionCount::default();
-        let count = reader.array_len(MIN_GROUP_BYTES)?;
-        parts.add(count)?;
-        let groups = (0..count)
-            .map(|_| read_group(&mut reader, &mut parts))
-            .collect::<Result<_, _>>()?;
-        let require_stable = reader.i8()? != 0;
-        reader.skip_tags()?;
-        Ok(Self {
-            groups,
-            require_stable,
-        })
+        schema::decode(body, BY_ID_VERSION)
     }
-}
-
-fn read_group<'a>(
-    reader: &mut Reader<'a>,
-    parts: &mut PartitionCount,
-) -> Result<FetchGroup<'a>, WireError> {
-    let group_id = reader.string()?;
-    let member_id = reader.nullable_string()?;
-    let member_epoch = reader.i32()?;
-    let topics = match reader.nullable_array_len(MIN_TOPIC_BYTES)? {
-        None => None,
-        Some(count) => {
-            parts.add(count)?;
-            let topics = (0..count).map(|_| read_topic(reader, parts));
-            Some(topics.collect::<Result<_, _>>()?)
-        }
-    };
-    reader.skip_tags()?;
-    Ok(FetchGroup {
-        group_id,
-        member_id,
-        member_epoch,
-        topics,
-    })
-}
-
-fn read_topic(reader: &mut Reader<'_>, parts: &mut PartitionCount) -> Result<ById<i32>, WireError> {
-    let topic_id = TopicId(reader.uuid()?);
-    let count = reader.array_len(size_of::<i32>())?;
-    parts.add(count)?;
-    let indexes = (0..count).map(|_| reader.i32()).collect::<Result<_, _>>()?;
-    reader.skip_tags()?;
-    Ok((topic_id, indexes))
 }
 
 /// The body of a response.
 #[must_use]
 pub fn encode_fetch_response(groups: &[FetchedGroup]) -> BytesMut {
-    let mut body = BytesMut::new();
-    let mut writer = Writer::new(&mut body, true);
-    // Nobody is throttled.
-    writer.i32(0);
-    writer.long_length(groups.len());
-    for group in groups {
-        writer.string(&group.group_id);
-        writer.long_length(group.topics.len());
-        for (TopicId(topic_id), partitions) in &group.topics {
-            writer.uuid(*topic_id);
-            writer.long_length(partitions.len());
-            for partition in partitions {
-                write_partition(&mut writer, partition);
-            }
-            writer.tag_count(0);
-        }
-        writer.i16(group.error.code());
-        writer.tag_count(0);
-    }
-    writer.tag_count(0);
-    body
-}
-
-fn write_partition(writer: &mut Writer<'_>, partition: &FetchedPartition) {
-    writer.i32(partition.index);
-    writer.i64(partition.offset);
-    writer.i32(partition.leader_epoch);
-    writer.string(&partition.metadata);
-    writer.i16(partition.error.code());
-    writer.tag_count(0);
+    schema::encode(&(NOT_THROTTLED_MS, groups), BY_ID_VERSION)
 }

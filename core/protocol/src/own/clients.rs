@@ -3,6 +3,7 @@
 //! It needs Describe on the cluster. [`Field`] encodes and decodes requests and answers.
 
 pub use chronik_model::codec::field::Field;
+use chronik_model::codec::own;
 use chronik_model::{ErrorCode, NodeId, fields};
 
 /// The question.
@@ -42,7 +43,9 @@ pub struct ClientInstance {
     pub series: Vec<(String, u64)>,
 }
 
-fields!(struct ClientsRequest { node, instance });
-fields!(struct ClientInstance {
-    instance, client_id, software, principal, host, is_connected, pushed_ago_ms, latency_ms, errors, series
-});
+fields! { own:
+    struct ClientsRequest { node, instance }
+    struct ClientInstance {
+        instance, client_id, software, principal, host, is_connected, pushed_ago_ms, latency_ms, errors, series
+    }
+}

@@ -3,8 +3,7 @@
 //! [`Field`](chronik_model::codec::field::Field) encodes and decodes requests and answers. `List` needs Describe on the
 //! cluster, the other steps Alter.
 
-use chronik_model::codec::field::Field;
-use chronik_model::codec::wire::{Reader, WireError, Writer};
+use chronik_model::codec::own::{self, LongList};
 use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, fields};
 
 /// One step for one mirror. Each may be repeated without harm.
@@ -141,41 +140,30 @@ pub enum Standing {
     Opened,
 }
 
-fields!(struct HandoverRequest { mirror, step });
-fields!(enum HandoverStep {
-    0 => List,
-    1 => Groups { writer, topics, groups },
-    2 => Producers { writer, producers },
-});
-fields!(struct Warrant { version, replaces });
-fields!(struct GroupCopy { group_id, action, offsets, as_of_ms, note });
-fields!(enum GroupAction { 0 => Hold, 1 => Store, 2 => Open, 3 => Release });
-fields!(struct CopiedOffset { topic, partition, offset, metadata });
-fields!(struct ProducerCopy {
-    transactional_id, producer_id, epoch, timeout_ms, committed, started_ms,
-});
-fields!(struct HandoverEntry { name, standing, as_of_ms, note });
-fields!(enum Standing { 0 => Local, 1 => Held, 2 => Wanted, 3 => Opened });
-
-/// The list grows with the groups of a node, so only the size of the answer bounds it.
-impl Field for HandoverResponse {
-    fn write(&self, out: &mut Writer<'_>) {
-        self.error.write(out);
-        self.entries.write(out);
+fields! { own:
+    struct HandoverRequest { mirror, step }
+    enum HandoverStep {
+        0 => List,
+        1 => Groups { writer, topics, groups },
+        2 => Producers { writer, producers },
     }
-
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-        let error = Field::read(it)?;
-        let entries = (0..it.array_len(1)?).map(|_| HandoverEntry::read(it));
-        Ok(Self {
-            error,
-            entries: entries.collect::<Result<_, _>>()?,
-        })
+    struct Warrant { version, replaces }
+    struct GroupCopy { group_id, action, offsets, as_of_ms, note }
+    enum GroupAction { 0 => Hold, 1 => Store, 2 => Open, 3 => Release }
+    struct CopiedOffset { topic, partition, offset, metadata }
+    struct ProducerCopy {
+        transactional_id, producer_id, epoch, timeout_ms, committed, started_ms,
     }
+    // The list grows with the groups of a node, so only the size of the answer bounds it.
+    struct HandoverResponse { error, entries with LongList }
+    struct HandoverEntry { name, standing, as_of_ms, note }
+    enum Standing { 0 => Local, 1 => Held, 2 => Wanted, 3 => Opened }
 }
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::codec::field::Field;
+
     use super::*;
 
     #[test]

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 pub use chronik_model::codec::field::Field;
+use chronik_model::codec::own;
 pub use chronik_model::mirror::{
     DocumentChange, MAX_DOCUMENT_BYTES, MirrorChange, Mirrored, NewMirroredTopic, Phase, Seam,
     TopicChange,
@@ -146,18 +147,20 @@ pub struct Ends {
     pub progress: Bytes,
 }
 
-fields!(enum MirrorRequest {
-    0 => Describe(names),
-    1 => Change(change),
-    2 => Append(appends),
-    3 => Ends(partitions),
-});
-fields!(struct Append { partition, leader_epoch, at, start, records, progress });
-fields!(struct MirrorResponse { error, refused, metadata_offset, mirrors, topics, ends });
-fields!(struct Refusal { code, message });
-fields!(struct DescribedMirror { name, version, document });
-fields!(struct DescribedTopic { name, id, mirrored, is_fenced, restored_epoch, leaders });
-fields!(struct Ends {
-    leader_epoch, log_start, log_end, high_watermark, last_stable, last_epoch, clean_end,
-    has_min_isr, is_settled, phase, is_fenced, open_transactions, progress,
-});
+fields! { own:
+    enum MirrorRequest {
+        0 => Describe(names),
+        1 => Change(change),
+        2 => Append(appends),
+        3 => Ends(partitions),
+    }
+    struct Append { partition, leader_epoch, at, start, records, progress }
+    struct MirrorResponse { error, refused, metadata_offset, mirrors, topics, ends }
+    struct Refusal { code, message }
+    struct DescribedMirror { name, version, document }
+    struct DescribedTopic { name, id, mirrored, is_fenced, restored_epoch, leaders }
+    struct Ends {
+        leader_epoch, log_start, log_end, high_watermark, last_stable, last_epoch, clean_end,
+        has_min_isr, is_settled, phase, is_fenced, open_transactions, progress,
+    }
+}

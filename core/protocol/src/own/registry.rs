@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 pub use chronik_model::codec::field::Field;
+use chronik_model::codec::own;
 use chronik_model::config::RegistrySettings;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, TopicId, fields};
 
@@ -64,8 +65,10 @@ pub struct End {
 /// The end after the step. An append that came too late gets OFFSET_OUT_OF_RANGE. After any other error it may be in the log.
 pub type EndAnswer = Result<End, ErrorCode>;
 
-fields!(enum RegistryRequest { 0 => Call(call), 1 => End, 2 => Append(append) });
-fields!(struct Call { method, path, body });
-fields!(struct CallAnswer { status, body });
-fields!(struct Append { at, batch });
-fields!(struct End { topic_id, leader_epoch, offset });
+fields! { own:
+    enum RegistryRequest { 0 => Call(call), 1 => End, 2 => Append(append) }
+    struct Call { method, path, body }
+    struct CallAnswer { status, body }
+    struct Append { at, batch }
+    struct End { topic_id, leader_epoch, offset }
+}

@@ -3,6 +3,7 @@
 //! [`Field`] encodes and decodes requests and answers. A request is a kind (i8) and the fields of its variant.
 
 pub use chronik_model::codec::field::Field;
+use chronik_model::codec::own;
 use chronik_model::tier::{
     Attach, AttachedTopic, Catalogs, Heads, Holdings, Keep, Recovery, ReturnStep,
 };
@@ -58,6 +59,8 @@ pub struct TieredTopic {
     pub leaving: Option<(Keep, Vec<Holdings>)>,
 }
 
-fields!(enum RemoteRequest { 0 => Describe, 1 => Recover(step), 2 => Return { topic_id, step }, 10 => Attach(attach) });
-fields!(struct RemoteResponse { error, catalogs, topics, deleted, attached });
-fields!(struct TieredTopic { name, id, partitions, is_tiered, leaving });
+fields! { own:
+    enum RemoteRequest { 0 => Describe, 1 => Recover(step), 2 => Return { topic_id, step }, 10 => Attach(attach) }
+    struct RemoteResponse { error, catalogs, topics, deleted, attached }
+    struct TieredTopic { name, id, partitions, is_tiered, leaving }
+}

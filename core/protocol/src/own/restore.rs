@@ -2,19 +2,13 @@
 //!
 //! A request is a kind (i8) and the fields of its variant, in Kafka's primitive types.
 
-use bytes::{Bytes, BytesMut};
-use chronik_model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition};
+use bytes::Bytes;
+use chronik_model::codec::field::Field;
+use chronik_model::codec::{Input, NoneAs, own};
+use chronik_model::{LeaderEpoch, NodeId, Offset, TopicId, TopicPartition, fields};
 
+use super::LongText;
 use crate::wire::{Reader, WireError, Writer};
-
-/// Of one list: as many as a topic may have partitions.
-const MAX_ELEMENTS: usize = 100_000;
-
-const DESCRIBE: i8 = 0;
-const BEGIN: i8 = 1;
-const APPEND: i8 = 2;
-const TRIM: i8 = 3;
-const FINISH: i8 = 4;
 
 /// Names one topic of one snapshot. A restore continues only a topic with the same origin.
 pub type Origin = [u8; 16];
@@ -93,45 +87,24 @@ pub struct DescribedTopic {
     pub leaders: Vec<Option<NodeId>>,
 }
 
+fields! { own:
+    enum RestoreRequest {
+        0 => Describe(topic),
+        1 => Begin(begin),
+        2 => Append { partition, begin, at, records },
+        3 => Trim { partition, start },
+        4 => Finish(topics),
+    }
+    struct BeginRestore { topic, origin, newest_epoch, partitions, replication_factor, configs, validate_only }
+    struct RestoreResponse { error_code, message with LongText, offset, topic }
+    struct DescribedTopic { id, origin, is_restoring, leaders with Leaders }
+}
+
 impl RestoreRequest {
     /// The body of the request.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut body = BytesMut::new();
-        let out = &mut Writer::new(&mut body, false);
-        match self {
-            Self::Describe(topic) => {
-                out.i8(DESCRIBE);
-                out.string(topic);
-            }
-            Self::Begin(begin) => {
-                out.i8(BEGIN);
-                begin.write(out);
-            }
-            Self::Append {
-                partition,
-                begin,
-                at,
-                records,
-            } => {
-                out.i8(APPEND);
-                write_partition(*partition, out);
-                out.i64(begin.0);
-                out.i64(at.0);
-                out.bytes(records);
-            }
-            Self::Trim { partition, start } => {
-                out.i8(TRIM);
-                write_partition(*partition, out);
-                out.i64(start.0);
-            }
-            Self::Finish(topics) => {
-                out.i8(FINISH);
-                out.long_length(topics.len());
-                topics.iter().for_each(|id| out.uuid(id.0));
-            }
-        }
-        body.freeze()
+        Field::encode(self)
     }
 
     /// The request of a body; `None` for a step that this version does not know.
@@ -140,55 +113,11 @@ impl RestoreRequest {
     /// The body is malformed.
     pub fn decode(body: &Bytes) -> Result<Option<Self>, WireError> {
         let mut reader = Reader::new(body, false);
-        let it = &mut reader;
-        let request = match it.i8()? {
-            DESCRIBE => Self::Describe(it.string()?.to_owned()),
-            BEGIN => Self::Begin(BeginRestore::read(it)?),
-            APPEND => Self::Append {
-                partition: read_partition(it)?,
-                begin: Offset(it.i64()?),
-                at: Offset(it.i64()?),
-                records: it.bytes()?,
-            },
-            TRIM => Self::Trim {
-                partition: read_partition(it)?,
-                start: Offset(it.i64()?),
-            },
-            FINISH => Self::Finish(read_list(it, 16, |it| it.uuid().map(TopicId))?),
-            _ => return Ok(None),
+        let Some(request) = Self::read_fields(reader.read()?, &mut reader)? else {
+            return Ok(None);
         };
         reader.finish()?;
         Ok(Some(request))
-    }
-}
-
-impl BeginRestore {
-    fn write(&self, out: &mut Writer<'_>) {
-        out.string(&self.topic);
-        out.uuid(self.origin);
-        out.i32(self.newest_epoch.0);
-        out.i32(self.partitions);
-        out.i16(self.replication_factor);
-        out.long_length(self.configs.len());
-        for (key, value) in &self.configs {
-            out.string(key);
-            out.string(value);
-        }
-        out.i8(self.validate_only.into());
-    }
-
-    fn read(it: &mut Reader<'_>) -> Result<Self, WireError> {
-        Ok(Self {
-            topic: it.string()?.to_owned(),
-            origin: it.uuid()?,
-            newest_epoch: LeaderEpoch(it.i32()?),
-            partitions: it.i32()?,
-            replication_factor: it.i16()?,
-            configs: read_list(it, 4, |it| {
-                Ok((it.string()?.to_owned(), it.string()?.to_owned()))
-            })?,
-            validate_only: it.i8()? != 0,
-        })
     }
 }
 
@@ -196,23 +125,7 @@ impl RestoreResponse {
     /// The body of the answer.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut body = BytesMut::new();
-        let out = &mut Writer::new(&mut body, false);
-        out.i16(self.error_code);
-        out.nullable_bytes(self.message.as_deref().map(str::as_bytes));
-        out.i64(self.offset.0);
-        out.i8(self.topic.is_some().into());
-        if let Some(topic) = &self.topic {
-            out.uuid(topic.id.0);
-            out.i8(topic.origin.is_some().into());
-            topic.origin.into_iter().for_each(|origin| out.uuid(origin));
-            out.i8(topic.is_restoring.into());
-            out.long_length(topic.leaders.len());
-            for leader in &topic.leaders {
-                out.i32(leader.map_or(-1, |node| node.0));
-            }
-        }
-        body.freeze()
+        Field::encode(self)
     }
 
     /// The answer of a body.
@@ -220,64 +133,31 @@ impl RestoreResponse {
     /// # Errors
     /// The body is malformed.
     pub fn decode(body: &Bytes) -> Result<Self, WireError> {
-        let mut reader = Reader::new(body, false);
-        let it = &mut reader;
-        let response = Self {
-            error_code: it.i16()?,
-            message: it
-                .nullable_slice()?
-                .map(|text| String::from_utf8_lossy(text).into_owned()),
-            offset: Offset(it.i64()?),
-            topic: read_option(it, |it| {
-                Ok(DescribedTopic {
-                    id: TopicId(it.uuid()?),
-                    origin: read_option(it, Reader::uuid)?,
-                    is_restoring: it.i8()? != 0,
-                    leaders: read_list(it, 4, |it| {
-                        it.i32().map(|id| (id >= 0).then_some(NodeId(id)))
-                    })?,
-                })
-            })?,
-        };
-        reader.finish()?;
-        Ok(response)
+        Field::decode(body)
     }
 }
 
-fn write_partition(partition: TopicPartition, out: &mut Writer<'_>) {
-    out.uuid(partition.topic_id.0);
-    out.i32(partition.partition.0);
-}
+/// Adapter for a list of nodes, in which a negative id stands for none.
+struct Leaders;
 
-fn read_partition(it: &mut Reader<'_>) -> Result<TopicPartition, WireError> {
-    Ok(TopicPartition {
-        topic_id: TopicId(it.uuid()?),
-        partition: PartitionIndex(it.i32()?),
-    })
-}
-
-fn read_option<'a, T>(
-    it: &mut Reader<'a>,
-    read: impl FnOnce(&mut Reader<'a>) -> Result<T, WireError>,
-) -> Result<Option<T>, WireError> {
-    (it.i8()? != 0).then(|| read(it)).transpose()
-}
-
-fn read_list<T>(
-    it: &mut Reader<'_>,
-    min_element_bytes: usize,
-    read: impl Fn(&mut Reader<'_>) -> Result<T, WireError>,
-) -> Result<Vec<T>, WireError> {
-    let count = it.array_len(min_element_bytes)?;
-    if count > MAX_ELEMENTS {
-        let limit = MAX_ELEMENTS;
-        return Err(WireError::TooManyElements { count, limit });
+impl Leaders {
+    fn write(self, leaders: &[Option<NodeId>], out: &mut Writer<'_>) {
+        out.long_length(leaders.len());
+        for leader in leaders {
+            NoneAs(NodeId(-1)).write(leader, out);
+        }
     }
-    (0..count).map(|_| read(it)).collect()
+
+    fn read(self, input: &mut Reader<'_>) -> Result<Vec<Option<NodeId>>, WireError> {
+        let ids = input.read::<Vec<NodeId>>()?.into_iter();
+        Ok(ids.map(|id| (id.0 >= 0).then_some(id)).collect())
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::PartitionIndex;
+
     use super::*;
 
     fn requests() -> Vec<RestoreRequest> {

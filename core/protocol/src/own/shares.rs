@@ -3,6 +3,7 @@
 //! It needs Describe on the group and on each topic. [`Field`] encodes and decodes requests and answers.
 
 pub use chronik_model::codec::field::Field;
+use chronik_model::codec::own;
 use chronik_model::{ErrorCode, NodeId, Offset, TopicPartition, fields};
 
 /// The question to one leader.
@@ -74,7 +75,9 @@ pub enum RangeState {
     Archiving,
 }
 
-fields!(struct SharesRequest { node, group, partitions, max_ranges });
-fields!(struct SharedPartition { start_timestamp_ms, held, delayed, expired, dead_letters, trouble, ranges });
-fields!(struct RecordRange { first, last, attempts, state });
-fields!(enum RangeState { 0 => Available, 1 => Held { member, left_ms }, 2 => Delayed { left_ms }, 3 => Archiving });
+fields! { own:
+    struct SharesRequest { node, group, partitions, max_ranges }
+    struct SharedPartition { start_timestamp_ms, held, delayed, expired, dead_letters, trouble, ranges }
+    struct RecordRange { first, last, attempts, state }
+    enum RangeState { 0 => Available, 1 => Held { member, left_ms }, 2 => Delayed { left_ms }, 3 => Archiving }
+}

@@ -3,14 +3,12 @@
 //! A request is a kind (i8), the node (i32), and the fields of its step, in Kafka's primitive types.
 
 use bytes::{Bytes, BytesMut};
-use chronik_model::{NodeId, Offset};
+use chronik_model::codec::field::Field;
+use chronik_model::codec::{Encode, Input, own};
+use chronik_model::{NodeId, Offset, fields};
 
+use super::LongText;
 use crate::wire::{Reader, WireError, Writer};
-
-const WAIT: i8 = 0;
-const WITHDRAW: i8 = 1;
-const TAKE: i8 = 2;
-const RELEASE: i8 = 3;
 
 /// One step for one node. Each may be repeated without harm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,22 +43,19 @@ pub struct TurnResponse {
     pub status: Bytes,
 }
 
+fields! { own:
+    variants TurnStep: u8 { 0 => Wait, 1 => Withdraw, 2 => Take(seen), 3 => Release }
+    struct TurnResponse { error_code, message with LongText, status }
+}
+
 impl TurnRequest {
     /// The body of the request.
     #[must_use]
     pub fn encode(self) -> Bytes {
         let mut body = BytesMut::new();
         let out = &mut Writer::new(&mut body, false);
-        out.i8(match self.step {
-            TurnStep::Wait => WAIT,
-            TurnStep::Withdraw => WITHDRAW,
-            TurnStep::Take(_) => TAKE,
-            TurnStep::Release => RELEASE,
-        });
-        out.i32(self.node_id.0);
-        if let TurnStep::Take(seen) = self.step {
-            out.i64(seen.0);
-        }
+        (self.step.stored_kind(), self.node_id).write(out);
+        self.step.write_fields(out);
         body.freeze()
     }
 
@@ -70,13 +65,9 @@ impl TurnRequest {
     /// The body is malformed.
     pub fn decode(body: &Bytes) -> Result<Option<Self>, WireError> {
         let mut reader = Reader::new(body, false);
-        let (kind, node_id) = (reader.i8()?, NodeId(reader.i32()?));
-        let step = match kind {
-            WAIT => TurnStep::Wait,
-            WITHDRAW => TurnStep::Withdraw,
-            TAKE => TurnStep::Take(Offset(reader.i64()?)),
-            RELEASE => TurnStep::Release,
-            _ => return Ok(None),
+        let (kind, node_id) = reader.read()?;
+        let Some(step) = TurnStep::read_fields(kind, &mut reader)? else {
+            return Ok(None);
         };
         reader.finish()?;
         Ok(Some(Self { node_id, step }))
@@ -87,12 +78,7 @@ impl TurnResponse {
     /// The body of the answer.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut body = BytesMut::new();
-        let out = &mut Writer::new(&mut body, false);
-        out.i16(self.error_code);
-        out.nullable_bytes(self.message.as_deref().map(str::as_bytes));
-        out.nullable_bytes(Some(&self.status));
-        body.freeze()
+        Field::encode(self)
     }
 
     /// The answer of a body.
@@ -100,13 +86,6 @@ impl TurnResponse {
     /// # Errors
     /// The body is malformed.
     pub fn decode(body: &Bytes) -> Result<Self, WireError> {
-        let mut reader = Reader::new(body, false);
-        let response = Self {
-            error_code: reader.i16()?,
-            message: (reader.nullable_slice()?).map(|it| String::from_utf8_lossy(it).into_owned()),
-            status: reader.bytes()?,
-        };
-        reader.finish()?;
-        Ok(response)
+        Field::decode(body)
     }
 }

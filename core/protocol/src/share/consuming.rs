@@ -1,12 +1,17 @@
 //! ShareFetch (API 78) and ShareAcknowledge (API 79), v1 and v2.
 
+#![expect(missing_docs, reason = "the fields are those of Kafka's schema")]
+
 use bytes::Bytes;
-use chronik_model::TopicId;
+use chronik_model::codec::Encode;
+use chronik_model::codec::kafka::{self, Limit, Records};
+use chronik_model::{TopicId, fields};
 
 use crate::fetch::FetchResponseFrame;
 use crate::frame::{FrameTooLong, seal_frame, start_frame};
 use crate::header::write_response_header;
-use crate::schema::{Output, Wire, messages, structs};
+use crate::messages::MAX_FIELDS;
+use crate::schema::{AllTags, Tags, messages};
 
 /// The session epoch that opens a session.
 pub const OPENING_EPOCH: i32 = 0;
@@ -36,135 +41,200 @@ pub mod acknowledge {
     pub const RENEW: i8 = 4;
 }
 
-structs! {
-    /// Acknowledges records, and acquires more.
-    ShareFetchRequest {
-        group_id: Option<String>,
-        member_id: Option<String>,
-        share_session_epoch: i32,
-        max_wait_ms: i32,
-        min_bytes: i32,
-        max_bytes: i32 = i32::MAX,
-        max_records: i32,
-        batch_size: i32,
-        share_acquire_mode: i8; since 2,
-        is_renew_ack: bool; since 2,
-        topics: Vec<ShareTopic>,
-        forgotten_topics_data: Vec<ForgottenTopic>,
-        ..tags
-    }
+/// Acknowledges records, and acquires more.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareFetchRequest {
+    pub group_id: Option<String>,
+    pub member_id: Option<String>,
+    pub share_session_epoch: i32,
+    pub max_wait_ms: i32,
+    pub min_bytes: i32,
+    pub max_bytes: i32,
+    pub max_records: i32,
+    pub batch_size: i32,
+    pub share_acquire_mode: i8,
+    pub is_renew_ack: bool,
+    pub topics: Vec<ShareTopic>,
+    pub forgotten_topics_data: Vec<ForgottenTopic>,
+    pub tags: Tags,
+}
 
-    /// Acknowledges records.
-    ShareAcknowledgeRequest {
-        group_id: Option<String>,
-        member_id: Option<String>,
-        share_session_epoch: i32,
-        is_renew_ack: bool; since 2,
-        topics: Vec<ShareTopic>,
-    }
-
-    /// A topic of either request.
-    ShareTopic {
-        topic_id: TopicId,
-        partitions: Vec<SharePartition>,
-    }
-
-    /// A partition of either request.
-    SharePartition {
-        partition_index: i32,
-        acknowledgement_batches: Vec<AcknowledgementBatch>,
-    }
-
-    /// Offsets, both ends inclusive, with one [type](acknowledge) for all or one for each.
-    AcknowledgementBatch {
-        first_offset: i64,
-        last_offset: i64,
-        acknowledge_types: Vec<i8>,
-    }
-
-    /// Partitions that leave the session.
-    ForgottenTopic {
-        topic_id: TopicId,
-        partitions: Vec<i32>,
-    }
-
-    /// The answer to a [`ShareFetchRequest`].
-    ShareFetchResponse {
-        throttle_time_ms: i32,
-        error_code: i16,
-        error_message: Option<String>,
-        acquisition_lock_timeout_ms: i32,
-        responses: Vec<FetchedTopic>,
-        node_endpoints: Vec<ShareEndpoint>,
-    }
-
-    /// A topic of a [`ShareFetchResponse`].
-    FetchedTopic {
-        topic_id: TopicId,
-        partitions: Vec<FetchedPartition>,
-    }
-
-    /// A partition of a [`ShareFetchResponse`]. `records` may hold records that are not acquired.
-    FetchedPartition {
-        partition_index: i32,
-        error_code: i16,
-        error_message: Option<String>,
-        acknowledge_error_code: i16,
-        acknowledge_error_message: Option<String>,
-        current_leader: ShareLeader,
-        records: Bytes,
-        acquired_records: Vec<AcquiredRecords>,
-    }
-
-    /// Offsets that the member holds now, both ends inclusive.
-    AcquiredRecords {
-        first_offset: i64,
-        last_offset: i64,
-        delivery_count: i16,
-    }
-
-    /// The answer to a [`ShareAcknowledgeRequest`].
-    ShareAcknowledgeResponse {
-        throttle_time_ms: i32,
-        error_code: i16,
-        error_message: Option<String>,
-        acquisition_lock_timeout_ms: i32; since 2,
-        responses: Vec<AcknowledgedTopic>,
-        node_endpoints: Vec<ShareEndpoint>,
-    }
-
-    /// A topic of a [`ShareAcknowledgeResponse`].
-    AcknowledgedTopic {
-        topic_id: TopicId,
-        partitions: Vec<AcknowledgedPartition>,
-    }
-
-    /// A partition of a [`ShareAcknowledgeResponse`].
-    AcknowledgedPartition {
-        partition_index: i32,
-        error_code: i16,
-        error_message: Option<String>,
-        current_leader: ShareLeader,
-    }
-
-    /// Where the partition is led now. It has a meaning with NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH only.
-    ShareLeader {
-        leader_id: i32,
-        leader_epoch: i32,
-    }
-
-    /// Where to reach a node that a [`ShareLeader`] names.
-    ShareEndpoint {
-        node_id: i32,
-        host: String,
-        port: i32,
-        rack: Option<String>,
+impl Default for ShareFetchRequest {
+    fn default() -> Self {
+        Self {
+            group_id: None,
+            member_id: None,
+            share_session_epoch: 0,
+            max_wait_ms: 0,
+            min_bytes: 0,
+            max_bytes: i32::MAX,
+            max_records: 0,
+            batch_size: 0,
+            share_acquire_mode: 0,
+            is_renew_ack: false,
+            topics: Vec::new(),
+            forgotten_topics_data: Vec::new(),
+            tags: Tags::new(),
+        }
     }
 }
 
+/// Acknowledges records.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ShareAcknowledgeRequest {
+    pub group_id: Option<String>,
+    pub member_id: Option<String>,
+    pub share_session_epoch: i32,
+    pub is_renew_ack: bool,
+    pub topics: Vec<ShareTopic>,
+}
+
+/// A topic of either request.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ShareTopic {
+    pub topic_id: TopicId,
+    pub partitions: Vec<SharePartition>,
+}
+
+/// A partition of either request.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SharePartition {
+    pub partition_index: i32,
+    pub acknowledgement_batches: Vec<AcknowledgementBatch>,
+}
+
+/// Offsets, both ends inclusive, with one [type](acknowledge) for all or one for each.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AcknowledgementBatch {
+    pub first_offset: i64,
+    pub last_offset: i64,
+    pub acknowledge_types: Vec<i8>,
+}
+
+/// Partitions that leave the session.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ForgottenTopic {
+    pub topic_id: TopicId,
+    pub partitions: Vec<i32>,
+}
+
+/// The answer to a [`ShareFetchRequest`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ShareFetchResponse {
+    pub throttle_time_ms: i32,
+    pub error_code: i16,
+    pub error_message: Option<String>,
+    pub acquisition_lock_timeout_ms: i32,
+    pub responses: Vec<FetchedTopic>,
+    pub node_endpoints: Vec<ShareEndpoint>,
+}
+
+/// A topic of a [`ShareFetchResponse`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FetchedTopic {
+    pub topic_id: TopicId,
+    pub partitions: Vec<FetchedPartition>,
+}
+
+/// A partition of a [`ShareFetchResponse`]. `records` may hold records that are not acquired.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FetchedPartition {
+    pub partition_index: i32,
+    pub error_code: i16,
+    pub error_message: Option<String>,
+    pub acknowledge_error_code: i16,
+    pub acknowledge_error_message: Option<String>,
+    pub current_leader: ShareLeader,
+    pub records: Bytes,
+    pub acquired_records: Vec<AcquiredRecords>,
+}
+
+/// Offsets that the member holds now, both ends inclusive.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AcquiredRecords {
+    pub first_offset: i64,
+    pub last_offset: i64,
+    pub delivery_count: i16,
+}
+
+/// The answer to a [`ShareAcknowledgeRequest`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ShareAcknowledgeResponse {
+    pub throttle_time_ms: i32,
+    pub error_code: i16,
+    pub error_message: Option<String>,
+    pub acquisition_lock_timeout_ms: i32,
+    pub responses: Vec<AcknowledgedTopic>,
+    pub node_endpoints: Vec<ShareEndpoint>,
+}
+
+/// A topic of a [`ShareAcknowledgeResponse`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AcknowledgedTopic {
+    pub topic_id: TopicId,
+    pub partitions: Vec<AcknowledgedPartition>,
+}
+
+/// A partition of a [`ShareAcknowledgeResponse`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AcknowledgedPartition {
+    pub partition_index: i32,
+    pub error_code: i16,
+    pub error_message: Option<String>,
+    pub current_leader: ShareLeader,
+}
+
+/// Where the partition is led now. It has a meaning with NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH only.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ShareLeader {
+    pub leader_id: i32,
+    pub leader_epoch: i32,
+}
+
+/// Where to reach a node that a [`ShareLeader`] names.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ShareEndpoint {
+    pub node_id: i32,
+    pub host: String,
+    pub port: i32,
+    pub rack: Option<String>,
+}
+
+fields! { kafka:
+    bare ShareFetchRequest {
+        group_id, member_id, share_session_epoch, max_wait_ms, min_bytes, max_bytes, max_records, batch_size,
+        share_acquire_mode (versions 2.., else 0), is_renew_ack (versions 2.., else false), topics,
+        forgotten_topics_data, tags with AllTags,
+    }
+    struct ShareAcknowledgeRequest {
+        group_id, member_id, share_session_epoch, is_renew_ack (versions 2.., else false), topics,
+    }
+    struct ShareTopic { topic_id, partitions }
+    struct SharePartition { partition_index, acknowledgement_batches }
+    struct AcknowledgementBatch { first_offset, last_offset, acknowledge_types }
+    struct ForgottenTopic { topic_id, partitions }
+    struct ShareFetchResponse {
+        throttle_time_ms, error_code, error_message, acquisition_lock_timeout_ms, responses, node_endpoints,
+    }
+    struct FetchedTopic { topic_id, partitions }
+    struct FetchedPartition {
+        partition_index, error_code, error_message, acknowledge_error_code, acknowledge_error_message, current_leader,
+        records with Records, acquired_records,
+    }
+    struct AcquiredRecords { first_offset, last_offset, delivery_count }
+    struct ShareAcknowledgeResponse {
+        throttle_time_ms, error_code, error_message, acquisition_lock_timeout_ms (versions 2.., else 0), responses,
+        node_endpoints,
+    }
+    struct AcknowledgedTopic { topic_id, partitions }
+    struct AcknowledgedPartition { partition_index, error_code, error_message, current_leader }
+    struct ShareLeader { leader_id, leader_epoch }
+    struct ShareEndpoint { node_id, host, port, rack }
+}
+
 messages! {
-    ShareFetchRequest => ShareFetchResponse, 1..=2;
-    ShareAcknowledgeRequest => ShareAcknowledgeResponse, 1..=2;
+    ShareFetchRequest => ShareFetchResponse, 1..=2, Limit::Structs(MAX_FIELDS);
+    ShareAcknowledgeRequest => ShareAcknowledgeResponse, 1..=2, Limit::Structs(MAX_FIELDS);
 }
 
 impl ShareFetchResponse {
@@ -177,15 +247,16 @@ impl ShareFetchResponse {
         &self,
         version: i16,
         correlation_id: i32,
-        mut records_lens: impl Iterator<Item = usize>,
+        records_lens: impl Iterator<Item = usize>,
     ) -> Result<FetchResponseFrame, FrameTooLong> {
         const USUAL_BYTES: usize = 256;
         let mut frame = start_frame(USUAL_BYTES);
         write_response_header(&mut frame, 1, correlation_id);
-        let mut output = Output::new(&mut frame, version);
-        output.apart = Some(&mut records_lens);
-        self.write(&mut output);
-        let cuts = output.cuts;
+        let mut cuts: Vec<_> = records_lens.map(|length| (0, length)).collect();
+        let mut out = kafka::Writer::new(&mut frame, version, true);
+        out.leave_out_records(&mut cuts);
+        self.write(&mut out);
+        cuts.retain(|&(position, length)| position > 0 && length > 0);
         seal_frame(&mut frame, cuts.iter().map(|cut| cut.1).sum())?;
         Ok(FetchResponseFrame::around(frame.freeze(), &cuts))
     }

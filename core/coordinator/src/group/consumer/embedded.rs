@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use chronik_model::codec::Encode;
 use chronik_model::codec::wire::{Reader, WireError};
 
 use crate::record::versioned;
@@ -97,14 +98,7 @@ pub(crate) fn read_assignment(bytes: &Bytes) -> Result<Assignment, WireError> {
 /// Writes an assignment without user data, as `version` has it.
 pub(crate) fn write_assignment(version: i16, partitions: &Named) -> Bytes {
     versioned(version, false, |out| {
-        out.long_length(partitions.len());
-        for (topic, partitions) in partitions {
-            out.string(topic);
-            out.long_length(partitions.len());
-            for partition in partitions {
-                out.i32(*partition);
-            }
-        }
+        partitions.write(out);
         // No user data.
         out.nullable_bytes(None);
     })

@@ -20,28 +20,6 @@ pub(crate) enum MemberState {
     Unknown,
 }
 
-impl MemberState {
-    /// The number in records.
-    pub(crate) const fn code(self) -> i8 {
-        match self {
-            Self::Stable => 0,
-            Self::UnrevokedPartitions => 1,
-            Self::UnreleasedPartitions => 2,
-            Self::Unknown => 127,
-        }
-    }
-
-    /// The state of a number in records.
-    pub(crate) const fn from_code(code: i8) -> Self {
-        match code {
-            0 => Self::Stable,
-            1 => Self::UnrevokedPartitions,
-            2 => Self::UnreleasedPartitions,
-            _ => Self::Unknown,
-        }
-    }
-}
-
 /// What a member that uses the classic protocol brought with JoinGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ClassicMetadata {

@@ -14,29 +14,18 @@
 
 use std::sync::Arc;
 
-use chronik_model::codec::wire::{Reader, WireError, Writer};
-use chronik_model::{Offset, TopicId};
+use chronik_model::codec::kafka::{self, Reader, Writer};
+use chronik_model::codec::wire::WireError;
+use chronik_model::codec::{Encode, Input};
+use chronik_model::{Offset, TopicId, fields};
 
 use super::api::{Intention, ShareStart};
 use super::ledger::{Ledger, partition_of};
 use super::{CurrentAssignment, MemberMetadata};
-use crate::group::epochs::record::{
-    TOPIC_BYTES, encode_key, encode_value, key_part, list, read_target, read_target_epoch, text,
-    value, write_numbers, write_target, write_target_epoch, write_texts,
-};
+use crate::group::epochs::record::{read_target, write_last};
 use crate::group::epochs::{GroupEpoch, Target, TargetEpoch};
 use crate::outcome::Record;
-use crate::record::{RecordError, copied_bytes, versioned};
-
-const MEMBER: i16 = 10;
-const EPOCH: i16 = 11;
-const TARGET_EPOCH: i16 = 12;
-const TARGET_MEMBER: i16 = 13;
-const CURRENT_MEMBER: i16 = 14;
-const LEDGER: i16 = 15;
-
-/// The types of keys that [`ShareRecord::decode`] takes.
-pub(crate) const KEYS: std::ops::RangeInclusive<i16> = MEMBER..=LEDGER;
+use crate::record::{self, Value, versioned};
 
 /// Key of the highest state epoch. The record outlives the groups, so a group that is made anew goes on counting.
 pub(crate) const STATE_EPOCH_KEY: i16 = 10_001;
@@ -46,6 +35,8 @@ const WIDTH_TAG: u32 = 10_000;
 /// Index, state epoch, start offset or -1, and ranges of each partition that is changed.
 const INTENTIONS_TAG: u32 = 10_001;
 const INTENTION_BYTES: usize = 17;
+/// Least bytes of a topic with its partitions: id, count and tagged fields.
+const TOPIC_BYTES: usize = 18;
 
 /// The only state that a member of a share group has.
 const STABLE: i8 = 0;
@@ -86,54 +77,24 @@ enum List {
 
 const LISTS: [List; 3] = [List::Initializing, List::Initialized, List::Deleting];
 
-impl ShareRecord {
-    /// From bytes: a key, of which the type `key_type` was read, and the value that `record` has.
-    pub(crate) fn decode(
-        key_type: i16,
-        mut key: Reader<'_>,
-        record: &Record,
-    ) -> Result<Self, RecordError> {
-        let group_id = key_part(&mut key)?;
-        let mut member = || key_part(&mut key);
-        let change = match key_type {
-            MEMBER => ShareChange::Member(member()?, value(key_type, record, read_member)?),
-            EPOCH => ShareChange::Epoch(value(key_type, record, read_epoch)?),
-            TARGET_EPOCH => ShareChange::TargetEpoch(value(key_type, record, read_target_epoch)?),
-            TARGET_MEMBER => {
-                ShareChange::TargetMember(member()?, value(key_type, record, read_target)?)
-            }
-            CURRENT_MEMBER => {
-                ShareChange::CurrentMember(member()?, value(key_type, record, read_current)?)
-            }
-            LEDGER => ShareChange::Ledger(value(key_type, record, read_ledger)?),
-            unknown => return Err(RecordError::UnknownKey(unknown)),
-        };
-        Ok(Self { group_id, change })
+fields! { record:
+    variants ShareChange: i16 {
+        10 => Member(member_id, value) as [member_id, value with Value(write_last, |input| input.read())],
+        11 => Epoch(value) as [value with Value(write_epoch, read_epoch)],
+        12 => TargetEpoch(value),
+        13 => TargetMember(member_id, value) as [member_id, value with Value(write_last, read_target)],
+        14 => CurrentMember(member_id, value) as [member_id, value with Value(write_current, read_current)],
+        15 => Ledger(value) as [value with Value(write_ledger, read_ledger)],
     }
 }
+
+// Its tagged fields end the value, and are not read.
+fields! { kafka: bare MemberMetadata { rack_id, client_id, client_host, topic_names } }
 
 impl ShareChange {
     /// As a record of that group.
     pub(crate) fn encode(&self, group_id: &str) -> Record {
-        let (key_type, member, value) = match self {
-            Self::Epoch(it) => (EPOCH, None, encode_value(it.as_ref(), write_epoch)),
-            Self::Member(id, it) => (MEMBER, Some(id), encode_value(it.as_ref(), write_member)),
-            Self::TargetEpoch(it) => {
-                let value = encode_value(it.as_ref(), write_target_epoch);
-                (TARGET_EPOCH, None, value)
-            }
-            Self::TargetMember(id, it) => {
-                let value = encode_value(it.as_ref(), write_target);
-                (TARGET_MEMBER, Some(id), value)
-            }
-            Self::CurrentMember(id, it) => {
-                let value = encode_value(it.as_ref(), write_current);
-                (CURRENT_MEMBER, Some(id), value)
-            }
-            Self::Ledger(it) => (LEDGER, None, encode_value(it.as_ref(), write_ledger)),
-        };
-        let key = encode_key(key_type, group_id, member);
-        Record { key, value }
+        record::of_group(self.stored_kind(), group_id, |out| self.write_fields(out))
     }
 
     /// Whether it removes.
@@ -154,22 +115,13 @@ impl ShareChange {
 pub(crate) fn encode_state_epoch(state_epoch: i32) -> Record {
     Record {
         key: versioned(STATE_EPOCH_KEY, false, |_| {}),
-        value: encode_value(Some(&state_epoch), |out, state_epoch| {
-            out.i32(*state_epoch);
-            out.tag_count(0);
-        }),
+        value: Some(versioned(0, true, |out| write_last(&state_epoch, out))),
     }
 }
 
-/// Reads what [`encode_state_epoch`] wrote.
-pub(crate) fn decode_state_epoch(record: &Record) -> Result<i32, RecordError> {
-    value(STATE_EPOCH_KEY, record, |reader| reader.i32()).map(Option::unwrap_or_default)
-}
-
-fn write_epoch(out: &mut Writer<'_>, value: &GroupEpoch) {
-    out.i32(value.epoch);
-    out.i64(value.metadata_hash);
-    out.tag_count(0);
+/// The hash is no tagged field here, as it is for a consumer group.
+fn write_epoch(value: &GroupEpoch, out: &mut Writer<'_>) {
+    (value.epoch, value.metadata_hash).write(out);
 }
 
 fn read_epoch(reader: &mut Reader<'_>) -> Result<GroupEpoch, WireError> {
@@ -179,28 +131,11 @@ fn read_epoch(reader: &mut Reader<'_>) -> Result<GroupEpoch, WireError> {
     })
 }
 
-fn write_member(out: &mut Writer<'_>, value: &MemberMetadata) {
-    out.nullable_string(value.rack_id.as_deref());
-    out.string(&value.client_id);
-    out.string(&value.client_host);
-    write_texts(out, &value.topic_names);
-    out.tag_count(0);
-}
-
-fn read_member(reader: &mut Reader<'_>) -> Result<MemberMetadata, WireError> {
-    Ok(MemberMetadata {
-        rack_id: reader.nullable_string()?.map(str::to_owned),
-        client_id: text(reader)?,
-        client_host: text(reader)?,
-        topic_names: list(reader, 1, text)?.into_iter().collect(),
-    })
-}
-
-fn write_current(out: &mut Writer<'_>, value: &CurrentAssignment) {
+fn write_current(value: &CurrentAssignment, out: &mut Writer<'_>) {
     out.i32(value.epoch);
     out.i32(value.previous_epoch);
     out.i8(STABLE);
-    write_target(out, &value.assigned);
+    write_last(&value.assigned, out);
 }
 
 fn read_current(reader: &mut Reader<'_>) -> Result<CurrentAssignment, WireError> {
@@ -212,7 +147,7 @@ fn read_current(reader: &mut Reader<'_>) -> Result<CurrentAssignment, WireError>
     })
 }
 
-fn write_ledger(out: &mut Writer<'_>, ledger: &Ledger) {
+fn write_ledger(ledger: &Ledger, out: &mut Writer<'_>) {
     for list in LISTS {
         let topics = ledger.topics.iter().filter_map(|(topic_id, topic)| {
             let all = topic.partitions.iter().map(|index| {
@@ -228,13 +163,13 @@ fn write_ledger(out: &mut Writer<'_>, ledger: &Ledger) {
             out.uuid(topic_id.0);
             out.string(&topic.name);
             if list != List::Deleting {
-                write_numbers(out, listed.iter().map(|(index, _)| *index));
+                Vec::from_iter(listed.iter().map(|(index, _)| **index)).write(out);
             }
             let changed = listed.iter().filter_map(|(at, it)| Some((**at, (*it)?)));
             let changed: Vec<_> = changed.collect();
             out.tag_count(2);
             out.tag(WIDTH_TAG, |out| out.i32(topic.first_width));
-            out.tag(INTENTIONS_TAG, |out| write_intentions(out, &changed));
+            out.tag(INTENTIONS_TAG, |out| write_intentions(&changed, out));
         }
     }
     out.tag_count(0);
@@ -248,7 +183,7 @@ const fn list_of(intention: Option<&Intention>) -> List {
     }
 }
 
-fn write_intentions(out: &mut Writer<'_>, intentions: &[(i32, &Intention)]) {
+fn write_intentions(intentions: &[(i32, &Intention)], out: &mut Writer<'_>) {
     out.long_length(intentions.len());
     for (index, intention) in intentions {
         let start = intention.start.clone().unwrap_or_default();
@@ -267,18 +202,18 @@ fn read_ledger(reader: &mut Reader<'_>) -> Result<Ledger, WireError> {
             let (topic_id, name) = (TopicId(reader.uuid()?), reader.string()?);
             let mut partitions = Vec::new();
             if kind != List::Deleting {
-                partitions = list(reader, 4, Reader::i32)?;
+                partitions = reader.read()?;
             }
             if kind == List::Initializing {
                 partitions.clear();
             }
             let mut first_width = i32::MAX;
-            reader.visit_tags(|tag, mut field| {
+            reader.tagged_fields(|tag, field| {
                 if tag == WIDTH_TAG {
                     first_width = field.i32()?;
                 } else if tag == INTENTIONS_TAG {
                     for _ in 0..field.array_len(INTENTION_BYTES)? {
-                        let (index, intention) = read_intention(&mut field, kind)?;
+                        let (index, intention) = read_intention(field, kind)?;
                         partitions.push(index);
                         (ledger.intentions).insert(partition_of(topic_id, index), intention);
                     }
@@ -299,7 +234,7 @@ fn read_intention(reader: &mut Reader<'_>, kind: List) -> Result<(i32, Intention
     let (index, state_epoch, offset) = (reader.i32()?, reader.i32()?, reader.i64()?);
     let start = ShareStart {
         offset: (offset >= 0).then_some(Offset(offset)),
-        ranges: copied_bytes(reader)?,
+        ranges: reader.read()?,
     };
     let start = (kind != List::Deleting).then_some(start);
     Ok((index, Intention { state_epoch, start }))

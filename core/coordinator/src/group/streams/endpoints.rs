@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::BytesMut;
-use chronik_model::codec::flexible::Flexible;
-use chronik_model::codec::wire::Writer;
+use chronik_model::codec::Encode;
+use chronik_model::codec::kafka::Writer;
 use chronik_model::streams::{Endpoint, EndpointPartitions, Numbered};
 use chronik_streams::Role;
 use twox_hash::XxHash3_64;
@@ -91,7 +91,7 @@ fn epoch_of(all: &[EndpointPartitions]) -> i32 {
     }
     let mut bytes = BytesMut::new();
     all.iter()
-        .for_each(|entry| entry.write(&mut Writer::new(&mut bytes, true)));
+        .for_each(|entry| entry.write(&mut Writer::new(&mut bytes, 0, true)));
     i32::try_from(XxHash3_64::oneshot(&bytes) >> 33)
         .expect("it has 31 bits")
         .max(1)

@@ -11,30 +11,17 @@
 
 use std::sync::Arc;
 
-use chronik_model::codec::flexible::{Budget, Flexible};
-use chronik_model::codec::wire::{MAX_ELEMENTS, Reader, WireError, Writer};
-use chronik_model::flexible;
+use chronik_model::codec::kafka::{self, Limit, Nullable, Reader, Writer};
+use chronik_model::codec::wire::{MAX_ELEMENTS, WireError};
+use chronik_model::codec::{Decode, Encode, Input, Present, ReadPrimitives, WritePrimitives};
+use chronik_model::fields;
 use chronik_model::streams::{Endpoint, Pairs, Roles, Topology};
 use chronik_streams::{Current, Held, Progress, Role, Task, Tasks, numbered, roles};
 
-use crate::group::CoordinatorRecord;
-use crate::group::epochs::record::{
-    encode_key, encode_value, key_part, list, read_target_epoch, tag_zero, value, write_numbers,
-    write_target_epoch,
-};
+use crate::group::epochs::record::AssignedPartitions;
 use crate::group::epochs::{GroupEpoch, TargetEpoch};
 use crate::outcome::Record;
-use crate::record::RecordError;
-
-const EPOCH: i16 = 17;
-const MEMBER: i16 = 19;
-const TARGET_EPOCH: i16 = 20;
-const TARGET: i16 = 21;
-const CURRENT: i16 = 22;
-const TOPOLOGY: i16 = 23;
-
-/// The key types of streams groups.
-pub(crate) const KEYS: [i16; 6] = [EPOCH, MEMBER, TARGET_EPOCH, TARGET, CURRENT, TOPOLOGY];
+use crate::record::{self, Value};
 
 /// The name of the one setting that assignments depend on.
 const STANDBYS: &str = "num.standby.replicas";
@@ -62,9 +49,21 @@ pub(crate) struct Metadata {
     pub(super) client_tags: Pairs,
 }
 
-flexible! { Metadata {
-    instance_id, rack_id, client_id, client_host, rebalance_timeout_ms, topology_epoch, process_id, endpoint, client_tags
-} }
+/// A [`GroupEpoch`] and its [`Basis`] in the shape of Kafka's schema.
+struct EpochValue {
+    epoch: i32,
+    metadata_hash: i64,
+    ready_topology: Option<i32>,
+    settings: Option<Pairs>,
+}
+
+fields! { kafka:
+    struct EpochValue { epoch, metadata_hash; tagged 0 => ready_topology with Present, 1 => settings }
+    struct Metadata {
+        instance_id, rack_id, client_id, client_host, rebalance_timeout_ms, topology_epoch, process_id,
+        endpoint with Nullable, client_tags,
+    }
+}
 
 /// What one record says of its group, or of the member that it names. `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,6 +74,17 @@ pub(crate) enum StreamsChange {
     TargetEpoch(Option<TargetEpoch>),
     Target(Arc<str>, Option<Tasks>),
     Current(Arc<str>, Option<Current>),
+}
+
+fields! { record:
+    variants StreamsChange: i16 {
+        17 => Epoch(value) as [value with Value(write_epoch, read_epoch)],
+        19 => Member(member_id, value) as [member_id, value with Value(write, read_limited)],
+        20 => TargetEpoch(value),
+        21 => Target(member_id, value) as [member_id, value with Value(write_target, read_target)],
+        22 => Current(member_id, value) as [member_id, value with Value(write_current, read_current)],
+        23 => Topology(value) as [value with Value(write, read_limited)],
+    }
 }
 
 impl StreamsChange {
@@ -102,93 +112,55 @@ impl StreamsChange {
 
     /// As a record of that group.
     pub(crate) fn encode(&self, group_id: &str) -> Record {
-        let (key_type, member_id, value) = match self {
-            Self::Epoch(it) => (EPOCH, None, encode_value(it.as_ref(), write_epoch)),
-            Self::Topology(it) => (TOPOLOGY, None, encode_value(it.as_ref(), write)),
-            Self::Member(id, it) => (MEMBER, Some(id), encode_value(it.as_deref(), write)),
-            Self::TargetEpoch(it) => (
-                TARGET_EPOCH,
-                None,
-                encode_value(it.as_ref(), write_target_epoch),
-            ),
-            Self::Target(id, it) => (
-                TARGET,
-                Some(id),
-                encode_value(it.as_ref().map(roles).as_ref(), write),
-            ),
-            Self::Current(id, it) => (CURRENT, Some(id), encode_value(it.as_ref(), write_current)),
-        };
-        let key = encode_key(key_type, group_id, member_id);
-        Record { key, value }
+        record::of_group(self.stored_kind(), group_id, |out| self.write_fields(out))
     }
 }
 
-/// Reads a record whose key opens with one of [`KEYS`]. `key` has the rest of it.
-pub(crate) fn decode(
-    key_type: i16,
-    mut key: Reader<'_>,
-    record: &Record,
-) -> Result<CoordinatorRecord, RecordError> {
-    let mut part = || key_part(&mut key);
-    let group_id = part()?;
-    let change = match key_type {
-        EPOCH => StreamsChange::Epoch(value(key_type, record, read_epoch)?),
-        TOPOLOGY => StreamsChange::Topology(value(key_type, record, read)?),
-        MEMBER => StreamsChange::Member(part()?, value(key_type, record, read)?.map(Box::new)),
-        TARGET_EPOCH => StreamsChange::TargetEpoch(value(key_type, record, read_target_epoch)?),
-        TARGET => StreamsChange::Target(part()?, value(key_type, record, read_target)?),
-        CURRENT => StreamsChange::Current(part()?, value(key_type, record, read_current)?),
-        unknown => return Err(RecordError::UnknownKey(unknown)),
-    };
-    Ok(CoordinatorRecord::Streams(group_id, change))
-}
-
-fn write<T: Flexible>(out: &mut Writer<'_>, value: &T) {
+fn write<T: for<'a> Encode<Writer<'a>>>(value: &T, out: &mut Writer<'_>) {
     value.write(out);
 }
 
-fn read<T: Flexible>(reader: &mut Reader<'_>) -> Result<T, WireError> {
-    T::read(reader, &mut Budget(MAX_ELEMENTS))
+/// Reads a whole value, whose lists together have no more elements than one list may have.
+fn read_limited<T: for<'a> Decode<Reader<'a>>>(reader: &mut Reader<'_>) -> Result<T, WireError> {
+    Reader::new(**reader, reader.version(), Limit::Elements(MAX_ELEMENTS)).read()
 }
 
-fn write_epoch(out: &mut Writer<'_>, (epoch, basis): &(GroupEpoch, Basis)) {
-    out.i32(epoch.epoch);
-    out.i64(epoch.metadata_hash);
-    out.tag_count(1 + u32::from(basis.ready_topology.is_some()));
-    if let Some(topology_epoch) = basis.ready_topology {
-        out.tag(0, |out| out.i32(topology_epoch));
-    }
-    let settings = vec![(STANDBYS.to_owned(), basis.standbys.to_string())];
-    out.tag(1, |out| settings.write(out));
+fn write_epoch((epoch, basis): &(GroupEpoch, Basis), out: &mut Writer<'_>) {
+    let value = EpochValue {
+        epoch: epoch.epoch,
+        metadata_hash: epoch.metadata_hash,
+        ready_topology: basis.ready_topology,
+        settings: Some(vec![(STANDBYS.to_owned(), basis.standbys.to_string())]),
+    };
+    value.write(out);
 }
 
 fn read_epoch(reader: &mut Reader<'_>) -> Result<(GroupEpoch, Basis), WireError> {
+    let value: EpochValue = reader.read()?;
     let epoch = GroupEpoch {
-        epoch: reader.i32()?,
-        metadata_hash: reader.i64()?,
+        epoch: value.epoch,
+        metadata_hash: value.metadata_hash,
     };
-    let mut basis = Basis::default();
-    reader.visit_tags(|tag, mut field| {
-        if tag == 0 {
-            basis.ready_topology = Some(field.i32()?).filter(|epoch| *epoch >= 0);
-        } else if tag == 1 {
-            let settings: Option<Pairs> = read(&mut field)?;
-            let standbys = settings.into_iter().flatten().find(|it| it.0 == STANDBYS);
-            basis.standbys = standbys.and_then(|it| it.1.parse().ok()).unwrap_or(0);
-        }
-        Ok(())
-    })?;
+    let standbys = value.settings.iter().flatten().find(|it| it.0 == STANDBYS);
+    let basis = Basis {
+        ready_topology: value.ready_topology.filter(|epoch| *epoch >= 0),
+        standbys: standbys.and_then(|it| it.1.parse().ok()).unwrap_or(0),
+    };
     Ok((epoch, basis))
 }
 
+fn write_target(tasks: &Tasks, out: &mut Writer<'_>) {
+    roles(tasks).write(out);
+}
+
 fn read_target(reader: &mut Reader<'_>) -> Result<Tasks, WireError> {
-    let lists: Roles = read(reader)?;
+    let lists: Roles = read_limited(reader)?;
     let standby = Task::all_of(&lists.standby).map(|task| (task, Role::Standby));
     let active = Task::all_of(&lists.active).map(|task| (task, Role::Active));
     Ok(standby.chain(active).collect())
 }
 
-fn write_current(out: &mut Writer<'_>, current: &Current) {
+fn write_current(current: &Current, out: &mut Writer<'_>) {
     out.i32(current.epoch);
     out.i32(current.previous_epoch);
     out.i8(match current.progress {
@@ -196,23 +168,22 @@ fn write_current(out: &mut Writer<'_>, current: &Current) {
         Progress::Revoking => 2,
         Progress::Waiting => 3,
     });
-    write_held(out, &current.assigned);
-    write_held(out, &current.revoking);
-    out.tag_count(0);
+    write_held(&current.assigned, out);
+    write_held(&current.revoking, out);
+    out.end_struct();
 }
 
 /// One list for each role. Active tasks have their epochs in a tagged field.
-fn write_held(out: &mut Writer<'_>, held: &Held) {
+fn write_held(held: &Held, out: &mut Writer<'_>) {
     let of = |role| held.iter().filter(move |(_, (its, _))| *its == role);
     let mut epochs = of(Role::Active).map(|(_, (_, since))| since);
-    let active = numbered(of(Role::Active).map(|(task, _)| task));
-    out.long_length(active.len());
-    for (subtopology, partitions) in &active {
-        out.string(subtopology);
-        partitions.write(out);
-        let epochs: Vec<&i32> = epochs.by_ref().take(partitions.len()).collect();
-        tag_zero(out, |out| write_numbers(out, epochs.into_iter()));
-    }
+    let active = numbered(of(Role::Active).map(|(task, _)| task)).into_iter();
+    let active = active.map(|(subtopology, partitions)| AssignedPartitions {
+        of: Arc::<str>::from(subtopology),
+        epochs: Some(epochs.by_ref().take(partitions.len()).copied().collect()),
+        partitions,
+    });
+    Vec::from_iter(active).write(out);
     numbered(of(Role::Standby).map(|(task, _)| task)).write(out);
     out.long_length(0);
 }
@@ -231,31 +202,22 @@ fn read_current(reader: &mut Reader<'_>) -> Result<Current, WireError> {
         assigned: read_held(reader, epoch)?,
         revoking: read_held(reader, epoch)?,
     };
-    reader.skip_tags().map(|()| current)
+    reader.end_struct().map(|()| current)
 }
 
 /// An active task without an epoch has that of its member.
 fn read_held(reader: &mut Reader<'_>, member_epoch: i32) -> Result<Held, WireError> {
     let mut held = Held::new();
     for role in [Role::Active, Role::Standby, Role::Standby] {
-        list(reader, 3, |reader| {
-            let subtopology: Arc<str> = reader.string()?.into();
-            let partitions: Vec<i32> = read(reader)?;
-            let mut epochs: Option<Vec<i32>> = None;
-            reader.visit_tags(|tag, mut field| {
-                if tag == 0 {
-                    epochs = read(&mut field)?;
-                }
-                Ok(())
-            })?;
+        for tasks in reader.read::<Vec<AssignedPartitions<Arc<str>>>>()? {
             let otherwise = if role == Role::Active {
                 member_epoch
             } else {
                 0
             };
-            let mut epochs = epochs.into_iter().flatten();
-            for partition in partitions {
-                let subtopology = Arc::clone(&subtopology);
+            let mut epochs = tasks.epochs.into_iter().flatten();
+            for partition in tasks.partitions {
+                let subtopology = Arc::clone(&tasks.of);
                 let since = epochs.next().unwrap_or(otherwise);
                 held.entry(Task {
                     subtopology,
@@ -263,8 +225,7 @@ fn read_held(reader: &mut Reader<'_>, member_epoch: i32) -> Result<Held, WireErr
                 })
                 .or_insert((role, since));
             }
-            Ok(())
-        })?;
+        }
     }
     Ok(held)
 }

@@ -3,7 +3,8 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use chronik_messages::{ClusterView, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use chronik_model::NodeId;
-use chronik_model::codec::flexible::{Budget, Flexible};
+use chronik_model::codec::Input;
+use chronik_model::codec::kafka::{self, Limit};
 use chronik_model::streams::DescribedGroup;
 use chronik_protocol::messages as wire;
 use chronik_protocol::streams;
@@ -103,7 +104,7 @@ impl Entries for streams::DescribeResponse {
         let _correlation_id = reader.i32()?;
         reader.skip_tags()?;
         // A node has written it, so it may be larger than a request.
-        Ok(Flexible::read(&mut reader, &mut Budget(frame.len()))?)
+        Ok(kafka::Reader::new(reader, 0, Limit::Elements(frame.len())).read()?)
     }
 
     fn write(&self, reply: ReplyTo) -> Result<Bytes, HandlerError> {

@@ -97,7 +97,7 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
-    fn take_array<const N: usize>(&mut self) -> Result<[u8; N], WireError> {
+    pub(crate) fn take_array<const N: usize>(&mut self) -> Result<[u8; N], WireError> {
         let Some((taken, rest)) = self.rest.split_first_chunk::<N>() else {
             return Err(WireError::Truncated {
                 wanted: N,

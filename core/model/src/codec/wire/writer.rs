@@ -19,6 +19,12 @@ impl<'a> Writer<'a> {
         Self { out, flexible }
     }
 
+    /// Whether lengths are compact and structs end in tagged fields.
+    #[must_use]
+    pub const fn is_flexible(&self) -> bool {
+        self.flexible
+    }
+
     /// Bytes that are in the buffer so far.
     #[must_use]
     #[inline]
@@ -137,20 +143,40 @@ impl<'a> Writer<'a> {
 
     /// One tagged field, whose value `write` produces. Only flexible versions have them.
     pub fn tag(&mut self, tag: u32, write: impl FnOnce(&mut Writer<'_>)) {
+        let start = self.begin_tag(tag);
+        write(self);
+        self.end_tag(start);
+    }
+
+    /// Writes the tag, and one byte as room for the size. Gives the position of the value.
+    pub(crate) fn begin_tag(&mut self, tag: u32) -> usize {
         assert!(
             self.flexible,
             "tagged fields exist in flexible versions only"
         );
-        let mut value = BytesMut::new();
-        write(&mut Writer::new(&mut value, true));
         self.unsigned_varint(tag);
-        self.unsigned_varint(u32::try_from(value.len()).unwrap_or(u32::MAX));
+        self.put(&[0]);
+        self.position()
+    }
+
+    /// Puts the size before the value that begins at `start`.
+    pub(crate) fn end_tag(&mut self, start: usize) {
+        let size = self.position() - start;
+        if let (Ok(size @ 0..0x80), Some(room)) = (u8::try_from(size), self.out.get_mut(start - 1))
+        {
+            *room = size;
+            return;
+        }
+        // The size needs more than its one byte, so the value moves.
+        let value = self.out.split_off(start).to_vec();
+        self.out.truncate(start - 1);
+        self.unsigned_varint(u32::try_from(size).unwrap_or(u32::MAX));
         self.put(&value);
     }
 
     /// The methods of `BufMut` are calls into another crate, which copy a number as if its length were unknown.
     #[inline]
-    fn put(&mut self, bytes: &[u8]) {
+    pub(crate) fn put(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
     }
 
