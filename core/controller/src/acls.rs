@@ -4,9 +4,12 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::codec::{Decode, Encode, Input};
+use chronik_model::fields;
 use chronik_security::acl::{Acl, AclFields, AclFilter};
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::DecodeError;
+use crate::codec::metadata::{self, Reader, Writer};
 use crate::controller::Outcome;
 use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
@@ -53,62 +56,33 @@ pub(crate) fn alter(image: &MetadataImage, request: &AlterAcls) -> Outcome {
     }
 }
 
-impl AlterAcls {
-    pub(crate) fn encode(&self, out: &mut Writer) {
-        out.bool(matches!(self, Self::Delete(_)));
-        match self {
-            Self::Create(acls) => out.list(acls, encode_acl),
-            Self::Delete(filters) => out.list(filters, |filter, out| {
-                let write = |text: &Option<String>, out: &mut Writer| {
-                    out.optional_string(text.as_deref());
-                };
-                encode_fields(filter.fields(), write, out);
-            }),
-        }
-    }
+fields! { metadata:
+    enum AlterAcls { 0 => Create(acls), 1 => Delete(filters) }
+    struct AclFields<&'a str> { resource, name, pattern, principal, host, operation, permission }
+    struct AclFields<Option<&'a str>> { resource, name, pattern, principal, host, operation, permission }
+    struct AclFields<Option<String>> { resource, name, pattern, principal, host, operation, permission }
+}
 
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if !reader.bool("deletion")? {
-            return reader.list(decode_acl).map(Self::Create);
-        }
-        let filters = reader.list(|it| {
-            let fields = decode_fields(it, |it| it.optional_string("text of a filter"))?;
-            AclFilter::new(fields).or(Err(DecodeError::Invalid("filter of ACLs")))
-        });
-        filters.map(Self::Delete)
+impl Encode<Writer<'_>> for Acl {
+    fn write(&self, out: &mut Writer<'_>) {
+        self.fields().write(out);
     }
 }
 
-pub(crate) fn encode_acl(acl: &Acl, out: &mut Writer) {
-    encode_fields(&acl.fields(), |text, out| out.string(text), out);
+impl Decode<Reader<'_>> for Acl {
+    fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Self::new(input.read()?).or(Err(DecodeError::Invalid("ACL")))
+    }
 }
 
-pub(crate) fn decode_acl(reader: &mut Reader<'_>) -> Result<Acl, DecodeError> {
-    let fields = decode_fields(reader, Reader::string)?;
-    Acl::new(fields).or(Err(DecodeError::Invalid("ACL")))
+impl Encode<Writer<'_>> for AclFilter {
+    fn write(&self, out: &mut Writer<'_>) {
+        self.fields().write(out);
+    }
 }
 
-fn encode_fields<T>(fields: &AclFields<T>, text: impl Fn(&T, &mut Writer), out: &mut Writer) {
-    out.u8(fields.resource.cast_unsigned());
-    text(&fields.name, out);
-    out.u8(fields.pattern.cast_unsigned());
-    text(&fields.principal, out);
-    text(&fields.host, out);
-    out.u8(fields.operation.cast_unsigned());
-    out.u8(fields.permission.cast_unsigned());
-}
-
-fn decode_fields<'a, T>(
-    reader: &mut Reader<'a>,
-    text: impl Fn(&mut Reader<'a>) -> Result<T, DecodeError>,
-) -> Result<AclFields<T>, DecodeError> {
-    Ok(AclFields {
-        resource: reader.u8()?.cast_signed(),
-        name: text(reader)?,
-        pattern: reader.u8()?.cast_signed(),
-        principal: text(reader)?,
-        host: text(reader)?,
-        operation: reader.u8()?.cast_signed(),
-        permission: reader.u8()?.cast_signed(),
-    })
+impl Decode<Reader<'_>> for AclFilter {
+    fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Self::new(input.read()?).or(Err(DecodeError::Invalid("filter of ACLs")))
+    }
 }

@@ -9,10 +9,10 @@ mod triage;
 use std::fmt;
 use std::time::Duration;
 
-use chronik_model::NodeId;
+use chronik_model::{NodeId, fields};
 
 use crate::cause::Cause;
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::metadata;
 use crate::image::MetadataImage;
 pub use readings::{PeerReading, Readings, Waits};
 pub(crate) use triage::Triage;
@@ -41,18 +41,23 @@ pub struct Aside {
     pub is_behind: bool,
 }
 
-/// Why a node is set aside. The numbers are stored.
+/// Why a node is set aside.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[repr(u8)]
 pub enum Sickness {
     /// Records wait much longer for its disk than for those of the others.
-    SlowDisk = 0,
+    SlowDisk,
     /// Again and again it answers pings much later than the others: its process stutters, or its network is slow.
-    SlowAnswers = 1,
+    SlowAnswers,
     /// It has stopped answering, and records wait for it.
-    Silent = 2,
+    Silent,
     /// Its disk is full.
-    FullDisk = 3,
+    FullDisk,
+}
+
+// `docs/internals/formats/metadata-snapshot.md` has the bytes.
+fields! { metadata:
+    struct Aside { sickness, since_ms, own_us, others_us, relapses, until_ms, is_behind }
+    enum Sickness { 0 => SlowDisk, 1 => SlowAnswers, 2 => Silent, 3 => FullDisk }
 }
 
 impl Sickness {
@@ -96,34 +101,6 @@ impl Aside {
     #[must_use]
     pub fn probation(&self) -> Duration {
         FIRST_PROBATION * (1 << self.relapses.min(MOST_DOUBLINGS))
-    }
-
-    /// `docs/internals/formats/metadata-snapshot.md` has the bytes.
-    pub(crate) fn encode(&self, out: &mut Writer) {
-        out.u8(self.sickness as u8);
-        out.i64(self.since_ms);
-        out.u32(self.own_us);
-        out.u32(self.others_us);
-        out.u8(self.relapses);
-        out.bool(self.until_ms.is_some());
-        if let Some(until_ms) = self.until_ms {
-            out.i64(until_ms);
-        }
-        out.bool(self.is_behind);
-    }
-
-    pub(crate) fn decode(body: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let code = body.u8()?;
-        let sickness = Sickness::ALL.into_iter().find(|it| *it as u8 == code);
-        Ok(Self {
-            sickness: sickness.ok_or(DecodeError::Invalid("sickness"))?,
-            since_ms: body.i64()?,
-            own_us: body.u32()?,
-            others_us: body.u32()?,
-            relapses: body.u8()?,
-            until_ms: body.bool("returned")?.then(|| body.i64()).transpose()?,
-            is_behind: body.bool("behind")?,
-        })
     }
 }
 

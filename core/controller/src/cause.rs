@@ -2,46 +2,54 @@
 
 use std::fmt;
 
-use chronik_model::Form;
+use chronik_model::{Form, fields};
 
-use crate::codec::{DecodeError, Writer};
+use crate::codec::metadata;
 
-/// The reason for a fencing or an election. The numbers are stored.
+/// The reason for a fencing or an election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[repr(u8)]
 pub enum Cause {
     /// The partition still has its first leader.
-    Created = 0,
+    Created,
     /// The broker's connections ended, and its address refuses new ones.
-    Refused = 1,
+    Refused,
     /// The broker's connections ended, and none came back in time.
-    Ended = 2,
+    Ended,
     /// The broker sent no heartbeat for a whole session.
-    Silent = 3,
+    Silent,
     /// A new process of the broker has started.
-    Restarted = 4,
+    Restarted,
     /// The broker stops.
-    Shutdown = 5,
+    Shutdown,
     /// The broker's journal, or another of its threads, does not move.
-    Stuck = 6,
+    Stuck,
     /// The first replica is in sync again.
-    Preferred = 7,
+    Preferred,
     /// The ISR was empty, and an eligible replica that had not crashed took over.
-    Eligible = 8,
+    Eligible,
     /// The ISR was empty, and the eligible replica with the best log took over.
-    BestLog = 9,
+    BestLog,
     /// The new leader may lack acknowledged records.
-    Unclean = 10,
+    Unclean,
     /// The log of a replica is damaged.
-    Damaged = 11,
+    Damaged,
     /// An operator asked for the preferred leader.
-    Operator = 12,
+    Operator,
     /// A reassignment changed the replicas.
-    Moved = 13,
+    Moved,
     /// The leader was set aside as slow or silent.
-    Slow = 14,
+    Slow,
     /// The leader was set aside, as its disk is full.
-    Full = 15,
+    Full,
+}
+
+fields! { metadata:
+    enum Cause {
+        0 => Created, 1 => Refused, 2 => Ended, 3 => Silent, 4 => Restarted, 5 => Shutdown, 6 => Stuck,
+        7 => Preferred, 8 => Eligible, 9 => BestLog, 10 => Unclean, 11 => Damaged, 12 => Operator, 13 => Moved,
+        14 => Slow, 15 => Full;
+        each uses Form::Cause
+    }
 }
 
 impl Cause {
@@ -86,16 +94,6 @@ impl Cause {
             Self::Slow => "slow",
             Self::Full => "full",
         }
-    }
-
-    pub(crate) fn encode(self, out: &mut Writer) {
-        out.uses(Form::Cause(self as u8));
-        out.u8(self as u8);
-    }
-
-    pub(crate) fn decode(code: u8) -> Result<Self, DecodeError> {
-        let known = Self::ALL.into_iter().find(|cause| *cause as u8 == code);
-        known.ok_or(DecodeError::Invalid("cause"))
     }
 }
 

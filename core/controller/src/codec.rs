@@ -1,8 +1,14 @@
-//! Little-endian reading and writing of our own formats. Reading never panics and never reserves
-//! more than the bytes present could fill.
+//! What the bytes of records and messages share: their dialect, their errors, and the first byte of a message.
 
-use chronik_model::codec::little_endian::{self, Dialect, Malformed};
-use chronik_model::{Form, Level, NodeId};
+pub(crate) mod metadata;
+
+use chronik_model::Level;
+use chronik_model::codec::{Decode, Encode, Input};
+
+use metadata::{Encoded, Reader, Writer};
+
+/// The first byte of requests, replies, heartbeats and greetings.
+pub(crate) const REQUEST_FORMAT: u8 = 1;
 
 /// Why bytes are no metadata.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -41,127 +47,17 @@ pub enum DecodeError {
     },
 }
 
-impl From<Malformed> for DecodeError {
-    fn from(error: Malformed) -> Self {
-        match error {
-            Malformed::Truncated => Self::Truncated,
-            Malformed::TrailingBytes(count) => Self::TrailingBytes(count),
-            Malformed::NotUtf8 => Self::NotUtf8,
-            Malformed::Invalid(field) => Self::Invalid(field),
-        }
-    }
+/// A message behind [`REQUEST_FORMAT`].
+pub(crate) fn encode_message(message: &impl for<'a> Encode<Writer<'a>>) -> Encoded {
+    metadata::encode(|out| (REQUEST_FORMAT, message).write(out))
 }
 
-/// Appends fields to a buffer.
-#[derive(Debug, Default)]
-pub(crate) struct Writer {
-    bytes: Vec<u8>,
-    level: Level,
-}
-
-impl Writer {
-    /// Notes that the bytes have this form.
-    pub(crate) fn uses(&mut self, form: Form<'_>) {
-        self.level = self.level.max(form.level());
-    }
-
-    /// The level that a reader of the bytes must know.
-    pub(crate) const fn level(&self) -> Level {
-        self.level
-    }
-
-    pub(crate) fn into_bytes(self) -> Vec<u8> {
-        self.bytes
-    }
-
-    pub(crate) fn u8(&mut self, value: u8) {
-        self.bytes.push(value);
-    }
-
-    pub(crate) fn u16(&mut self, value: u16) {
-        self.bytes.extend_from_slice(&value.to_le_bytes());
-    }
-
-    pub(crate) fn u32(&mut self, value: u32) {
-        self.bytes.extend_from_slice(&value.to_le_bytes());
-    }
-
-    pub(crate) fn u64(&mut self, value: u64) {
-        self.bytes.extend_from_slice(&value.to_le_bytes());
-    }
-
-    pub(crate) fn i16(&mut self, value: i16) {
-        self.bytes.extend_from_slice(&value.to_le_bytes());
-    }
-
-    pub(crate) fn i32(&mut self, value: i32) {
-        self.bytes.extend_from_slice(&value.to_le_bytes());
-    }
-
-    pub(crate) fn i64(&mut self, value: i64) {
-        self.bytes.extend_from_slice(&value.to_le_bytes());
-    }
-
-    pub(crate) fn raw(&mut self, bytes: &[u8]) {
-        self.bytes.extend_from_slice(bytes);
-    }
-
-    pub(crate) fn bool(&mut self, value: bool) {
-        self.u8(u8::from(value));
-    }
-
-    pub(crate) fn length(&mut self, length: usize) {
-        self.u32(length_u32(length));
-    }
-
-    pub(crate) fn string(&mut self, value: &str) {
-        self.length(value.len());
-        self.raw(value.as_bytes());
-    }
-
-    pub(crate) fn optional_string(&mut self, value: Option<&str>) {
-        self.bool(value.is_some());
-        if let Some(value) = value {
-            self.string(value);
-        }
-    }
-
-    pub(crate) fn list<T>(&mut self, elements: &[T], write: impl Fn(&T, &mut Self)) {
-        self.length(elements.len());
-        for element in elements {
-            write(element, self);
-        }
-    }
-
-    pub(crate) fn node_ids(&mut self, nodes: &[NodeId]) {
-        self.list(nodes, |node, out| out.i32(node.0));
-    }
-
-    /// Writes `body` behind its own length.
-    pub(crate) fn framed(&mut self, body: impl FnOnce(&mut Self)) {
-        let at = self.bytes.len();
-        self.u32(0);
-        let start = self.bytes.len();
-        body(self);
-        let length = length_u32(self.bytes.len() - start).to_le_bytes();
-        if let Some(field) = self.bytes.get_mut(at..start) {
-            field.copy_from_slice(&length);
-        }
-    }
-}
-
-/// The formats of metadata records, snapshots and controller requests.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Metadata;
-
-impl Dialect for Metadata {
-    type Error = DecodeError;
-    const SHORT_STRINGS: bool = false;
-}
-
-/// Takes fields from the front of a slice.
-pub(crate) type Reader<'a> = little_endian::Reader<'a, Metadata>;
-
-fn length_u32(length: usize) -> u32 {
-    u32::try_from(length).expect("metadata is bounded by the request frame, far below 4 GiB")
+/// The message that fills `bytes`.
+pub(crate) fn decode_message<'a, T: Decode<Reader<'a>>>(bytes: &'a [u8]) -> Result<T, DecodeError> {
+    let mut input = Reader::new(bytes);
+    let message = match input.read()? {
+        REQUEST_FORMAT => input.read()?,
+        unknown => return Err(DecodeError::UnknownRequestFormat(unknown)),
+    };
+    input.finish().map(|()| message)
 }

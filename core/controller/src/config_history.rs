@@ -3,14 +3,13 @@
 
 use std::sync::Arc;
 
-use chronik_model::TopicId;
 use chronik_model::config::broker_key_or_other;
+use chronik_model::{TopicId, fields};
 use imbl::Vector;
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::metadata;
 use crate::record::ConfigTarget;
 use crate::request::ConfigResource;
-use crate::request_codec::{decode_resource, encode_resource};
 
 /// So many keys are kept, those of the newest changes.
 pub const KEPT_CONFIG_CHANGES: usize = 1_000;
@@ -44,6 +43,9 @@ pub struct ChangedKey {
     /// The override before and after, `None` for no override. Both are left out of secrets and of long values.
     pub values: Option<(Option<String>, Option<String>)>,
 }
+
+// `docs/internals/formats/metadata-snapshot.md` has the bytes.
+fields! { metadata: struct ChangedKey { change, at_ms, user, resource, topic_id, key, values } }
 
 impl ConfigHistory {
     /// All that is kept, oldest first.
@@ -90,39 +92,6 @@ impl ChangedKey {
             .values
             .filter(|(old, new)| !is_left_out && is_short(old) && is_short(new));
         self
-    }
-
-    /// `docs/internals/formats/metadata-snapshot.md` has the bytes.
-    pub(crate) fn encode(&self, out: &mut Writer) {
-        out.u64(self.change);
-        out.i64(self.at_ms);
-        out.string(&self.user);
-        encode_resource(&self.resource, out);
-        out.raw(&self.topic_id.0);
-        out.string(&self.key);
-        out.bool(self.values.is_some());
-        if let Some((old, new)) = &self.values {
-            out.optional_string(old.as_deref());
-            out.optional_string(new.as_deref());
-        }
-    }
-
-    pub(crate) fn decode(body: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            change: body.u64()?,
-            at_ms: body.i64()?,
-            user: body.string()?.into(),
-            resource: decode_resource(body)?,
-            topic_id: body.topic_id()?,
-            key: body.string()?.into(),
-            values: match body.bool("values")? {
-                true => Some((
-                    body.optional_string("old value")?.map(Into::into),
-                    body.optional_string("new value")?.map(Into::into),
-                )),
-                false => None,
-            },
-        })
     }
 }
 

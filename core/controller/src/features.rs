@@ -3,7 +3,9 @@
 //! Every node serves both transaction protocols at every level. The level tells clients which one to speak. So its record
 //! may be skipped: a node that is not upgraded yet goes on, and takes the level for 0.
 
-use crate::codec::{DecodeError, Reader, Writer};
+use chronik_model::fields;
+
+use crate::codec::metadata;
 use crate::controller::Outcome;
 use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
@@ -20,6 +22,8 @@ pub enum TransactionVersion {
     /// Clients that know protocol 2 speak it.
     V2,
 }
+
+fields! { metadata: enum TransactionVersion { 0 => V0, 1 => V1, 2 => V2 } }
 
 impl TransactionVersion {
     /// The level of new clusters.
@@ -40,14 +44,6 @@ impl TransactionVersion {
     #[must_use]
     pub const fn level(self) -> i16 {
         self as i16
-    }
-
-    pub(crate) fn encode(self, out: &mut Writer) {
-        out.u8(self as u8);
-    }
-
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Self::of_level(reader.u8()?.into()).ok_or(DecodeError::Invalid("transaction version"))
     }
 }
 

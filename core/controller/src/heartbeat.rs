@@ -7,15 +7,16 @@
 //! only a cluster of level 1 has others.
 
 use bytes::Bytes;
+use chronik_model::codec::{Encode, Input};
 use chronik_model::{
-    BrokerEpoch, Form, LeaderEpoch, Level, NodeId, Offset, PartitionIndex, TopicPartition,
+    BrokerEpoch, Form, LeaderEpoch, Level, NodeId, Offset, TopicPartition, fields,
 };
 
 use crate::aside::Readings;
 use crate::cause::Cause;
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::metadata::{self, Reader, Writer};
+use crate::codec::{DecodeError, REQUEST_FORMAT, decode_message, encode_message};
 use crate::image::PartitionEpoch;
-use crate::request_codec::{REQUEST_FORMAT, check_format};
 
 /// One report of a broker to the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,40 +81,25 @@ pub struct LogEnd {
     pub is_journaled: bool,
 }
 
+fields! { metadata:
+    struct Heartbeat { node_id, broker_epoch, applied, wish, reports, readings with UnlessEmpty }
+    enum BrokerWish { 0 => Stay, 1 => Unfence, 2 => Fence(cause) }
+    struct PartitionReport { partition, partition_epoch, news }
+    enum PartitionNews { 0 => Isr(followers), 1 => Log(log), 2 => Damaged }
+    struct LogEnd { last_epoch, end, start, is_journaled }
+}
+
 impl Heartbeat {
     /// The bytes from which [`Heartbeat::decode`] makes an equal heartbeat.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        self.write().into_bytes().into()
+        encode_message(self).bytes
     }
 
     /// The level that its receiver must know.
     #[must_use]
     pub fn level(&self) -> Level {
-        self.write().level()
-    }
-
-    fn write(&self) -> Writer {
-        let mut out = Writer::default();
-        out.uses(Form::Heartbeat(REQUEST_FORMAT));
-        out.u8(REQUEST_FORMAT);
-        out.i32(self.node_id.0);
-        out.i64(self.broker_epoch.0);
-        out.i64(self.applied.0);
-        match self.wish {
-            BrokerWish::Stay => out.u8(STAY),
-            BrokerWish::Unfence => out.u8(UNFENCE),
-            BrokerWish::Fence(cause) => {
-                out.u8(FENCE);
-                cause.encode(&mut out);
-            }
-        }
-        out.list(&self.reports, encode_report);
-        if self.readings != Readings::default() {
-            out.uses(Form::Field("readings"));
-            self.readings.encode(&mut out);
-        }
-        out
+        (encode_message(self).level).max(Form::Heartbeat(REQUEST_FORMAT).level())
     }
 
     /// The heartbeat that was encoded.
@@ -121,90 +107,26 @@ impl Heartbeat {
     /// # Errors
     /// The bytes are damaged, or of a later version.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(bytes);
-        check_format(&mut reader)?;
-        let heartbeat = Self {
-            node_id: NodeId(reader.i32()?),
-            broker_epoch: BrokerEpoch(reader.i64()?),
-            applied: Offset(reader.i64()?),
-            wish: match reader.u8()? {
-                STAY => BrokerWish::Stay,
-                UNFENCE => BrokerWish::Unfence,
-                FENCE => BrokerWish::Fence(Cause::decode(reader.u8()?)?),
-                _ => return Err(DecodeError::Invalid("wish")),
-            },
-            reports: reader.list(decode_report)?,
-            readings: decode_readings(&mut reader)?,
-        };
-        reader.finish()?;
-        Ok(heartbeat)
+        decode_message(bytes)
     }
 }
 
-fn encode_report(report: &PartitionReport, out: &mut Writer) {
-    out.raw(&report.partition.topic_id.0);
-    out.i32(report.partition.partition.0);
-    out.i32(report.partition_epoch.0);
-    match &report.news {
-        PartitionNews::Isr(followers) => {
-            out.u8(ISR);
-            out.list(followers, |(node_id, epoch), out| {
-                out.i32(node_id.0);
-                out.i64(epoch.0);
-            });
+/// Adapter for the readings at the end. A heartbeat has one encoding, so empty readings that take bytes are damage.
+struct UnlessEmpty;
+
+impl UnlessEmpty {
+    fn write(self, readings: &Readings, out: &mut Writer<'_>) {
+        if *readings != Readings::default() {
+            out.uses(Form::Field("readings"));
+            readings.write(out);
         }
-        PartitionNews::Log(log) => {
-            out.u8(LOG);
-            out.i32(log.last_epoch.0);
-            out.i64(log.end.0);
-            out.i64(log.start.0);
-            out.bool(log.is_journaled);
+    }
+
+    fn read(self, input: &mut Reader<'_>) -> Result<Readings, DecodeError> {
+        if input.rest().is_empty() {
+            return Ok(Readings::default());
         }
-        PartitionNews::Damaged => out.u8(DAMAGED),
+        let readings = Some(input.read()?).filter(|it| *it != Readings::default());
+        readings.ok_or(DecodeError::Invalid("readings"))
     }
 }
-
-fn decode_report(reader: &mut Reader<'_>) -> Result<PartitionReport, DecodeError> {
-    Ok(PartitionReport {
-        partition: TopicPartition {
-            topic_id: reader.topic_id()?,
-            partition: PartitionIndex(reader.i32()?),
-        },
-        partition_epoch: PartitionEpoch(reader.i32()?),
-        news: match reader.u8()? {
-            ISR => PartitionNews::Isr(reader.list(decode_follower)?),
-            LOG => PartitionNews::Log(LogEnd {
-                last_epoch: LeaderEpoch(reader.i32()?),
-                end: Offset(reader.i64()?),
-                start: Offset(reader.i64()?),
-                is_journaled: reader.bool("journaled")?,
-            }),
-            DAMAGED => PartitionNews::Damaged,
-            _ => return Err(DecodeError::Invalid("kind of report")),
-        },
-    })
-}
-
-fn decode_follower(reader: &mut Reader<'_>) -> Result<(NodeId, BrokerEpoch), DecodeError> {
-    Ok((NodeId(reader.i32()?), BrokerEpoch(reader.i64()?)))
-}
-
-/// A heartbeat has one encoding, so empty readings that take bytes are damage.
-fn decode_readings(reader: &mut Reader<'_>) -> Result<Readings, DecodeError> {
-    if reader.is_empty() {
-        return Ok(Readings::default());
-    }
-    let readings = Readings::decode(reader)?;
-    if readings == Readings::default() {
-        return Err(DecodeError::Invalid("readings"));
-    }
-    Ok(readings)
-}
-
-const STAY: u8 = 0;
-const UNFENCE: u8 = 1;
-const FENCE: u8 = 2;
-
-const ISR: u8 = 0;
-const LOG: u8 = 1;
-const DAMAGED: u8 = 2;

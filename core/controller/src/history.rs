@@ -3,10 +3,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use chronik_model::{NodeId, PartitionIndex, TopicName};
+use chronik_model::codec::{Decode, Encode, Input, NoneAs};
+use chronik_model::{NodeId, PartitionIndex, TopicName, fields};
 
 use crate::cause::Cause;
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::DecodeError;
+use crate::codec::metadata::{self, Reader, Writer};
 
 /// So many elections are kept.
 const KEPT_ELECTIONS: usize = 100;
@@ -113,63 +115,34 @@ impl History {
     }
 }
 
-impl Event {
-    /// `docs/internals/formats/metadata-snapshot.md` has the bytes.
-    pub(crate) fn encode(&self, out: &mut Writer) {
-        let election = match self {
-            Self::Election(election) => election,
-            Self::Broker(node_id, at_ms) => {
-                out.i64(*at_ms);
-                out.u8(BROKER);
-                return out.i32(node_id.0);
-            }
-        };
-        out.i64(election.at_ms);
-        match &election.office {
-            Office::Controller(term) => {
-                out.u8(CONTROLLER);
-                out.u64(*term);
-            }
-            Office::Partitions(count, topic, index) => {
-                out.u8(PARTITIONS);
-                out.u32(*count);
-                out.string(topic.as_str());
-                out.i32(index.0);
-            }
-        }
-        for node in [election.from, election.to] {
-            out.i32(node.map_or(NOBODY, |node| node.0));
-        }
-        election.cause.encode(out);
-    }
+// `docs/internals/formats/metadata-snapshot.md` has the bytes.
+fields! { metadata:
+    struct Election { at_ms, office, from with NoneAs(NOBODY), to with NoneAs(NOBODY), cause }
+    enum Office { 1 => Controller(term), 2 => Partitions(count, topic, index) }
+}
 
-    pub(crate) fn decode(body: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let at_ms = body.i64()?;
-        let office = match body.u8()? {
-            BROKER => return Ok(Self::Broker(NodeId(body.i32()?), at_ms)),
-            CONTROLLER => Office::Controller(body.u64()?),
-            PARTITIONS => Office::Partitions(
-                body.u32()?,
-                TopicName::new(body.string()?).or(Err(DecodeError::Invalid("topic name")))?,
-                PartitionIndex(body.i32()?),
-            ),
-            _ => return Err(DecodeError::Invalid("kind of event")),
-        };
-        let node = |id| (id != NOBODY).then_some(NodeId(id));
-        Ok(Self::Election(Election {
-            at_ms,
-            office,
-            from: node(body.i32()?),
-            to: node(body.i32()?),
-            cause: Cause::decode(body.u8()?)?,
-        }))
+impl Encode<Writer<'_>> for Event {
+    fn write(&self, out: &mut Writer<'_>) {
+        match self {
+            Self::Election(election) => election.write(out),
+            Self::Broker(node_id, at_ms) => ((at_ms, BROKER), node_id).write(out),
+        }
     }
 }
 
+impl Decode<Reader<'_>> for Event {
+    fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if input.rest().get(size_of::<i64>()) != Some(&BROKER) {
+            return input.read().map(Self::Election);
+        }
+        let (at_ms, _kind): (i64, u8) = input.read()?;
+        Ok(Self::Broker(input.read()?, at_ms))
+    }
+}
+
+/// Stands behind the time, where an election has the kind of its office.
 const BROKER: u8 = 0;
-const CONTROLLER: u8 = 1;
-const PARTITIONS: u8 = 2;
-const NOBODY: i32 = -1;
+const NOBODY: NodeId = NodeId(-1);
 
 #[cfg(test)]
 mod tests {

@@ -2,13 +2,11 @@
 
 use chronik_model::{ErrorCode, Form, Level, NodeId};
 
-use crate::codec::{DecodeError, Reader, Writer};
 use crate::controller::{Context, Outcome};
 use crate::features::TransactionVersion;
 use crate::image::{ConfigMap, MetadataImage};
 use crate::record::MetadataRecord;
 use crate::request::{ConfigResource, ControllerReply, RequestError};
-use crate::request_codec::RAISE_LEVEL;
 
 /// Asks for a level. One that the cluster has reached is granted, and changes nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,28 +84,6 @@ impl MetadataImage {
     pub(crate) fn allows_key(&self, key: &str) -> Result<(), RequestError> {
         let allowed = self.level.allows(key, Form::Key(key).level());
         allowed.map_err(|message| RequestError::new(ErrorCode::InvalidConfig, message))
-    }
-}
-
-impl RaiseLevel {
-    pub(crate) fn encode(self, out: &mut Writer) {
-        out.raw(&[RAISE_LEVEL, self.level.0]);
-        out.bool(self.transaction_version.is_some());
-        if let Some(version) = self.transaction_version {
-            version.encode(out);
-        }
-        out.bool(self.validate_only);
-    }
-
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            level: Level(reader.u8()?),
-            transaction_version: reader
-                .bool("transaction version")?
-                .then(|| TransactionVersion::decode(reader))
-                .transpose()?,
-            validate_only: reader.bool("validate only")?,
-        })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Who can log in: the users of SCRAM (KIP-554) and the delegation tokens (KIP-48). No password is stored, only salted keys.
 
-pub(crate) mod codec;
+mod codec;
 pub(crate) mod requests;
 
 use std::sync::Arc;

@@ -7,9 +7,9 @@ pub(crate) mod unregister;
 
 use std::fmt;
 
-use chronik_model::NodeId;
+use chronik_model::{NodeId, fields};
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::metadata;
 use crate::record::DirectoryId;
 
 /// All members of a cluster. Raft follows a list from the moment that it is appended.
@@ -48,16 +48,15 @@ pub struct Member {
     pub is_leaving: bool,
 }
 
-/// `process.roles`. The numbers are stored.
+/// `process.roles`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
 pub enum Roles {
     /// It has partitions, and may vote.
-    Both = 0,
+    Both,
     /// It has partitions only.
-    Broker = 1,
+    Broker,
     /// It may vote, and serves no clients.
-    Controller = 2,
+    Controller,
 }
 
 /// A host by name or address, and a port.
@@ -67,6 +66,21 @@ pub struct PeerAddress {
     pub host: String,
     /// TCP port.
     pub port: u16,
+}
+
+fields! { metadata:
+    struct Members {
+        generation, origin, version, nodes, removed;
+        valid if |it| it.nodes.is_sorted_by(|a, b| a.node_id < b.node_id)
+            && it.nodes.len() <= MAX_MEMBERS
+            && it.voters().next().is_some()
+    }
+    struct Member {
+        node_id, directory, quorum, brokers, rack, roles, is_voter, is_leaving;
+        valid if |it| it.node_id.0 >= 0
+    }
+    enum Roles { 0 => Both, 1 => Broker, 2 => Controller }
+    struct PeerAddress { host, port }
 }
 
 impl fmt::Display for PeerAddress {
@@ -129,30 +143,6 @@ impl Members {
             .drain(..next.removed.len().saturating_sub(MAX_REMOVED));
         next
     }
-
-    pub(crate) fn encode(&self, out: &mut Writer) {
-        out.u32(self.generation);
-        out.u64(self.origin);
-        out.u64(self.version);
-        out.list(&self.nodes, Member::encode);
-        out.list(&self.removed, |directory, out| out.raw(&directory.0));
-    }
-
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let members = Self {
-            generation: reader.u32()?,
-            origin: reader.u64()?,
-            version: reader.u64()?,
-            nodes: reader.list(Member::decode)?,
-            removed: reader.list(|it| it.id().map(DirectoryId))?,
-        };
-        let is_sound = members.nodes.is_sorted_by(|a, b| a.node_id < b.node_id)
-            && members.nodes.len() <= MAX_MEMBERS
-            && members.voters().next().is_some();
-        is_sound
-            .then_some(members)
-            .ok_or(DecodeError::Invalid("members"))
-    }
 }
 
 impl Member {
@@ -189,62 +179,6 @@ impl Member {
             is_voter,
             ..self.clone()
         }
-    }
-
-    fn encode(&self, out: &mut Writer) {
-        out.i32(self.node_id.0);
-        out.bool(self.directory.is_some());
-        if let Some(directory) = &self.directory {
-            out.raw(&directory.0);
-        }
-        self.quorum.encode(out);
-        out.bool(self.brokers.is_some());
-        if let Some(address) = &self.brokers {
-            address.encode(out);
-        }
-        out.optional_string(self.rack.as_deref());
-        out.u8(self.roles as u8);
-        out.bool(self.is_voter);
-        out.bool(self.is_leaving);
-    }
-
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let node_id = Some(NodeId(reader.i32()?)).filter(|id| id.0 >= 0);
-        Ok(Self {
-            node_id: node_id.ok_or(DecodeError::Invalid("node id"))?,
-            directory: reader
-                .bool("directory")?
-                .then(|| reader.id().map(DirectoryId))
-                .transpose()?,
-            quorum: PeerAddress::decode(reader)?,
-            brokers: reader
-                .bool("address")?
-                .then(|| PeerAddress::decode(reader))
-                .transpose()?,
-            rack: reader.optional_string("rack")?.map(Into::into),
-            roles: match reader.u8()? {
-                0 => Roles::Both,
-                1 => Roles::Broker,
-                2 => Roles::Controller,
-                _ => return Err(DecodeError::Invalid("roles")),
-            },
-            is_voter: reader.bool("voter")?,
-            is_leaving: reader.bool("leaving")?,
-        })
-    }
-}
-
-impl PeerAddress {
-    fn encode(&self, out: &mut Writer) {
-        out.string(&self.host);
-        out.u16(self.port);
-    }
-
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            host: reader.string()?.into(),
-            port: reader.u16()?,
-        })
     }
 }
 

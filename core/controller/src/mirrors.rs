@@ -5,7 +5,6 @@ pub(crate) mod changes;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_model::codec::field::Field;
 use chronik_model::codec::own;
 use chronik_model::mirror::{Mirrored, Phase, Seam};
 use chronik_model::{
@@ -13,7 +12,6 @@ use chronik_model::{
 };
 use imbl::{OrdMap, Vector};
 
-use crate::codec::{DecodeError, Reader};
 use crate::delta::MetadataDelta;
 use crate::image::{MetadataImage, TopicImage};
 use crate::replay::ReplayError;
@@ -273,12 +271,4 @@ impl Mirrors {
             .chain(self.jumped_from.map(MirrorRecord::ProducerIdsJumped))
             .chain(retired.map(MirrorRecord::TopicIdRetired))
     }
-}
-
-/// The rest of a record or request, which has big-endian fields as API 10008 has.
-pub(crate) fn decode_rest<T: Field>(reader: &mut Reader<'_>) -> Result<T, DecodeError> {
-    let rest = Bytes::copy_from_slice(reader.bytes(reader.rest().len())?);
-    // As all metadata, it has one form only.
-    let value = T::decode(&rest).ok().filter(|it| it.encode() == rest);
-    value.ok_or(DecodeError::Invalid("body"))
 }

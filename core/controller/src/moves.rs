@@ -4,7 +4,6 @@
 //! original - the new replicas are added - they copy, and join the ISR - the others are removed - target
 //! ```
 
-pub(crate) mod codec;
 pub(crate) mod growth;
 pub(crate) mod requests;
 

@@ -1,20 +1,15 @@
 //! What voters say to each other, as bytes.
 //!
-//! | Bytes | Field |
-//! | --- | --- |
-//! | 1 | kind |
-//! | 4, 4 | receiver and sender |
-//! | 8 x 5 | term, term of the entry before, index, commit index and its term |
-//! | 1, 8 | whether it refuses, and where the log of who refuses ends |
-//! | 1 + 4 + n | context: whether a candidate was called to take over |
-//! | 4 + entries | each with its term, its index and its data |
-//! | 1 + snapshot | index, term and data, if there is one |
+//! A message is its fields as listed below, its entries, and an optional snapshot. The context says whether a candidate was
+//! called to take over.
 
 use bytes::Bytes;
-use chronik_model::NodeId;
+use chronik_model::codec::{Decode, Encode, Input};
+use chronik_model::{NodeId, fields};
 use raft::eraftpb::{self, MessageType};
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::DecodeError;
+use crate::codec::metadata::{self, Reader, Writer};
 
 /// A message between voters, opaque to all but the implementation of consensus.
 #[derive(Debug, Clone)]
@@ -105,44 +100,12 @@ impl PeerMessage {
     /// The message as bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let message = &self.inner;
-        let mut out = Writer::default();
-        out.u8(kind_code(message.msg_type));
-        out.u64(message.to);
-        out.u64(message.from);
-        for field in [
-            message.term,
-            message.log_term,
-            message.index,
-            message.commit,
-            message.commit_term,
-            message.reject_hint,
-            message.request_snapshot,
-        ] {
-            out.u64(field);
-        }
-        out.u8(u8::from(message.reject));
-        out.i64(message.priority);
-        out.framed(|out| out.raw(&message.context));
-        out.length(message.entries.len());
-        for entry in &message.entries {
-            out.u64(entry.term);
-            out.u64(entry.index);
-            out.framed(|out| out.raw(&entry.data));
-        }
-        out.u8(u8::from(message.snapshot.is_some()));
-        if let Some(snapshot) = message.snapshot.as_ref() {
-            let metadata = snapshot.get_metadata();
-            out.u64(metadata.index);
-            out.u64(metadata.term);
-            let voters = &metadata.get_conf_state().voters;
-            out.length(voters.len());
-            for voter in voters {
-                out.u64(*voter);
-            }
-            out.framed(|out| out.raw(&snapshot.data));
-        }
-        out.into_bytes().into()
+        let encoded = metadata::encode(|out| {
+            self.inner.write(out);
+            self.inner.entries.as_slice().write(out);
+            self.inner.snapshot.as_ref().write(out);
+        });
+        encoded.bytes
     }
 
     /// The message that was encoded. What a voter makes of it is decided by the term that it has, not here.
@@ -151,62 +114,48 @@ impl PeerMessage {
     /// The bytes are damaged, or of a later version.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let mut message = eraftpb::Message {
-            msg_type: kind(reader.u8()?)?,
-            to: reader.u64()?,
-            from: reader.u64()?,
-            term: reader.u64()?,
-            log_term: reader.u64()?,
-            index: reader.u64()?,
-            commit: reader.u64()?,
-            commit_term: reader.u64()?,
-            reject_hint: reader.u64()?,
-            request_snapshot: reader.u64()?,
-            reject: reader.bool("reject")?,
-            priority: reader.i64()?,
-            context: Bytes::copy_from_slice(reader.framed()?),
-            ..eraftpb::Message::default()
-        };
-        message.entries = entries(&mut reader, message.index)?.into();
-        if reader.bool("snapshot")? {
-            message.snapshot = Some(snapshot(&mut reader)?).into();
+        let mut message: eraftpb::Message = reader.read()?;
+        let entries: Vec<eraftpb::Entry> = reader.read()?;
+        // Entries follow the one at the message's index, without a gap: the library takes that for granted.
+        let mut places = (1..).zip(&entries);
+        if places.any(|(place, entry)| message.index.checked_add(place) != Some(entry.index)) {
+            return Err(DecodeError::Invalid("entry index"));
         }
+        message.entries = entries.into();
+        message.snapshot = reader.read::<Option<eraftpb::Snapshot>>()?.into();
         reader.finish()?;
         let to = crate::raft_consensus::node_id(message.to).ok_or(DecodeError::Invalid("to"))?;
         Ok(Self { to, inner: message })
     }
 }
 
-/// Entries follow the one at `index`, without a gap: the library takes that for granted.
-fn entries(reader: &mut Reader<'_>, index: u64) -> Result<Vec<eraftpb::Entry>, DecodeError> {
-    const ENTRY_BYTES: usize = 20;
-    let count = reader.count(ENTRY_BYTES)?;
-    let mut entries = Vec::with_capacity(count);
-    for place in 1..=count as u64 {
-        let entry = eraftpb::Entry {
-            term: reader.u64()?,
-            index: reader.u64()?,
-            data: Bytes::copy_from_slice(reader.framed()?),
-            ..eraftpb::Entry::default()
-        };
-        if index.checked_add(place) != Some(entry.index) {
-            return Err(DecodeError::Invalid("entry index"));
-        }
-        entries.push(entry);
+fields! { metadata:
+    struct eraftpb::Message {
+        msg_type, to, from, term, log_term, index, commit, commit_term, reject_hint, request_snapshot, reject, priority,
+        context;
+        ..Self::default()
     }
-    Ok(entries)
+    struct eraftpb::Entry { term, index, data; ..Self::default() }
 }
 
-fn snapshot(reader: &mut Reader<'_>) -> Result<eraftpb::Snapshot, DecodeError> {
-    let mut snapshot = eraftpb::Snapshot::default();
-    let metadata = snapshot.mut_metadata();
-    metadata.index = reader.u64()?;
-    metadata.term = reader.u64()?;
-    let voters = reader.count(size_of::<u64>())?;
-    let voters: Result<Vec<u64>, _> = (0..voters).map(|_| reader.u64()).collect();
-    metadata.mut_conf_state().voters = voters?;
-    snapshot.data = Bytes::copy_from_slice(reader.framed()?);
-    Ok(snapshot)
+impl Encode<Writer<'_>> for eraftpb::Snapshot {
+    fn write(&self, out: &mut Writer<'_>) {
+        let metadata = self.get_metadata();
+        (metadata.index, metadata.term).write(out);
+        metadata.get_conf_state().voters.write(out);
+        self.data.write(out);
+    }
+}
+
+impl Decode<Reader<'_>> for eraftpb::Snapshot {
+    fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut snapshot = Self::default();
+        let metadata = snapshot.mut_metadata();
+        (metadata.index, metadata.term) = input.read()?;
+        metadata.mut_conf_state().voters = input.read()?;
+        snapshot.data = input.read()?;
+        Ok(snapshot)
+    }
 }
 
 /// Kinds that go over the network, at the place of their number.
@@ -224,15 +173,19 @@ const KINDS: [MessageType; 11] = [
     MessageType::MsgRequestPreVoteResponse,
 ];
 
-fn kind_code(kind: MessageType) -> u8 {
-    let place = KINDS.iter().position(|known| *known == kind);
-    let place = place.expect("the library sends no other kind to peers");
-    u8::try_from(place).expect("there are few kinds")
+impl Encode<Writer<'_>> for MessageType {
+    fn write(&self, out: &mut Writer<'_>) {
+        let place = KINDS.iter().position(|known| known == self);
+        let place = place.expect("the library sends no other kind to peers");
+        u8::try_from(place).expect("there are few kinds").write(out);
+    }
 }
 
-fn kind(code: u8) -> Result<MessageType, DecodeError> {
-    let known = KINDS.get(usize::from(code)).copied();
-    known.ok_or(DecodeError::Invalid("kind of message"))
+impl Decode<Reader<'_>> for MessageType {
+    fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let known = KINDS.get(usize::from(input.read::<u8>()?)).copied();
+        known.ok_or(DecodeError::Invalid("kind of message"))
+    }
 }
 
 #[cfg(test)]

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use chronik_model::codec::{Decode, Encode, Input};
 use chronik_security::quotas::{Change, Entity, EntityType, Key, Quotas, Rate};
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::DecodeError;
+use crate::codec::metadata::{Reader, Writer};
 use crate::controller::{Context, Outcome};
 use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
@@ -42,36 +44,34 @@ pub(crate) fn records(quotas: &Quotas) -> impl Iterator<Item = MetadataRecord> {
     })
 }
 
-pub(crate) fn encode(change: &Change, out: &mut Writer) {
-    let parts: Vec<_> = change.entity.parts().collect();
-    out.list(&parts, |(entity_type, name), out| {
-        out.u8(*entity_type as u8);
-        out.optional_string(name.as_str());
-    });
-    out.u8(change.key as u8);
-    out.bool(change.rate.is_some());
-    if let Some(rate) = change.rate {
-        out.u64(rate.get().to_bits());
+impl Encode<Writer<'_>> for Change {
+    fn write(&self, out: &mut Writer<'_>) {
+        let parts = self.entity.parts();
+        Vec::from_iter(parts.map(|(kind, name)| (kind as u8, name.as_str()))).write(out);
+        (self.key as u8).write(out);
+        self.rate.map(|rate| rate.get().to_bits()).write(out);
     }
 }
 
-pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Change, DecodeError> {
-    let parts = reader.list(|it| {
-        let entity_type = EntityType::ALL.get(usize::from(it.u8()?));
-        let entity_type = entity_type.ok_or(DecodeError::Invalid("entity type"))?;
-        Ok((entity_type.name(), it.optional_string("entity name")?))
-    })?;
-    let entity = Entity::parse(parts).or(Err(DecodeError::Invalid("entity")))?;
-    let key = Key::ALL.get(usize::from(reader.u8()?)).copied();
-    let key = key.filter(|key| entity.takes(*key));
-    let key = key.ok_or(DecodeError::Invalid("quota key"))?;
-    let rate = match reader.bool("quota")? {
-        true => {
-            Some(Rate::new(f64::from_bits(reader.u64()?)).ok_or(DecodeError::Invalid("quota"))?)
-        }
-        false => None,
-    };
-    Ok(Change { entity, key, rate })
+impl Decode<Reader<'_>> for Change {
+    fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let parts = input.read::<Vec<(EntityType, _)>>()?.into_iter();
+        let entity = Entity::parse(parts.map(|(kind, name)| (kind.name(), name)));
+        let entity = entity.or(Err(DecodeError::Invalid("entity")))?;
+        let key = Key::ALL.get(usize::from(input.read::<u8>()?)).copied();
+        let key = key.filter(|key| entity.takes(*key));
+        let key = key.ok_or(DecodeError::Invalid("quota key"))?;
+        let rate = |bits| Rate::new(f64::from_bits(bits)).ok_or(DecodeError::Invalid("quota"));
+        let rate = input.read::<Option<u64>>()?.map(rate).transpose()?;
+        Ok(Self { entity, key, rate })
+    }
+}
+
+impl Decode<Reader<'_>> for EntityType {
+    fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let known = Self::ALL.get(usize::from(input.read::<u8>()?)).copied();
+        known.ok_or(DecodeError::Invalid("entity type"))
+    }
 }
 
 #[cfg(test)]

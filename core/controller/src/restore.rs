@@ -1,9 +1,9 @@
 //! Topics that come from a backup: they are created closed, filled by their leaders, and opened.
 
 use chronik_model::rng::Rng;
-use chronik_model::{ErrorCode, LeaderEpoch, TopicId};
+use chronik_model::{ErrorCode, LeaderEpoch, TopicId, fields};
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::metadata;
 use crate::controller::{Context, Outcome};
 use crate::record::MetadataRecord;
 use crate::request::{ControllerReply, CreateTopics, RequestError};
@@ -23,21 +23,7 @@ pub struct Restore {
     pub is_finished: bool,
 }
 
-impl Restore {
-    pub(crate) fn encode(&self, out: &mut Writer) {
-        out.raw(&self.origin);
-        out.i32(self.newest_epoch.0);
-        out.bool(self.is_finished);
-    }
-
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            origin: reader.id()?,
-            newest_epoch: LeaderEpoch(reader.i32()?),
-            is_finished: reader.bool("is finished")?,
-        })
-    }
-}
+fields! { metadata: struct Restore { origin, newest_epoch, is_finished } }
 
 /// Creates topics as CreateTopics does, but with leader epochs above those of the backup.
 pub(crate) fn begin(

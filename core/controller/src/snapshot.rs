@@ -3,9 +3,11 @@
 //! `docs/internals/formats/metadata-snapshot.md` draws them.
 
 use bytes::Bytes;
+use chronik_model::codec::{Encode, Input};
 use chronik_model::{Level, NodeId, Offset, PartitionIndex, ProducerId, mutant};
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::DecodeError;
+use crate::codec::metadata::{self, Reader};
 use crate::delta::MetadataDelta;
 use crate::image::{BrokerImage, ConfigMap, MetadataImage, TopicImage};
 use crate::members::Members;
@@ -38,21 +40,18 @@ pub enum SnapshotError {
 /// The bytes from which [`decode_snapshot`] makes an equal image.
 #[must_use]
 pub fn encode_snapshot(image: &MetadataImage) -> Bytes {
-    let mut content = Writer::default();
-    content.u64(u64::try_from(image.offset().0).unwrap_or(0));
-    content.u64(image.term());
-    write_records(image, |record| encode_record(&record, &mut content));
+    let content = metadata::encode(|out| {
+        u64::try_from(image.offset().0).unwrap_or(0).write(out);
+        image.term().write(out);
+        write_records(image, |record| encode_record(&record, out));
+    });
     assert!(
-        content.level() <= image.level(),
+        content.level <= image.level(),
         "a snapshot is above its level"
     );
-    let content = content.into_bytes();
-    let mut out = Writer::default();
-    out.raw(MAGIC);
-    out.u8(METADATA_SNAPSHOT_FORMAT_VERSION);
-    out.u32(crc32c::crc32c(&content));
-    out.raw(&content);
-    out.into_bytes().into()
+    let crc = crc32c::crc32c(&content.bytes).to_le_bytes();
+    let version = [METADATA_SNAPSHOT_FORMAT_VERSION];
+    [MAGIC, &version, &crc, &content.bytes].concat().into()
 }
 
 /// The image that was encoded.
@@ -75,15 +74,17 @@ pub(crate) fn decode_with_delta(
     delta: &mut MetadataDelta,
 ) -> Result<MetadataImage, SnapshotError> {
     let mut reader = Reader::new(bytes);
-    if reader.bytes(MAGIC.len())? != MAGIC || reader.u8()? != METADATA_SNAPSHOT_FORMAT_VERSION {
+    if reader.read::<[u8; MAGIC.len()]>()? != MAGIC
+        || reader.read::<u8>()? != METADATA_SNAPSHOT_FORMAT_VERSION
+    {
         return Err(SnapshotError::UnknownFormat);
     }
-    let crc = reader.u32()?;
+    let crc = reader.read::<u32>()?;
     if crc != crc32c::crc32c(reader.rest()) {
         return Err(SnapshotError::Checksum);
     }
-    let index = i64::try_from(reader.u64()?).or(Err(DecodeError::Invalid("index")))?;
-    let term = reader.u64()?;
+    let index = i64::try_from(reader.read::<u64>()?).or(Err(DecodeError::Invalid("index")))?;
+    let term = reader.read::<u64>()?;
     let records = decode_records(reader)?;
     let mut image = MetadataImage::default();
     image.replay_entry(Offset(index), term, &records, delta)?;

@@ -9,7 +9,6 @@ mod recovery;
 pub(crate) mod switch;
 
 use bytes::Bytes;
-use chronik_model::codec::field::Field;
 use chronik_model::codec::own;
 use chronik_model::config::broker_key;
 use chronik_model::rng::Rng;
@@ -22,7 +21,6 @@ use imbl::OrdMap;
 
 pub use self::attached::{AttachRecord, Follow};
 use self::leaving::Leavers;
-use crate::codec::Writer;
 use crate::controller::{Context, Outcome};
 use crate::delta::MetadataDelta;
 use crate::image::{MetadataImage, TopicImage};
@@ -357,20 +355,6 @@ impl Tiers {
                 delta.heads_changed.insert(*partition);
             }
         }
-    }
-}
-
-impl TierRequest {
-    pub(crate) fn encode_with_kind(&self, out: &mut Writer) {
-        if let Self::Return {
-            step: ReturnStep::Trim { .. },
-            ..
-        } = self
-        {
-            out.uses(Form::Field("trim"));
-        }
-        out.u8(TIER);
-        out.raw(&self.encode());
     }
 }
 

@@ -4,9 +4,11 @@
 
 use std::time::Duration;
 
-use chronik_model::{ErrorCode, Form, NodeId, Offset, mutant};
+use chronik_model::codec::{Decode, Encode, Input};
+use chronik_model::{ErrorCode, Form, NodeId, Offset, fields, mutant};
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::DecodeError;
+use crate::codec::metadata::{self, Reader, Writer};
 use crate::controller::{Context, Outcome};
 use crate::image::{MetadataImage, PartitionImage};
 use crate::record::MetadataRecord;
@@ -29,16 +31,15 @@ pub struct Turn {
     pub stage: TurnStage,
 }
 
-/// How far a turn has come. The numbers are stored.
+/// How far a turn has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
 pub enum TurnStage {
     /// The node may stop.
-    Granted = 0,
+    Granted,
     /// A node that is no broker was seen to be away. A broker shows its restart by a new epoch.
-    Stopped = 1,
+    Stopped,
     /// The turn is free.
-    Over = 2,
+    Over,
 }
 
 /// What is asked about the turn.
@@ -163,46 +164,28 @@ impl Turn {
             ..self
         }
     }
+}
 
-    /// `docs/internals/formats/metadata-snapshot.md` has the bytes.
-    pub(crate) fn encode(&self, out: &mut Writer) {
-        out.i32(self.node_id.0);
-        out.i64(self.since_ms);
-        out.i64(self.offset.0);
-        out.u8(self.stage as u8);
-    }
+// `docs/internals/formats/metadata-snapshot.md` has the bytes.
+fields! { metadata:
+    struct Turn { node_id, since_ms, offset, stage }
+    enum TurnStage { 0 => Granted, 1 => Stopped, 2 => Over }
+}
 
-    pub(crate) fn decode(body: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            node_id: NodeId(body.i32()?),
-            since_ms: body.i64()?,
-            offset: Offset(body.i64()?),
-            stage: match body.u8()? {
-                0 => TurnStage::Granted,
-                1 => TurnStage::Stopped,
-                2 => TurnStage::Over,
-                _ => return Err(DecodeError::Invalid("stage of a turn")),
-            },
-        })
+impl Encode<Writer<'_>> for TurnRequest {
+    fn write(&self, out: &mut Writer<'_>) {
+        match *self {
+            Self::Take(node_id, seen) => (node_id, Some(seen)).write(out),
+            Self::Release(node_id) => (node_id, None::<Offset>).write(out),
+        }
     }
 }
 
-impl TurnRequest {
-    pub(crate) fn encode(self, out: &mut Writer) {
-        let (Self::Take(node_id, _) | Self::Release(node_id)) = self;
-        out.u8(TURN);
-        out.i32(node_id.0);
-        out.bool(matches!(self, Self::Take(..)));
-        if let Self::Take(_, seen) = self {
-            out.i64(seen.0);
-        }
-    }
-
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let node_id = NodeId(reader.i32()?);
-        Ok(match reader.bool("takes the turn")? {
-            true => Self::Take(node_id, Offset(reader.i64()?)),
-            false => Self::Release(node_id),
+impl Decode<Reader<'_>> for TurnRequest {
+    fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(match input.read()? {
+            (node_id, Some(seen)) => Self::Take(node_id, seen),
+            (node_id, None) => Self::Release(node_id),
         })
     }
 }

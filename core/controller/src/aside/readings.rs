@@ -1,8 +1,8 @@
 //! What a broker has measured of its own disk and of the other brokers (rule S1). It is the last part of a heartbeat.
 
-use chronik_model::NodeId;
+use chronik_model::{NodeId, fields};
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::metadata;
 
 /// No disk is slow for which records wait less, in microseconds.
 pub(super) const DISK_FLOOR_US: u32 = 25_000;
@@ -45,6 +45,12 @@ pub struct PeerReading {
     pub holds_back: bool,
 }
 
+fields! { metadata:
+    struct Readings { is_full, disk, bytes_per_s, peers }
+    struct Waits { least_us, most_us }
+    struct PeerReading { node_id, answers, is_silent, holds_back }
+}
+
 impl Readings {
     /// Whether they can lead to a verdict. Other readings only serve for comparison.
     #[must_use]
@@ -57,50 +63,5 @@ impl Readings {
     #[must_use]
     pub fn of(&self, node_id: NodeId) -> Option<&PeerReading> {
         self.peers.iter().find(|it| it.node_id == node_id)
-    }
-
-    pub(crate) fn encode(&self, out: &mut Writer) {
-        out.bool(self.is_full);
-        out.bool(self.disk.is_some());
-        if let Some(disk) = self.disk {
-            disk.encode(out);
-        }
-        out.u64(self.bytes_per_s);
-        out.list(&self.peers, |peer, out| {
-            out.i32(peer.node_id.0);
-            peer.answers.encode(out);
-            out.bool(peer.is_silent);
-            out.bool(peer.holds_back);
-        });
-    }
-
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            is_full: reader.bool("full")?,
-            disk: (reader.bool("disk")?.then(|| Waits::decode(reader))).transpose()?,
-            bytes_per_s: reader.u64()?,
-            peers: reader.list(|reader| {
-                Ok(PeerReading {
-                    node_id: NodeId(reader.i32()?),
-                    answers: Waits::decode(reader)?,
-                    is_silent: reader.bool("silent")?,
-                    holds_back: reader.bool("holds back")?,
-                })
-            })?,
-        })
-    }
-}
-
-impl Waits {
-    fn encode(self, out: &mut Writer) {
-        out.u32(self.least_us);
-        out.u32(self.most_us);
-    }
-
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            least_us: reader.u32()?,
-            most_us: reader.u32()?,
-        })
     }
 }

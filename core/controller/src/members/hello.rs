@@ -3,10 +3,12 @@
 //! The bytes are the format of requests, then the fields in the order of the struct.
 
 use bytes::Bytes;
+use chronik_model::codec::{Decode, Encode, Input};
+use chronik_model::fields;
 
 use super::{Member, Members};
-use crate::codec::{DecodeError, Reader, Writer};
-use crate::request_codec::{REQUEST_FORMAT, check_format};
+use crate::codec::metadata::{self, Reader, Writer};
+use crate::codec::{DecodeError, decode_message, encode_message};
 
 /// What a node says of itself and its cluster when it meets another.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,19 +88,7 @@ impl Hello {
     /// The bytes from which [`Hello::decode`] makes an equal one.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = Writer::default();
-        out.u8(REQUEST_FORMAT);
-        self.node.encode(&mut out);
-        out.string(&self.cluster_id);
-        let (generation, number) = self.standing.to_numbers();
-        out.u32(generation);
-        out.u64(number);
-        out.u64(self.list);
-        out.bool(self.members.is_some());
-        if let Some(members) = &self.members {
-            members.encode(&mut out);
-        }
-        out.into_bytes().into()
+        encode_message(self).bytes
     }
 
     /// What was encoded.
@@ -106,25 +96,27 @@ impl Hello {
     /// # Errors
     /// The bytes are damaged, or of a later version.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(bytes);
-        check_format(&mut reader)?;
-        let node = Member::decode(&mut reader)?;
-        let is_short = bytes.len() - reader.rest().len() <= MAX_NODE_BYTES;
-        if node.directory.is_none() || node.is_voter || node.is_leaving || !is_short {
-            return Err(DecodeError::Invalid("node"));
-        }
-        let hello = Self {
-            node,
-            cluster_id: reader.string()?.into(),
-            standing: Standing::from_numbers(reader.u32()?, reader.u64()?),
-            list: reader.u64()?,
-            members: reader
-                .bool("members")?
-                .then(|| Members::decode(&mut reader))
-                .transpose()?,
-        };
-        reader.finish()?;
-        Ok(hello)
+        decode_message(bytes)
+    }
+
+    fn has_valid_node(&self) -> bool {
+        let node = &self.node;
+        let is_short = encode_message(node).bytes.len() <= MAX_NODE_BYTES;
+        node.directory.is_some() && !node.is_voter && !node.is_leaving && is_short
+    }
+}
+
+fields! { metadata: struct Hello { node, cluster_id, standing, list, members; valid if Self::has_valid_node } }
+
+impl Encode<Writer<'_>> for Standing {
+    fn write(&self, out: &mut Writer<'_>) {
+        self.to_numbers().write(out);
+    }
+}
+
+impl Decode<Reader<'_>> for Standing {
+    fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self::from_numbers(input.read()?, input.read()?))
     }
 }
 
