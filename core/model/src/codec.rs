@@ -15,7 +15,6 @@
 
 pub mod field;
 pub mod kafka;
-pub mod little_endian;
 pub mod own;
 mod values;
 pub mod wire;
