@@ -5,40 +5,33 @@ import json
 import subprocess
 from pathlib import Path
 
+from support.commands import command, command_line, json_of, said_by
 from support.deadline import PATIENCE_S, wait_until
-from support.harness import die_with_parent, server_binary
+from support.harness import die_with_parent
 from support.producing import IDEMPOTENT, write_records
 from support.reading import dotted
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
-def command(*arguments: object, brokers: str | None = None) -> list[str]:
-    return [str(server_binary()), "backup", *map(str, arguments), *(["--brokers", brokers] if brokers else [])]
-
-
 def attempt(*arguments: object, brokers: str | None = None) -> subprocess.CompletedProcess:
-    return subprocess.run(command(*arguments, brokers=brokers), capture_output=True, text=True, timeout=2 * PATIENCE_S)
+    return command(brokers, "backup", *arguments)
 
 
 def backup(*arguments: object, brokers: str | None = None) -> dict | list:
     """The report of a command that must succeed."""
-    done = attempt(*arguments, "--output", "json", brokers=brokers)
-    assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)
+    return json_of(brokers, "backup", *arguments)
 
 
 def refusal(status: int, *arguments: object, brokers: str | None = None) -> str:
     """All that a command says which must end with this status."""
-    done = attempt(*arguments, brokers=brokers)
-    assert done.returncode == status, done.stdout + done.stderr
-    return done.stdout + done.stderr
+    return said_by(brokers, "backup", *arguments, status=status)
 
 
 def begin(*arguments: object, brokers: str) -> subprocess.Popen:
     """A command that runs in the background."""
     pipes = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE, "text": True}
-    return subprocess.Popen(command(*arguments, brokers=brokers), preexec_fn=die_with_parent, **pipes)
+    return subprocess.Popen(command_line(brokers, "backup", *arguments), preexec_fn=die_with_parent, **pipes)
 
 
 def wait_for_threads(run: subprocess.Popen) -> None:

@@ -1,7 +1,6 @@
 """`restore` into one node: what comes back, what is refused, and what clients see meanwhile."""
 
 import struct
-import subprocess
 import time
 import uuid
 
@@ -13,8 +12,9 @@ from support import raw, wire
 from support.admin import admin, commit, committed, create_topic, own_settings
 from support.batches import batch_of
 from support.clusters import partitions_of
+from support.commands import output_of
 from support.deadline import PATIENCE_S, wait_until
-from support.harness import Broker, server_binary
+from support.harness import Broker
 from support.logs import assert_equal, fetch, logs_of, segment_bytes
 from support.reading import read_partitions
 
@@ -27,8 +27,7 @@ COMPACTED = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "seg
 
 
 def cli(broker: Broker, *arguments: str) -> str:
-    command = [server_binary(), *arguments, "--brokers", broker.bootstrap]
-    return subprocess.run(command, capture_output=True, text=True, check=True, timeout=PATIENCE_S).stdout
+    return output_of(broker.bootstrap, *arguments, timeout_s=PATIENCE_S)
 
 
 def send(broker: Broker, topic: str, batch: bytes) -> int:

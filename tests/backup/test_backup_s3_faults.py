@@ -14,6 +14,7 @@ import pytest
 from backup.backups import backup, begin, orders, produce, refusal
 from support.admin import create_topic
 from support.deadline import PATIENCE_S, wait_until
+from support.web import QuietHandler, serving_http
 
 pytestmark = pytest.mark.chronik_only
 
@@ -45,7 +46,7 @@ class Bucket(http.server.ThreadingHTTPServer):
         self.lock, self.has_ended = threading.Lock(), threading.Event()
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(QuietHandler):
     server: Bucket
 
     def serve(self) -> None:
@@ -90,22 +91,17 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     do_GET = do_PUT = do_DELETE = serve
 
-    def log_message(self, *_arguments: object) -> None:
-        pass
-
 
 @pytest.fixture
 def bucket(monkeypatch) -> Iterator[Bucket]:
     for name in [name for name in os.environ if name.startswith("AWS_")]:
         monkeypatch.delenv(name)
-    with Bucket() as made:
+    with serving_http(Bucket()) as made:
         monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{made.server_port}")
         for name, value in {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret", "NO_PROXY": "*"}.items():
             monkeypatch.setenv(name, value)
-        threading.Thread(target=made.serve_forever, args=(0.05,), daemon=True).start()
         yield made
         made.has_ended.set()
-        made.shutdown()
 
 
 @pytest.fixture

@@ -4,8 +4,9 @@ import subprocess
 
 import pytest
 
-from backup.backups import backup, command, read_snapshot, refusal, snapshot_path, write_snapshot
+from backup.backups import backup, read_snapshot, refusal, snapshot_path, write_snapshot
 from support.admin import create_topic
+from support.commands import command
 from support.deadline import PATIENCE_S
 from support.harness import server_binary
 
@@ -82,8 +83,7 @@ def test_an_exclusion_that_matches_nothing_gets_a_note(source, started, tmp_path
 
 def test_a_mistyped_place_makes_no_directory(source, tmp_path):
     def create(place: str) -> subprocess.CompletedProcess:
-        words = command("create", place, brokers=source)
-        return subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=PATIENCE_S)
+        return command(source, "backup", "create", place, cwd=tmp_path, timeout_s=PATIENCE_S)
 
     for place in ("s3:/bucket/p", "s3:bucket", "~/x", "$HOME/x"):
         done = create(place)

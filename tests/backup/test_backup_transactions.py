@@ -1,7 +1,6 @@
 """Topics with committed, aborted and open transactions, under `consume`, `search`, `group` and `backup`."""
 
 import json
-import subprocess
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -9,8 +8,9 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from backup.backups import backup, read_snapshot, refusal
 from search.searching import search
 from support.admin import committed, create_topic
+from support.commands import output_of
 from support.deadline import PATIENCE_S, wait_for_all, wait_until
-from support.harness import Broker, KafkaBroker, server_binary
+from support.harness import Broker, KafkaBroker
 from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
@@ -47,10 +47,7 @@ class Writer:
 
 
 def run(broker: Broker, *arguments: str) -> str:
-    command = [str(server_binary()), *arguments, "--brokers", broker.bootstrap]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    return output_of(broker.bootstrap, *arguments, timeout_s=PATIENCE_S)
 
 
 def words(broker: Broker, *options: str) -> list[str]:

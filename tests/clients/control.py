@@ -5,6 +5,7 @@ from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from support.harness import Broker
+from support.web import QuietHandler
 
 # A connection that sends nothing is given up, as the server answers one at a time.
 REQUEST_DEADLINE_S = 10.0
@@ -43,7 +44,7 @@ class ControlServer:
     def _handler(self) -> type[BaseHTTPRequestHandler]:
         commands, failures = self._commands, self.failures
 
-        class Handler(BaseHTTPRequestHandler):
+        class Handler(QuietHandler):
             timeout = REQUEST_DEADLINE_S
 
             def do_POST(self) -> None:
@@ -60,16 +61,9 @@ class ControlServer:
                 else:
                     self._answer(200, "ok")
 
-            def log_message(self, format: str, *args: object) -> None:
-                """Says nothing: what a suite asked for shows in its own report."""
-
             def _answer(self, status: int, text: str) -> None:
                 body = f"{text}\n".encode()
-                self.send_response(status)
-                self.send_header("Content-Type", "text/plain")
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                self.wfile.write(body)
+                self.reply(status, body, {"Content-Type": "text/plain"})
 
         return Handler
 

@@ -62,13 +62,6 @@ class KraftNode(Broker):
             subprocess.run([*formatting, *self.flags], stdout=log, stderr=log, timeout=self.ready_deadline_s)
         return kafka_tools.java_command("kafka.Kafka", path)
 
-    def refusal(self) -> int:
-        """The exit status of a start that has to end by itself."""
-        self.spawn()
-        status = self.process.wait(PATIENCE_S)
-        self.process = None
-        return status
-
     def brokers(self) -> dict[int, str]:
         """The hosts in its Metadata, by node id."""
         with wire.Connection(self.port, PATIENCE_S) as connection:

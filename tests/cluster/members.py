@@ -5,7 +5,7 @@ import subprocess
 
 from support.codes import UNDECIDED
 from support.deadline import PATIENCE_S, wait_until
-from support.harness import HOST, ChronikBroker, server_binary
+from support.harness import HOST, ChronikBroker, server_binary, write_properties
 from support.messages import ask_once
 from support.nodes import Node
 
@@ -84,6 +84,5 @@ def configure_as_kafka(node: Node, controllers: list[Node], style: str, roles: s
         variables = [f"KAFKA_{key.upper().replace('.', '_')}={value}" for key, value in keys.items()]
         node.command = lambda: ["env", "CLUSTER_ID=4L6g3nShT-eMCtK--X86sw", *variables, str(server_binary()), "start"]
     else:
-        path = node.root / "server.properties"
-        path.write_text("".join(f"{key}={value}\n" for key, value in keys.items()))
+        path = write_properties(node.root / "server.properties", keys)
         node.command = lambda: [str(server_binary()), "start", "--config", str(path)]

@@ -20,7 +20,7 @@ from cluster.kraft import (
     make_nodes,
 )
 from support import kafka_tools, wire
-from support.commands import command
+from support.commands import output_of
 from support.deadline import PATIENCE_S, wait_until
 from support.kafka_tools import require_jars
 from support.serving import adopt_all, scratch
@@ -70,23 +70,17 @@ def form(nodes: list[KraftNode], brokers: set[int]) -> None:
         wait_until(f"node {node.node_id} to know {brokers}", PATIENCE_S, knows_all)
 
 
-def run(node: KraftNode, *arguments: str) -> str:
-    done = command(node.bootstrap, *arguments)
-    assert done.returncode == 0, done
-    return done.stdout
-
-
 def leave_standalone_data(node: KraftNode) -> None:
     listed = node.properties
     node.properties = {key: value for key, value in listed.items() if key not in (VOTERS, BOOTSTRAP)}
     node.start()
-    run(node, "produce", "kept", "record")
+    output_of(node.bootstrap, "produce", "kept", "record")
     node.kill9()
     node.properties = listed
 
 
 def kept(node: KraftNode) -> str:
-    return run(node, "consume", "kept", "--from-beginning", "-n", "1").split()[-1]
+    return output_of(node.bootstrap, "consume", "kept", "--from-beginning", "-n", "1").split()[-1]
 
 
 @pytest.mark.parametrize("name", LAYOUTS)
@@ -100,7 +94,7 @@ def test_metadata_has_the_brokers_of_the_layout(lay_out: MakeNodes, name: str, r
 
 def test_a_node_with_both_roles_that_the_only_voter_leaves_out_is_refused(lay_out: MakeNodes):
     left_out = lay_out(Layout([BOTH, BOTH], VOTERS, [1]))[1]
-    assert left_out.refusal() > 0
+    assert left_out.refused_start() > 0
     assert VOTERS in left_out.stderr()
 
 
@@ -142,7 +136,7 @@ def test_a_standalone_server_keeps_its_data_as_the_only_voter(lay_out: MakeNodes
 def test_a_standalone_server_whose_list_names_another_node_is_refused_and_keeps_its_data(lay_out: MakeNodes):
     second = lay_out(FIRST_LISTED)[1]
     leave_standalone_data(second)
-    assert second.refusal() == CONFIG
+    assert second.refused_start() == CONFIG
     assert "that of a standalone server" in second.tail(1)
 
     del second.properties[BOOTSTRAP]

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from tempfile import TemporaryFile
 from typing import IO
 
-from support.commands import command
+from support.commands import said_by
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import server_binary
 from support.nodes import Node
@@ -56,9 +56,7 @@ def waits(brokers: str, nodes: list[Node], *flags: str) -> Iterator[list[Wait]]:
 def wait_turn(brokers: str, node_id: int, *flags: str, expect: int = 0) -> str:
     """All that the command prints. Without a --timeout of its own it has the tests' patience."""
     timeout = [] if any(it.startswith("--timeout") for it in flags) else [f"--timeout={PATIENCE_S:.0f}s"]
-    done = command(brokers, "cluster", "wait-turn", node_id, *flags, *timeout)
-    assert done.returncode == expect, done
-    return done.stdout + done.stderr
+    return said_by(brokers, "cluster", "wait-turn", node_id, *flags, *timeout, status=expect)
 
 
 def wait_holder(asked: Node, holder: Node | None) -> None:

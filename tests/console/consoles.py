@@ -10,8 +10,9 @@ from urllib.parse import quote
 
 from confluent_kafka import Consumer, TopicPartition
 
-from support.harness import ChronikBroker
+from support.harness import HOST, ChronikBroker
 from support.producing import write_records
+from support.web import Endpoint
 
 PATIENCE_S = 60.0
 # What a proxy on this machine adds. The console takes such a request for one from the network.
@@ -26,27 +27,16 @@ class Answer(NamedTuple):
     headers: http.client.HTTPMessage
 
 
-class Api:
+class Api(Endpoint):
     def __init__(self, server: ChronikBroker, headers: dict[str, str] | None = None, tls: ssl.SSLContext | None = None):
-        self.port, self.headers, self.tls = server.metrics_port, headers or {}, tls
+        self.port, self.headers = server.metrics_port, headers or {}
+        super().__init__(f"{'https' if tls else 'http'}://{HOST}:{self.port}", PATIENCE_S, tls)
         self.described = self.send("GET", "/openapi.json").body
 
-    def connect(self) -> http.client.HTTPConnection:
-        if self.tls:
-            return http.client.HTTPSConnection("127.0.0.1", self.port, timeout=PATIENCE_S, context=self.tls)
-        return http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)
-
     def send(self, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None) -> Answer:
-        sent = body if isinstance(body, bytes | None) else json.dumps(body).encode()
-        connection = self.connect()
-        try:
-            connection.request(
-                method, path, sent, {"Content-Type": "application/json"} | self.headers | (headers or {})
-            )
-            answer = connection.getresponse()
-            text = answer.read().decode()
-        finally:
-            connection.close()
+        headers = {"Content-Type": "application/json"} | self.headers | (headers or {})
+        answer = self.request(f"{method} {path}", body, headers)
+        text = answer.body.decode()
         is_json = "json" in answer.headers.get("Content-Type", "")
         return Answer(answer.status, json.loads(text) if is_json else text, answer.headers)
 

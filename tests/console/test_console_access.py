@@ -12,7 +12,7 @@ from playwright.sync_api import expect
 from console.consoles import FROM_NETWORK, MARKUP, PATIENCE_S, Api, escaped
 from security.acls import AUTHORIZER, PREFIXED, Acl, grant
 from security.logins import ADMIN, FAILED, SHA_256, SHA_512, Login, Session, bootstrap, round_trip, sasl_listener
-from support.harness import SMALL_JOURNAL, ChronikBroker, server_binary
+from support.harness import SMALL_JOURNAL, ChronikBroker, server_binary, write_properties
 
 pytestmark = pytest.mark.chronik_only
 
@@ -42,8 +42,7 @@ def api_of(server: ChronikBroker, login: Login) -> Api:
 
 def repeat(server: ChronikBroker, answer: dict) -> None:
     """Runs the command that an answer names."""
-    properties = server.root / "admin.properties"
-    properties.write_text("".join(f"{key}={value}\n" for key, value in ADMIN.java().items()))
+    properties = write_properties(server.root / "admin.properties", ADMIN.java())
     words = [server_binary(), "-X", server.bootstrap, "--command-config", properties]
     subprocess.run([*words, *shlex.split(answer["command"])[1:]], check=True, timeout=PATIENCE_S)
 

@@ -202,7 +202,7 @@ def test_localhost_gets_what_an_open_listener_on_loopback_gives(new_broker):
     create_topic(server.bootstrap, "t")
     api = Api(server)
     assert (statuses(api), statuses(api, FROM_NETWORK)) == ([200] * 3, [403] * 3)
-    api.port = search_port
+    api.url = f"http://127.0.0.1:{search_port}"
     assert api.send("GET", "/t/_search").status == 401
 
 

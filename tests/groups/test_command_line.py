@@ -9,6 +9,7 @@ import pytest
 from confluent_kafka import Producer
 
 from support.admin import create_topic
+from support.commands import output_of
 from support.deadline import wait_until
 from support.harness import Broker, server_binary
 from support.producing import write_records
@@ -176,9 +177,7 @@ def arguments(broker: Broker, *words: str) -> list[str]:
 
 
 def run(broker: Broker, *words: str) -> str:
-    done = subprocess.run(arguments(broker, *words), capture_output=True, text=True, timeout=DEADLINE_S, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    return output_of(None, *words, "-X", broker.bootstrap, timeout_s=DEADLINE_S)
 
 
 def failed(broker: Broker, *words: str) -> str:

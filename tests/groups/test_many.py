@@ -8,7 +8,6 @@ CHRONIK_IDLE=50000    groups that only keep an offset (default 10,000)
 import asyncio
 import os
 import time
-from pathlib import Path
 
 import pytest
 
@@ -18,6 +17,7 @@ from groups.fleet import Fleet
 from groups.protocol import Identity
 from support.admin import create_topic
 from support.harness import Broker
+from support.proc import memory_mib
 
 GROUPS = int(os.environ.get("CHRONIK_GROUPS", "200"))
 MEMBERS = int(os.environ.get("CHRONIK_MEMBERS", "1000"))
@@ -123,6 +123,4 @@ def take_commit(asker: Asker) -> None:
 
 def resident_bytes(broker: Broker) -> int:
     """Resident memory of the broker's process."""
-    status = Path(f"/proc/{broker.pid}/status").read_text()
-    (line,) = (line for line in status.splitlines() if line.startswith("VmRSS:"))
-    return int(line.split()[1]) << 10
+    return int(memory_mib(broker.pid, "VmRSS") * 2**20)

@@ -1,11 +1,9 @@
 """What a server under fire must not do: die, panic, grow, or keep others waiting."""
 
-import re
-from pathlib import Path
-
 from hostile.good_client import GoodClient, p99_ms
 from support import wire
 from support.harness import ChronikBroker
+from support.proc import memory_mib
 
 # Others may be slower while the server is under fire, as they share its processors with the senders. The bound is far
 # above what is measured, so that a busy machine does not break it, and far below what a stuck event loop would show.
@@ -16,19 +14,13 @@ SLOW_AT_LEAST_MS = 10_000.0
 BEYOND_BUDGET_MIB = 40
 
 
-def peak_mib(broker: ChronikBroker) -> float:
-    """Peak of resident memory in MiB."""
-    status = Path(f"/proc/{broker.pid}/status").read_text()
-    return int(re.search(r"^VmHWM:\s+(\d+) kB", status, re.MULTILINE)[1]) / 1_024
-
-
 def assert_unharmed(broker: ChronikBroker, budget_mib: int) -> float:
     """The server runs, said nothing of a panic, answers, and stayed within its memory; returns its peak in MiB."""
     assert broker.process.poll() is None, f"the server is gone:\n{broker.tail()}"
     panics = [line for line in broker.stderr().splitlines() if "panicked" in line or "stack overflow" in line]
     assert panics == []
     assert wire.api_versions(broker.port, timeout_s=20.0)
-    peak = peak_mib(broker)
+    peak = memory_mib(broker.pid)
     assert peak < budget_mib + BEYOND_BUDGET_MIB, f"{peak:.0f} MiB"
     return peak
 

@@ -1,6 +1,5 @@
 """Running brokers as the tests of live configuration use them: the command line, and single requests."""
 
-import json
 import signal
 import subprocess
 import uuid
@@ -11,10 +10,11 @@ from typing import Any
 from differential.scenarios.settings import BROKER, DELETE, change, resource
 from support.batches import Batch, now_ms
 from support.clusters import Cluster, partitions_of
+from support.commands import command, json_of
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.disks import stand_still
 from support.exchange import CLOSED, Peer, Request
-from support.harness import ChronikBroker, server_binary
+from support.harness import ChronikBroker
 from support.nodes import Node
 
 HOUR_MS = 3_600_000
@@ -29,15 +29,12 @@ LAZY = {"flush.messages": "1000000"}
 
 def run(broker: ChronikBroker, *arguments: str) -> subprocess.CompletedProcess:
     """A client command, as a script runs it."""
-    command = [str(server_binary()), *arguments, "--brokers", broker.bootstrap]
-    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE_S)
+    return command(broker.bootstrap, *arguments, stdin=subprocess.DEVNULL, timeout_s=PATIENCE_S)
 
 
 def config(broker: ChronikBroker, *arguments: str) -> Any:
     """What a `config` command prints as JSON. It must succeed."""
-    done = run(broker, "config", *arguments, "--output", "json")
-    assert done.returncode == 0, f"{arguments}: {done.stderr}"
-    return json.loads(done.stdout)
+    return json_of(broker.bootstrap, "config", *arguments, stdin=subprocess.DEVNULL, timeout_s=PATIENCE_S)
 
 
 def unique(kind: str) -> str:

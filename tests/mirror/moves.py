@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from security.logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, bootstrap, sasl_listener
-from support.harness import Broker, ChronikBroker, server_binary
+from support.harness import Broker, ChronikBroker, server_binary, write_properties
 
 Finding = dict[str, Any]
 
@@ -21,9 +21,7 @@ def secured(broker: ChronikBroker) -> ChronikBroker:
 
 def properties(broker: Broker, login: Login) -> Path:
     """The file of a client that logs in."""
-    path = broker.root / f"{login.user}.properties"
-    path.write_text("".join(f"{key}={value}\n" for key, value in login.java().items()))
-    return path
+    return write_properties(broker.root / f"{login.user}.properties", login.java())
 
 
 def run(

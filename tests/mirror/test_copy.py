@@ -9,7 +9,6 @@ import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 from confluent_kafka import Message, Producer
@@ -21,10 +20,11 @@ from security.certificates import Authority
 from security.logins import ADMIN, PATIENCE_S, SHA_256, SHA_512, Login, Session, bootstrap, jaas, sasl_listener
 from support.clusters import Cluster
 from support.deadline import wait_for_all, wait_until
-from support.harness import REPOSITORY, SMALL, Broker, ChronikBroker, KafkaBroker, free_port
+from support.harness import REPOSITORY, SMALL, Broker, ChronikBroker, KafkaBroker, free_port, write_properties
 from support.logs import EARLIEST, LATEST
 from support.metrics import scrape
 from support.nodes import make_nodes
+from support.proc import memory_mib, of_threads
 from support.producing import UNHEARD, deliver
 from support.reading import assert_same, dotted, read_topic
 from support.serving import scratch, serve
@@ -122,11 +122,7 @@ def metric(mirror: Mirror, name: str, more: str = "") -> float | None:
 
 
 def threads(broker: Broker) -> list[str]:
-    return [it.read_text().strip() for it in Path(f"/proc/{broker.pid}/task").glob("*/comm")]
-
-
-def peak_mib(broker: Broker) -> float:
-    return int(Path(f"/proc/{broker.pid}/status").read_text().partition("VmHWM:")[2].split()[0]) / 1024
+    return list(of_threads(broker.pid, "comm").values())
 
 
 def pause(mirror: Mirror) -> None:
@@ -331,13 +327,13 @@ def test_a_backlog_of_many_partitions_takes_bounded_memory(mirror: Mirror) -> No
     assert client.flush(2 * PATIENCE_S) == 0
     ends = [10 + (9_000 if it < 3 else 0) for it in range(count)]
     found = lambda: [it["end"] for it in mirror.status()["topics"][0]["partitions"]]
-    before = peak_mib(mirror.target)
+    before = memory_mib(mirror.target.pid)
 
     mirror.create()
 
     wait_until("the backlog", PATIENCE_S, lambda: found() == ends)
     # The tails of the logs may fill the memory budget of 96 MiB.
-    assert peak_mib(mirror.target) - before < 96 + 40
+    assert memory_mib(mirror.target.pid) - before < 96 + 40
     for partition in (0, 150, 299):
         write(mirror.source, topic, "live", partition=partition)
         ends[partition] += 1
@@ -447,8 +443,7 @@ def test_a_source_with_tls_and_logins_and_a_target_with_rights(kafka: Broker, ne
     here.start()
     mirror, folder = Mirror(topic, kafka, here), here.root / "mirrors"
     settings = READER.java() | json.loads((kafka.root / "trust.json").read_text()) | {"bootstrap.servers": secure}
-    file = here.root / "old.properties"
-    file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+    file = write_properties(here.root / "old.properties", settings)
 
     assert "has no chronik.mirror.config.dir" in mirror.create("--from-config", file, address=secure, status=2)
     here.stop()

@@ -17,6 +17,7 @@ from xml.sax.saxutils import escape
 
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import HOST, REPOSITORY, die_with_parent, free_port
+from support.web import QuietHandler
 
 BUCKET = "the-bucket"
 NODE = REPOSITORY / "target/node/bin/node"
@@ -151,18 +152,14 @@ def error(status: int, code: str) -> Answer:
     return status, f"<Error><Code>{code}</Code><Message>It failed.</Message></Error>".encode(), {}
 
 
-class GoogleHandler(http.server.BaseHTTPRequestHandler):
+class GoogleHandler(QuietHandler):
     server: Google
 
     def serve(self) -> None:
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         with self.server.lock:
             status, content, headers = self.carry_out(body)
-        self.send_response(status)
-        for name, value in (headers | {"Content-Length": str(len(content))}).items():
-            self.send_header(name, value)
-        self.end_headers()
-        self.wfile.write(content)
+        self.reply(status, content, headers)
 
     do_GET = do_PUT = do_DELETE = serve
 
@@ -203,6 +200,3 @@ class GoogleHandler(http.server.BaseHTTPRequestHandler):
         text += f"<IsTruncated>{str(page != names).lower()}</IsTruncated>"
         text += f"<NextContinuationToken>{escape(page[-1])}</NextContinuationToken>" if page != names else ""
         return 200, f"<ListBucketResult>{text}</ListBucketResult>".encode(), {}
-
-    def log_message(self, *_arguments: object) -> None:
-        pass

@@ -1,7 +1,6 @@
 """Brokers with a bucket."""
 
 import os
-import threading
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -9,6 +8,7 @@ import pytest
 from remote.fake_s3 import FakeS3
 from remote.remotes import with_bucket
 from support.harness import Broker
+from support.web import serving_http
 
 
 @pytest.fixture(autouse=True)
@@ -27,10 +27,8 @@ def started(start_broker) -> Callable[..., Broker]:
 @pytest.fixture
 def store(_no_settings_of_this_machine, monkeypatch) -> Iterator[FakeS3]:
     """The S3 server that the environment of nodes and commands names."""
-    with FakeS3() as made:
+    with serving_http(FakeS3()) as made:
         for name, value in made.environment().items():
             monkeypatch.setenv(name, value)
-        threading.Thread(target=made.serve_forever, args=(0.05,), daemon=True).start()
         yield made
         made.has_ended.set()
-        made.shutdown()

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from urllib.parse import parse_qs, unquote, urlsplit
 
 from support.harness import HOST
+from support.web import QuietHandler
 
 URL = "s3://bucket/cluster"
 
@@ -104,7 +105,7 @@ class FakeS3(http.server.ThreadingHTTPServer):
         return delay
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(QuietHandler):
     server: FakeS3
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -175,6 +176,3 @@ class Handler(http.server.BaseHTTPRequestHandler):
         text += f"<IsTruncated>{str(page != names).lower()}</IsTruncated>"
         text += f"<NextContinuationToken>{page[-1]}</NextContinuationToken>" if page != names else ""
         return Answer(200, f"<ListBucketResult>{text}</ListBucketResult>".encode())
-
-    def log_message(self, *_arguments: object) -> None:
-        pass

@@ -6,9 +6,9 @@ import subprocess
 from pathlib import Path
 
 from support import wire
-from support.commands import command
+from support.commands import command, json_of, output_of, said_by
 from support.deadline import PATIENCE_S, wait_until, watch
-from support.harness import SMALL, Broker, server_binary
+from support.harness import SMALL, Broker
 from support.logs import fetch
 from support.messages import ask_once
 
@@ -31,22 +31,17 @@ def with_bucket(url: str | Path) -> dict[str, str]:
 
 
 def attempt(*arguments: object, brokers: str | None = None) -> subprocess.CompletedProcess:
-    command = [str(server_binary()), "remote", *map(str, arguments), *(["--brokers", brokers] if brokers else [])]
-    return subprocess.run(command, capture_output=True, text=True, timeout=2 * PATIENCE_S)
+    return command(brokers, "remote", *arguments)
 
 
 def remote(*arguments: object, brokers: str | None = None) -> dict:
     """The report of a command that must succeed."""
-    done = attempt(*arguments, "--output", "json", brokers=brokers)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return json.loads(done.stdout)
+    return json_of(brokers, "remote", *arguments)
 
 
 def refusal(status: int, *arguments: object, brokers: str | None = None) -> str:
     """All that a command says which must end with this status."""
-    done = attempt(*arguments, brokers=brokers)
-    assert done.returncode == status, done.stdout + done.stderr
-    return done.stdout + done.stderr
+    return said_by(brokers, "remote", *arguments, status=status)
 
 
 def status_of(bootstrap: str, topic: str) -> dict:
@@ -65,9 +60,7 @@ def wait_stopped_with(bootstrap: str, words: str) -> str:
 def follow(bootstrap: str, said: str, status: int = 0) -> str:
     """Runs the one command that a message names. The result is all that it says."""
     (line,) = set(re.findall("`chronik ([^`]+)`", said))
-    done = command(bootstrap, *line.split())
-    assert done.returncode == status, done
-    return done.stdout + done.stderr
+    return said_by(bootstrap, *line.split(), status=status)
 
 
 def wait_uploaded(bootstrap: str, topic: str, is_evicted: bool = True) -> dict:
@@ -98,8 +91,7 @@ def wait_no_trouble(bootstrap: str) -> None:
 
 def configure(bootstrap: str, *arguments: str) -> None:
     """`config set`."""
-    done = command(bootstrap, "config", "set", *arguments)
-    assert done.returncode == 0, done
+    output_of(bootstrap, "config", "set", *arguments)
 
 
 def edge(broker: Broker, topic: str, which: int, partition: int = 0) -> int | None:

@@ -4,7 +4,6 @@ import http.server
 import json
 import os
 import signal
-import threading
 from collections.abc import Callable, Iterator
 from typing import ClassVar
 from urllib.parse import parse_qs
@@ -22,6 +21,7 @@ from support.harness import HOST, SMALL
 from support.logs import assert_equal, logs_of
 from support.reading import read_partitions
 from support.tools import require_tool
+from support.web import QuietHandler, serving_http
 
 pytestmark = pytest.mark.chronik_only
 
@@ -29,7 +29,7 @@ Cloud = Azure | Google
 Use = Callable[[dict[str, str]], None]
 
 
-class Others(http.server.BaseHTTPRequestHandler):
+class Others(QuietHandler):
     """Stands for all other addresses. It plays a token service, and an account without blobs."""
 
     asked: ClassVar[list[tuple[str, str]]] = []
@@ -47,9 +47,6 @@ class Others(http.server.BaseHTTPRequestHandler):
         self.send_response(status)
         self.end_headers()
         self.wfile.write(text.encode())
-
-    def log_message(self, *_arguments: object) -> None:
-        pass
 
 
 def running(cloud: Cloud) -> Iterator[Cloud]:
@@ -81,10 +78,8 @@ def cloud(request) -> Cloud:
 @pytest.fixture
 def others() -> Iterator[str]:
     Others.asked = []
-    with http.server.ThreadingHTTPServer((HOST, 0), Others) as server:
-        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+    with serving_http(http.server.ThreadingHTTPServer((HOST, 0), Others)) as server:
         yield f"{HOST}:{server.server_port}"
-        server.shutdown()
 
 
 @pytest.fixture(autouse=True)

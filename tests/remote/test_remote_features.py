@@ -32,7 +32,7 @@ from search.indexing import INDEXED, assert_looked_up, find, slices, wait_indexe
 from search.searching import search
 from support.admin import create_topic, delete_topic, set_config
 from support.clusters import Cluster
-from support.commands import command
+from support.commands import command, output_of
 from support.deadline import PATIENCE_S, watch
 from support.disks import LoopDisk, broker_on, make_disk
 from support.harness import SMALL_JOURNAL, Broker, ChronikBroker, free_port, server_binary
@@ -52,14 +52,8 @@ RESERVE_BYTES = 64 << 20
 KAFKA = "kafka_server_brokertopicmetrics_remote"
 
 
-def run(broker: Broker, *words: str) -> str:
-    done = command(broker.bootstrap, *words)
-    assert done.returncode == 0, done
-    return done.stdout
-
-
 def told(broker: Broker, *words: str) -> Any:
-    return json.loads(run(broker, *words, "--output=json"))
+    return json.loads(output_of(broker.bootstrap, *words, "--output=json"))
 
 
 def http(port: int, path: str, body: dict | None = None, **headers: str) -> Any:
@@ -161,7 +155,7 @@ def test_console_rest_port_and_commands_read_the_bucket(new_broker, tmp_path):
     status = evicted(broker)
     configure(broker.bootstrap, "--broker-default", SLOW_READS)
 
-    lines = run(broker, "consume", "orders", "--from-beginning", "-e", "-f", "value").splitlines()
+    lines = output_of(broker.bootstrap, "consume", "orders", "--from-beginning", "-e", "-f", "value").splitlines()
     assert [line.split()[0] for line in lines] == words(range(8_000))
     read = http(
         rest,
@@ -213,8 +207,8 @@ def test_a_mirror_copies_a_tiered_source_and_finds_it_equal(started, new_broker,
     evicted(source, 6_000)
     logs = logs_of([source], "orders")
     configure(source.bootstrap, "--broker-default", SLOW_READS)
-    run(target, "mirror", "create", "old", "--from", source.bootstrap)
-    run(target, "mirror", "status", "old", "--wait", "1m")
+    output_of(target.bootstrap, "mirror", "create", "old", "--from", source.bootstrap)
+    output_of(target.bootstrap, "mirror", "status", "old", "--wait", "1m")
     assert told(target, "mirror", "verify", "old")["records"] == 6_000
     assert_equal(logs_of([target], "orders"), logs)
     checked = command(target.bootstrap, "mirror", "check", "--from", source.bootstrap).stdout
@@ -226,9 +220,9 @@ def test_the_way_back_to_a_tiered_source_at_level_1_says_what_to_do_and_where(st
     target = start_broker(SMALL_JOURNAL)
     create_topic(source.bootstrap, "orders", 1, TIERED)
     produce(source.bootstrap, "orders", orders(0, 100))
-    run(target, "mirror", "create", "old", "--from", source.bootstrap)
-    run(target, "mirror", "status", "old", "--wait", "1m")
-    run(target, "mirror", "promote", "old", "--all")
+    output_of(target.bootstrap, "mirror", "create", "old", "--from", source.bootstrap)
+    output_of(target.bootstrap, "mirror", "status", "old", "--wait", "1m")
+    output_of(target.bootstrap, "mirror", "promote", "old", "--all")
 
     def is_refused(status: str) -> bool:
         return "is tiered" in status
@@ -287,7 +281,7 @@ def test_a_drain_moves_what_the_disk_has_and_no_more(cluster: Cluster, tmp_path)
     write(cluster.bootstrap, "orders", range(8_000))
     status = wait_evicted(one, "orders", 4_000)
     logs = logs_of(cluster.nodes, "orders")
-    run(one, "cluster", "drain", "1")
+    output_of(one.bootstrap, "cluster", "drain", "1")
     cluster.wait_for("orders", "the move", lambda it: 1 not in it.replicas)
     assert segment_bytes(cluster.leader("orders"), "orders") < status["bucket_bytes"] / 2
     assert_equal(logs_of(cluster.nodes, "orders"), logs)

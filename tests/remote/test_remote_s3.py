@@ -2,7 +2,6 @@
 
 import http.server
 import json
-import threading
 from collections.abc import Iterator
 from typing import ClassVar
 
@@ -17,6 +16,7 @@ from support.deadline import PATIENCE_S
 from support.harness import HOST
 from support.logs import assert_equal, logs_of
 from support.reading import read_partitions
+from support.web import QuietHandler, serving_http
 
 pytestmark = pytest.mark.chronik_only
 
@@ -24,7 +24,7 @@ BUCKET = "tiers"
 KEYS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 
 
-class Platform(http.server.BaseHTTPRequestHandler):
+class Platform(QuietHandler):
     """Plays the metadata service of a cloud, which has the keys of the test's own S3 server."""
 
     asked: ClassVar[list[str]] = []
@@ -39,9 +39,6 @@ class Platform(http.server.BaseHTTPRequestHandler):
 
     do_GET = do_PUT = serve
 
-    def log_message(self, *_arguments: object) -> None:
-        pass
-
 
 @pytest.fixture(scope="module")
 def server(request) -> Seaweed:
@@ -52,13 +49,11 @@ def server(request) -> Seaweed:
 def asked(_no_settings_of_this_machine, server, monkeypatch) -> Iterator[list[str]]:
     """The paths that the platform was asked for. The environment names it and the S3 server."""
     Platform.asked = []
-    with http.server.ThreadingHTTPServer((HOST, 0), Platform) as platform:
+    with serving_http(http.server.ThreadingHTTPServer((HOST, 0), Platform)) as platform:
         monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", f"http://{HOST}:{platform.server_port}")
         for name, value in server.environment().items():
             monkeypatch.setenv(name, value)
-        threading.Thread(target=platform.serve_forever, args=(0.05,), daemon=True).start()
         yield Platform.asked
-        platform.shutdown()
 
 
 def test_a_topic_is_uploaded_evicted_read_and_recovered(started, asked, monkeypatch):

@@ -2,15 +2,14 @@
 
 import base64
 import json
-from http.client import HTTPConnection, HTTPSConnection
 from ssl import SSLContext
 from typing import Any
 from urllib.parse import urlsplit
 
 from support.deadline import Deadline
-from support.harness import ChronikBroker, free_port
-from support.nodes import Node
+from support.harness import ChronikBroker
 from support.producing import write_records
+from support.web import Endpoint, add_port
 
 PATIENCE_S = 60.0
 V2 = "application/vnd.kafka.v2+json"
@@ -26,28 +25,18 @@ def b64(data: bytes) -> str:
     return base64.b64encode(data).decode()
 
 
-class Proxy:
+class Proxy(Endpoint):
     """One caller of the REST port at `url`."""
 
     def __init__(self, url: str, headers: Headers | None = None, tls: SSLContext | None = None):
-        self.url, self.headers, self.tls = url, headers or {}, tls
-
-    def connect(self) -> HTTPConnection:
-        if self.url.startswith("https:"):
-            return HTTPSConnection(urlsplit(self.url).netloc, timeout=PATIENCE_S, context=self.tls)
-        return HTTPConnection(urlsplit(self.url).netloc, timeout=PATIENCE_S)
+        super().__init__(url, PATIENCE_S, tls)
+        self.headers = headers or {}
 
     def send(self, line: str, body: Any = None, headers: Headers | None = None) -> tuple[int, bytes]:
         """`line` is the method and the path. A body that is not bytes is sent as JSON."""
-        connection = self.connect()
-        try:
-            data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
-            connection.request(*line.split(" "), data, {"Content-Type": V2} | self.headers | (headers or {}))
-            answer = connection.getresponse()
-            assert ("WWW-Authenticate" in answer.headers) == (answer.status == 401)
-            return answer.status, answer.read()
-        finally:
-            connection.close()
+        answer = self.request(line, body, {"Content-Type": V2} | self.headers | (headers or {}))
+        assert ("WWW-Authenticate" in answer.headers) == (answer.status == 401)
+        return answer.status, answer.body
 
     def get(self, line: str, body: Any = None, headers: Headers | None = None) -> Any:
         status, answer = self.send(line, body, headers)
@@ -115,12 +104,7 @@ def records_path(topic: str) -> str:
 
 def open_port(broker: ChronikBroker) -> Proxy:
     """For a broker that has not started yet."""
-    port = free_port()
-    if not isinstance(broker, Node):
-        # In a container it would listen on all addresses.
-        broker.properties.setdefault("listeners", f"PLAINTEXT://{broker.bootstrap}")
-    broker.extra_args += ["--rest-port", str(port)]
-    return Proxy(f"http://{broker.host}:{port}")
+    return Proxy(f"http://{broker.host}:{add_port(broker, '--rest-port')}")
 
 
 def values(records: list[dict]) -> list[Any]:

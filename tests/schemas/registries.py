@@ -4,7 +4,6 @@ import base64
 import json
 import struct
 from collections.abc import Callable
-from http.client import HTTPConnection
 from typing import Any, NamedTuple
 
 from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient
@@ -14,37 +13,25 @@ from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, Proto
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format
 
 from support import wire
-from support.harness import ChronikBroker, free_port
-from support.nodes import Node
+from support.harness import ChronikBroker
+from support.web import Endpoint, add_port
 
 PATIENCE_S = 60.0
 REGISTRY_API = 10011
 
 
-class Registry:
+class Registry(Endpoint):
     """The registry port of a broker that has not started yet."""
 
     def __init__(self, broker: ChronikBroker):
-        self.broker, self.number = broker, free_port()
-        self.url = f"http://{broker.host}:{self.number}"
-        if not isinstance(broker, Node):
-            # In a container it would listen on all addresses.
-            broker.properties.setdefault("listeners", f"PLAINTEXT://{broker.bootstrap}")
-        broker.extra_args += ["--registry-port", str(self.number)]
-
-    def connect(self) -> HTTPConnection:
-        return HTTPConnection(self.broker.host, self.number, timeout=PATIENCE_S)
+        self.broker, self.number = broker, add_port(broker, "--registry-port")
+        super().__init__(f"http://{broker.host}:{self.number}", PATIENCE_S)
 
     def ask(self, line: str, body: dict | bytes | None = None, **headers: str) -> tuple[int, Any]:
         """`line` is the method and the path."""
-        connection = self.connect()
-        try:
-            connection.request(*line.split(" "), json.dumps(body) if isinstance(body, dict) else body, headers)
-            answer = connection.getresponse()
-            assert ("WWW-Authenticate" in answer.headers) == (answer.status == 401)
-            return answer.status, json.load(answer)
-        finally:
-            connection.close()
+        answer = self.request(line, body, headers)
+        assert ("WWW-Authenticate" in answer.headers) == (answer.status == 401)
+        return answer.status, json.loads(answer.body)
 
     def get(self, line: str, body: dict | None = None, **headers: str) -> Any:
         status, answer = self.ask(line, body, **headers)

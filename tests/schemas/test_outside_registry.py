@@ -2,13 +2,12 @@
 
 import json
 import ssl
-import subprocess
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
@@ -22,10 +21,12 @@ from security.acls import AUTHORIZER, Acl, grant
 from security.certificates import Authority
 from security.logins import ADMIN, Session, bootstrap, plain_users, sasl_listener
 from support.admin import create_topic
+from support.commands import said_by
 from support.deadline import wait_until
-from support.harness import SMALL_JOURNAL, ChronikBroker, server_binary
+from support.harness import SMALL_JOURNAL, ChronikBroker
 from support.metrics import scrape
 from support.serving import BrokerFactory
+from support.web import QuietHandler
 
 pytestmark = pytest.mark.chronik_only
 
@@ -56,7 +57,7 @@ def gate(new_broker: BrokerFactory, tmp_path: Path) -> Iterator[Gate]:
     gate.registry.register("customer", {"schema": json.dumps(CUSTOMER)})
     assert gate.registry.register("orders-value", ORDER) == 2
 
-    class Handler(BaseHTTPRequestHandler):
+    class Handler(QuietHandler):
         def do_GET(self) -> None:
             line, body = f"{self.command} {self.path}", self.rfile.read(int(self.headers["Content-Length"] or 0))
             gate.heard.append(line)
@@ -66,15 +67,9 @@ def gate(new_broker: BrokerFactory, tmp_path: Path) -> Iterator[Gate]:
             text = json.dumps(answer).encode()
             # The node may have given up.
             with suppress(OSError):
-                self.send_response(status)
-                self.send_header("Content-Length", str(len(text)))
-                self.end_headers()
-                self.wfile.write(text)
+                self.reply(status, text)
 
         do_POST = do_PUT = do_DELETE = do_GET
-
-        def log_message(self, *_) -> None:
-            pass
 
     authority, tls = Authority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     own = authority.server()
@@ -95,9 +90,7 @@ def gate(new_broker: BrokerFactory, tmp_path: Path) -> Iterator[Gate]:
 
 def run(broker: ChronikBroker, *words: str | Path, given: str = "") -> str:
     """All that a command prints, whether or not it succeeds."""
-    command = [server_binary(), *words, "--brokers", broker.bootstrap]
-    done = subprocess.run(command, input=given, capture_output=True, text=True, timeout=PATIENCE_S)
-    return done.stdout + done.stderr
+    return said_by(broker.bootstrap, *words, input=given, timeout_s=PATIENCE_S)
 
 
 def test_commands_and_validation_get_their_schemas_from_it(gate: Gate, start_broker: BrokerFactory):

@@ -20,6 +20,7 @@ from support.admin import admin, create_topic
 from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, server_binary
 from support.metrics import scrape
+from support.proc import memory_mib
 from support.serving import BrokerFactory
 
 pytestmark = pytest.mark.chronik_only
@@ -46,11 +47,6 @@ def record(subject: str, number: int, schema: str) -> tuple[str, str]:
     key = {"keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1}
     value = {"subject": subject, "version": 1, "id": number, "schema": schema, "deleted": False}
     return json.dumps(key, separators=(",", ":")), json.dumps(value)
-
-
-def megabytes(registry: Registry, figure: str) -> float:
-    lines = Path(f"/proc/{registry.broker.pid}/status").read_text().splitlines()
-    return int(next(it for it in lines if it.startswith(figure)).split()[1]) / 1024
 
 
 def wide(size: int, doc_bytes: int) -> dict:
@@ -83,14 +79,14 @@ def test_an_answer_has_the_media_type_that_was_asked_for(start: Start):
 
 def test_a_schema_of_100_mb_is_refused_on_both_ways(start: Start):
     registry, body = start(), b'{"schema":"' + b"x" * 100_000_000 + b'"}'
-    before = megabytes(registry, "VmHWM")
+    before = memory_mib(registry.broker.pid, "VmHWM")
     with closing(registry.connect()) as connection:
         with suppress(ConnectionError):
             connection.request("POST", "/subjects/a/versions", body)
         # The port answers without reading on, and a reset may overtake its answer.
         with suppress(ConnectionError):
             assert connection.getresponse().status == 413
-    assert megabytes(registry, "VmHWM") - before < 30
+    assert memory_mib(registry.broker.pid, "VmHWM") - before < 30
     assert call(registry.broker, "POST /subjects/a/versions", body)[0] == 413
     assert registry.register("a", fixed(1)) == 1
 
@@ -98,13 +94,13 @@ def test_a_schema_of_100_mb_is_refused_on_both_ways(start: Start):
 def test_a_caller_that_reads_no_answers_fills_no_memory(start: Start):
     registry = start()
     registry.register("a", wide(1, 900_000))
-    before = megabytes(registry, "VmHWM")
+    before = memory_mib(registry.broker.pid, "VmHWM")
     with wire.Connection(registry.broker.port, PATIENCE_S) as connection:
         connection.sock.sendall(call_frame("GET /schemas/ids/1/schema") * 300)
         assert receive_call(connection)[0] == 200
         # This one is answered after all that the node has taken so far.
         assert call(registry.broker, "GET /subjects") == (200, ["a"])
-        assert megabytes(registry, "VmHWM") - before < 120
+        assert memory_mib(registry.broker.pid, "VmHWM") - before < 120
         assert {receive_call(connection)[0] for _ in range(299)} <= {200, 503}
 
 
@@ -281,9 +277,9 @@ def test_10000_schemas_load_in_little_memory(start: Start, record_property):
     produce(registry.broker.bootstrap, "_schemas", [record(f"s{at}", at, schema(at)) for at in range(1, 10_001)])
     registry.broker.restart()
 
-    before, began = megabytes(registry, "RssAnon"), time.monotonic()
+    before, began = memory_mib(registry.broker.pid, "RssAnon"), time.monotonic()
     wait_until("the last schema", PATIENCE_S, lambda: registry.ask("GET /schemas/ids/10000")[0] == 200)
-    seconds, added = time.monotonic() - began, megabytes(registry, "RssAnon") - before
+    seconds, added = time.monotonic() - began, memory_mib(registry.broker.pid, "RssAnon") - before
     counted = scrape(registry.broker)["chronik_registry_bytes"] / 2**20
     figure = f"{seconds:.2f} s, {added:.1f} MB, of which {counted:.1f} MB count against the budget"
     record_property("10,000 schemas of 1 KB", figure)

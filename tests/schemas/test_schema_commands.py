@@ -24,6 +24,7 @@ from security.certificates import Authority
 from support import harness
 from support.producing import write_records
 from support.serving import BrokerFactory
+from support.web import QuietHandler
 
 pytestmark = pytest.mark.chronik_only
 
@@ -99,7 +100,7 @@ def order_bytes() -> bytes:
 def guard(target: str, authorization: str | None, tls: ssl.SSLContext | None = None) -> Iterator[str]:
     """The address of a proxy that lets GET through to `target` only with this header."""
 
-    class Handler(http.server.BaseHTTPRequestHandler):
+    class Handler(QuietHandler):
         def do_GET(self) -> None:
             status, body = 401, b""
             if self.headers["Authorization"] == authorization:
@@ -112,9 +113,6 @@ def guard(target: str, authorization: str | None, tls: ssl.SSLContext | None = N
             self.send_response(status)
             self.end_headers()
             self.wfile.write(body)
-
-        def log_message(self, *_: Any) -> None:
-            pass
 
     with http.server.HTTPServer(("127.0.0.1", 0), Handler) as server:
         if tls:

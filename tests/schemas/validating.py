@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from support import raw, wire
+from support import commands, raw, wire
 from support.batches import GZIP, batch_of
-from support.harness import Broker, server_binary
+from support.harness import Broker
 
 PATIENCE_S = 60.0
 INVALID_RECORD, REQUEST_TIMED_OUT = 87, 7
@@ -80,10 +80,8 @@ def verdict(broker: Broker, topic: str, *values: bytes | None, zipped: bool = Fa
 
 
 def command(broker: Broker, *words: str) -> subprocess.CompletedProcess[str]:
-    line = [server_binary(), *words, "--brokers", broker.bootstrap]
-    return subprocess.run(line, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    return commands.command(broker.bootstrap, *words, timeout_s=PATIENCE_S)
 
 
 def run(broker: Broker, *words: str) -> None:
-    done = command(broker, *words)
-    assert done.returncode == 0, done.stdout + done.stderr
+    commands.output_of(broker.bootstrap, *words, timeout_s=PATIENCE_S)

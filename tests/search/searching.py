@@ -3,12 +3,12 @@
 import json
 import subprocess
 from collections.abc import Iterator
-from http.client import HTTPConnection
 from typing import NamedTuple
 
+from support.commands import command
 from support.deadline import PATIENCE_S
-from support.harness import ChronikBroker, free_port, server_binary
-from support.nodes import Node
+from support.harness import ChronikBroker
+from support.web import Endpoint, add_port
 
 
 class Found(NamedTuple):
@@ -24,29 +24,16 @@ class Found(NamedTuple):
         return [(record["partition"], record["offset"]) for record in self.records]
 
 
-class Port:
+class Port(Endpoint):
     """The search port of a broker that has not started yet."""
 
     def __init__(self, broker: ChronikBroker):
-        self.broker, self.number = broker, free_port()
-        self.url = f"http://{broker.host}:{self.number}"
-        if not isinstance(broker, Node):
-            # In a container it would listen on all addresses.
-            broker.properties["listeners"] = f"PLAINTEXT://{broker.bootstrap}"
-        broker.extra_args += ["--search-port", str(self.number)]
-
-    def connect(self) -> HTTPConnection:
-        return HTTPConnection(self.broker.host, self.number, timeout=PATIENCE_S)
+        self.broker, self.number = broker, add_port(broker, "--search-port")
+        super().__init__(f"http://{broker.host}:{self.number}", PATIENCE_S)
 
     def ask(self, path: str, body: dict | bytes | None = None, **headers: str) -> tuple[int, dict]:
-        connection = self.connect()
-        try:
-            sent = json.dumps(body) if isinstance(body, dict) else body
-            connection.request("GET" if body is None else "POST", path, sent, headers)
-            answer = connection.getresponse()
-            return answer.status, json.load(answer)
-        finally:
-            connection.close()
+        answer = self.request(f"GET {path}" if body is None else f"POST {path}", body, headers)
+        return answer.status, json.loads(answer.body)
 
     def pages(self, path: str, body: dict | None = None) -> Iterator[dict]:
         """The first page and all that follow, until one says that the search is complete."""
@@ -60,8 +47,7 @@ class Port:
 
 
 def run(bootstrap: str, *arguments: str) -> subprocess.CompletedProcess:
-    command = [server_binary(), "search", *arguments, "--brokers", bootstrap]
-    return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    return command(bootstrap, "search", *arguments, timeout_s=PATIENCE_S)
 
 
 def search(bootstrap: str, *arguments: str) -> Found:

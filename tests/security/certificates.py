@@ -1,4 +1,4 @@
-"""Authorities, certificates and stores as people make them, with `openssl` and, for JKS, `keytool`.
+"""Authorities, certificates and stores as people make them, with `openssl`.
 
 ca = Authority(folder)
 server, alice = ca.server(), ca.issue("/CN=alice")
@@ -43,26 +43,11 @@ class Certificate:
         run("openssl", "pkcs12", "-export", *files, "-name", "own", "-passout", f"pass:{PASSWORD}", *options)
         return path
 
-    def jks(self, key_password: str = PASSWORD) -> Path:
-        """A key store with PASSWORD. It takes a JVM."""
-        path = self._beside("jks")
-        source = ["-srckeystore", self.pkcs12(), "-srcstorepass", PASSWORD, "-srcalias", "own"]
-        target = ["-destkeystore", path, "-deststoretype", "JKS", "-deststorepass", PASSWORD]
-        run("keytool", "-importkeystore", *source, *target, "-destkeypass", key_password)
-        return path
-
     def encrypted_key(self, *options: str) -> str:
         """The key as PKCS#8 under PASSWORD; the options are those of `openssl pkcs8`."""
         path = self._beside("key")
         run("openssl", "pkcs8", "-topk8", "-in", self.key, "-out", path, "-passout", f"pass:{PASSWORD}", *options)
         return path.read_text()
-
-    def trust_store(self, kind: str) -> Path:
-        """A trust store with this certificate and PASSWORD, as JKS or PKCS12. It takes a JVM."""
-        path = self._beside(kind.lower())
-        store = ["-keystore", path, "-storetype", kind, "-storepass", PASSWORD]
-        run("keytool", "-importcert", "-noprompt", "-alias", "ca", "-file", self.certificate, *store)
-        return path
 
     def _beside(self, extension: str) -> Path:
         return self.pem.with_name(f"{next(_numbers)}.{extension}")

@@ -6,7 +6,6 @@ from pathlib import Path
 
 from security.certificates import Authority, Certificate
 from support import wire
-from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, Broker, ChronikBroker, free_port
 from support.producing import IDEMPOTENT, write_records
 from support.reading import read_topic
@@ -86,8 +85,7 @@ def replace(path: Path, content: bytes) -> None:
 
 def logged(broker: Broker, *parts: str) -> list[str]:
     """The lines of the log that have all these parts, once there is one."""
-    found = lambda: [line for line in broker.stderr().splitlines() if all(part in line for part in parts)]
-    return wait_until(f"a line with {parts}", PATIENCE_S, found)
+    return broker.wait_for_line(*parts, timeout_s=PATIENCE_S)
 
 
 def round_trip(bootstrap: str, topic: str, values: list[bytes], ca: Authority, own: Certificate | None = None) -> None:

@@ -13,7 +13,7 @@ import pytest
 
 from security.acls import AUTHORIZER
 from security.logins import ADMIN, FAILED, PATIENCE_S, SHA_256, SHA_512, Login, bootstrap, round_trip, sasl_listener
-from support.harness import ChronikBroker, server_binary
+from support.harness import ChronikBroker, server_binary, write_properties
 from support.kafka_tools import CONFIGS, run_tool
 from support.serving import scratch, serve
 from support.tools import require_tool
@@ -31,9 +31,7 @@ class Commands:
     login: Login = ADMIN
 
     def properties(self) -> Path:
-        path = self.server.root / f"{self.login.user}.properties"
-        path.write_text("".join(f"{key}={value}\n" for key, value in self.login.java().items()))
-        return path
+        return write_properties(self.server.root / f"{self.login.user}.properties", self.login.java())
 
     def words(self, line: str) -> list[str | Path]:
         words = filter(None, line.split(" "))

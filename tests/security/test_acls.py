@@ -39,7 +39,7 @@ from support import kafka_tools, requests
 from support.batches import Batch
 from support.deadline import wait_until
 from support.exchange import Peer, error_codes
-from support.harness import ChronikBroker, free_port, server_binary
+from support.harness import ChronikBroker, free_port, server_binary, write_properties
 from support.requests import ask, fetch, produce
 from support.serving import scratch, serve
 
@@ -222,8 +222,7 @@ def test_only_the_owner_reads_the_metadata(new_broker):
     ],
 )
 def test_settings_that_would_protect_less_than_they_say_are_refused(tmp_path, settings: dict[str, str], said: str):
-    path = tmp_path / "server.properties"
-    path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+    path = write_properties(tmp_path / "server.properties", settings)
     command = [server_binary(), "--config", path, "--data-dir", tmp_path / "data", "--kafka-port", "0", "standalone"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
     assert done.returncode and said in done.stderr, done.stderr

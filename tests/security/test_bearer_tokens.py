@@ -3,7 +3,6 @@
 import hmac
 import http.server
 import json
-import threading
 import time
 from collections.abc import Iterator
 
@@ -27,6 +26,7 @@ from support import wire
 from support.deadline import wait_until
 from support.harness import ChronikBroker
 from support.serving import scratch, serve
+from support.web import QuietHandler, serving_http
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
@@ -42,7 +42,7 @@ class KeyServer(http.server.ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
 
 
-class KeyHandler(http.server.BaseHTTPRequestHandler):
+class KeyHandler(QuietHandler):
     def do_GET(self) -> None:
         self.server.asked.append(self.path)
         self.send_response(self.server.status if self.path == "/keys" else 302)
@@ -50,19 +50,14 @@ class KeyHandler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(self.server.issuer.path.read_bytes())
 
-    def log_message(self, *_arguments) -> None:
-        pass
-
 
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KeyServer]:
     issuer = Issuer(tmp_path_factory.mktemp("issuer"))
     issuer.add_key("RSA")
     issuer.add_key("ES384")
-    with KeyServer(issuer) as served:
-        threading.Thread(target=served.serve_forever, args=(0.05,), daemon=True).start()
+    with serving_http(KeyServer(issuer)) as served:
         yield served
-        served.shutdown()
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ import subprocess
 import time
 from contextlib import closing
 from dataclasses import dataclass
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
@@ -18,15 +18,15 @@ from bench_tool.benching import bench, measured
 from security.acls import AUTHORIZER, Acl, grant
 from security.certificates import PASSWORD, Authority
 from security.encrypted import add_listeners, client_hello
-from security.logins import ALLOWED_URLS
+from security.logins import ALLOWED_URLS, base64url, openssl
 from security.quotas import limited
 from support import harness, wire
 from support.admin import admin, create_topic
 from support.deadline import wait_until
 from support.exchange import Peer
-from support.harness import Broker, server_binary
+from support.harness import Broker, server_binary, write_properties
 from support.serving import enter, scratch, serve
-from support.web import serving_http
+from support.web import QuietHandler, serving_http
 
 pytestmark = pytest.mark.kafka_tools
 
@@ -51,47 +51,29 @@ class Provider(ThreadingHTTPServer):
         openssl("genrsa", "-out", self.key, "2048")
         modulus = openssl("rsa", "-in", self.key, "-noout", "-modulus").decode().strip().partition("=")[2]
         self.keys = {
-            "keys": [{"kty": "RSA", "kid": "1", "alg": "RS256", "e": "AQAB", "n": encode(bytes.fromhex(modulus))}]
+            "keys": [{"kty": "RSA", "kid": "1", "alg": "RS256", "e": "AQAB", "n": base64url(bytes.fromhex(modulus))}]
         }
 
     def token(self, audience: str = "kafka") -> str:
         now = int(time.time())
         claims = {"sub": "alice", "iss": "tests", "aud": audience, "iat": now, "exp": now + 600}
-        signed = ".".join(encode(json.dumps(part).encode()) for part in ({"alg": "RS256", "kid": "1"}, claims))
-        return f"{signed}.{encode(openssl('dgst', '-sha256', '-sign', self.key, stdin=signed.encode()))}"
+        signed = ".".join(base64url(json.dumps(part).encode()) for part in ({"alg": "RS256", "kid": "1"}, claims))
+        return f"{signed}.{base64url(openssl('dgst', '-sha256', '-sign', self.key, given=signed.encode()))}"
 
 
-class Answer(BaseHTTPRequestHandler):
+class Answer(QuietHandler):
     server: Provider
 
     def do_GET(self) -> None:
-        self.reply(200, self.server.keys)
+        self.reply(200, json.dumps(self.server.keys).encode())
 
     def do_POST(self) -> None:
         form = self.rfile.read(int(self.headers["Content-Length"]))
         known = "Basic " + base64.b64encode(f"app:{SECRET}".encode()).decode()
         if (self.headers["Authorization"], form) != (known, b"grant_type=client_credentials&scope=a%20b"):
-            return self.reply(401, {"error": "invalid_client"})
+            return self.reply(401, json.dumps({"error": "invalid_client"}).encode())
         self.server.issued += 1
-        self.reply(200, {"access_token": self.server.token(), "expires_in": 600})
-
-    def reply(self, status: int, document: dict) -> None:
-        body = json.dumps(document).encode()
-        self.send_response(status)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_arguments) -> None:
-        pass
-
-
-def openssl(*arguments: str | Path, stdin: bytes = b"") -> bytes:
-    return subprocess.run(["openssl", *arguments], input=stdin, capture_output=True, check=True).stdout
-
-
-def encode(data: bytes) -> str:
-    return base64.urlsafe_b64encode(data).decode().rstrip("=")
+        self.reply(200, json.dumps({"access_token": self.server.token(), "expires_in": 600}).encode())
 
 
 @dataclass
@@ -104,9 +86,7 @@ class Site:
     provider: Provider
 
     def file(self, properties: Properties) -> Path:
-        path = self.broker.root / f"{next(_numbers)}.properties"
-        path.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
-        return path
+        return write_properties(self.broker.root / f"{next(_numbers)}.properties", properties)
 
     def address(self, listener: str) -> str:
         return f"127.0.0.1:{self.ports[listener]}"

@@ -13,7 +13,7 @@ from security.logins import ADMIN, FAILED, PATIENCE_S, SHA_256, SHA_512, Login, 
 from support import kafka_tools
 from support.deadline import wait_until
 from support.exchange import Request
-from support.harness import ChronikBroker
+from support.harness import ChronikBroker, write_properties
 from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
@@ -114,8 +114,7 @@ def test_a_token_and_its_sessions_expire(server: ChronikBroker):
 @pytest.mark.kafka_tools
 def test_kafkas_tools_make_a_user_and_a_token(server: ChronikBroker, tmp_path: Path):
     def run(tool: str, login: Login, *arguments: str) -> str:
-        path = tmp_path / "client.properties"
-        path.write_text("".join(f"{key}={value}\n" for key, value in login.java().items()))
+        path = write_properties(tmp_path / "client.properties", login.java())
         return kafka_tools.run_tool(tool, "--bootstrap-server", server.bootstrap, "--command-config", path, *arguments)
 
     dan = Login(SHA_512, "dan", "password-of-dan")

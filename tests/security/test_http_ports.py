@@ -1,7 +1,6 @@
 """The search port has the guard of the console, and idle connections keep nobody from either."""
 
 import base64
-import http.client
 import json
 import select
 import socket
@@ -16,7 +15,8 @@ from security.encrypted import PATIENCE_S, logged, stalled
 from security.logins import PLAIN, plain_users
 from support.admin import create_topic
 from support.exchange import Peer
-from support.harness import SMALL_JOURNAL, ChronikBroker, free_port
+from support.harness import HOST, SMALL_JOURNAL, ChronikBroker, free_port
+from support.web import Endpoint
 
 pytestmark = pytest.mark.chronik_only
 
@@ -28,13 +28,9 @@ PLACES = 64
 
 
 def ask(port: int, path: str, headers: dict[str, str], tls: ssl.SSLContext | None = None) -> tuple[int, str]:
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)
-    if tls:
-        connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=PATIENCE_S, context=tls)
-    with closing(connection):
-        connection.request("GET", path, headers=headers)
-        answer = connection.getresponse()
-        return answer.status, answer.read().decode()
+    endpoint = Endpoint(f"{'https' if tls else 'http'}://{HOST}:{port}", PATIENCE_S, tls)
+    answer = endpoint.request(f"GET {path}", None, headers)
+    return answer.status, answer.body.decode()
 
 
 def start(server: ChronikBroker) -> int:

@@ -4,9 +4,7 @@ import base64
 import http.server
 import os
 import ssl
-import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
 from urllib.parse import urlsplit
 
 import pytest
@@ -16,6 +14,7 @@ from security.encrypted import logged
 from security.logins import BEARER, FAILED, PATIENCE_S, Issuer, refusal, sasl_listener
 from support.deadline import wait_until
 from support.harness import ChronikBroker, free_port
+from support.web import QuietHandler, serving_http
 
 pytestmark = pytest.mark.chronik_only
 
@@ -32,7 +31,7 @@ class Keys(http.server.ThreadingHTTPServer):
         self.asked: list[tuple[str, str | None]] = []
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(QuietHandler):
     server: Keys
 
     def do_GET(self) -> None:
@@ -45,25 +44,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     do_CONNECT = do_GET
 
-    def log_message(self, *_arguments: object) -> None:
-        pass
-
-
-@contextmanager
-def serving(server: Keys) -> Iterator[Keys]:
-    with server:
-        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
-        try:
-            yield server
-        finally:
-            server.shutdown()
-
 
 @pytest.fixture
 def keys(tmp_path, monkeypatch) -> Iterator[Keys]:
     for name in [name for name in os.environ if name.upper().endswith("_PROXY") or name.startswith("SSL_CERT_")]:
         monkeypatch.delenv(name)
-    with serving(Keys(Issuer(tmp_path / "issuer"))) as server:
+    with serving_http(Keys(Issuer(tmp_path / "issuer"))) as server:
         yield server
 
 
@@ -152,7 +138,7 @@ def test_a_system_without_root_certificates_is_told_so(broker, keys, monkeypatch
     )
     context.load_cert_chain(own.certificate, own.key)
     server.socket = context.wrap_socket(server.socket, server_side=True)
-    with serving(server):
+    with serving_http(server):
         monkeypatch.setenv("SSL_CERT_FILE", os.devnull)
         status, said = refusal(trust(broker, keys, f"https://{server.host}/keys"))
         assert (status, "No root certificates were found" in said) == (78, True), said

@@ -10,7 +10,8 @@ from security.encrypted import add_listeners, logged
 from security.logins import FAILED, PATIENCE_S, PLAIN, Login, jaas, plain_users, sasl_listener
 from security.test_login_starts import start_with
 from support import kafka_tools
-from support.harness import Broker, ChronikBroker, server_binary
+from support.commands import command
+from support.harness import Broker, ChronikBroker, server_binary, write_properties
 
 JAAS_FILE = "-Djava.security.auth.login.config"
 WAY_IN = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"
@@ -31,8 +32,9 @@ def jaas_file(folder: Path, section: str, **options: str) -> Path:
 
 
 def list_topics(port: int, config: Path, **variables: str) -> subprocess.CompletedProcess[str]:
-    command = [server_binary(), "topic", "list", "--brokers", f"127.0.0.1:{port}", "--command-config", config]
-    return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=PATIENCE_S)
+    return command(
+        f"127.0.0.1:{port}", "topic", "list", "--command-config", config, env=variables, timeout_s=PATIENCE_S
+    )
 
 
 @pytest.mark.gate
@@ -110,7 +112,6 @@ def test_the_escapes_of_kafkas_image_count_in_variables(new_broker, space: str):
         KAFKA_LISTENER_NAME_CLIENTS_PLAIN_SASL_JAAS_CONFIG=jaas(PLAIN, user_a="x").replace(" ", " \\\n  "),
     )
     assert Login(PLAIN, "a", "x").attempt(ports["CLIENTS"]).code == 0
-    config = broker.root / "client.properties"
-    config.write_text("".join(f"{key}={value}\n" for key, value in authority.java(authority.issue("/CN=svc")).items()))
+    config = write_properties(broker.root / "client.properties", authority.java(authority.issue("/CN=svc")))
     way_in = ["--brokers", f"127.0.0.1:{ports['MUTUAL']}", "--command-config", config]
     subprocess.run([server_binary(), "topic", "create", "mine", *way_in], check=True, timeout=PATIENCE_S)

@@ -18,7 +18,7 @@ ANN = Login(SHA_512, "ann", "password:of-ann")
 
 def test_callers_log_in_and_have_the_rights_of_their_topics(request: pytest.FixtureRequest):
     root = scratch(request)
-    server, issuer = (ChronikBroker(root, AUTHORIZER | SMALL_JOURNAL), Issuer(root / "issuer"))
+    server, issuer = ChronikBroker(root, AUTHORIZER | SMALL_JOURNAL), Issuer(root / "issuer")
     server.properties |= sasl_listener(server, *MECHANISMS) | plain_users({"bob": "of-bob"}) | issuer.properties()
     bootstrap(server)
     registry = Registry(server)

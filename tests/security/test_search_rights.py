@@ -2,8 +2,6 @@
 
 import base64
 import json
-import urllib.error
-import urllib.request
 from contextlib import closing
 from typing import Any
 
@@ -28,9 +26,10 @@ from security.logins import (
     sasl_listener,
 )
 from support.exchange import Peer
-from support.harness import SMALL_JOURNAL, ChronikBroker, free_port
+from support.harness import HOST, SMALL_JOURNAL, ChronikBroker, free_port
 from support.requests import topic
 from support.serving import scratch, serve
+from support.web import Endpoint
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
@@ -51,17 +50,12 @@ def search(server: ChronikBroker, topics: str, who: Login | str | None = None) -
     if isinstance(who, Login):
         pair = base64.b64encode(f"{who.user}:{who.secret}".encode()).decode()
         who = f"Bearer {who.secret}" if who.mechanism == BEARER else f"Basic {pair}"
-    url = f"http://127.0.0.1:{server.search_port}/{topics}/_search?q=needle"
-    asked = urllib.request.Request(url, headers={"Authorization": who} if who else {})
-    try:
-        answer = urllib.request.urlopen(asked, timeout=PATIENCE_S)
-    except urllib.error.HTTPError as error:
-        answer = error
-    with answer:
-        assert ("WWW-Authenticate" in answer.headers) == (answer.status == 401)
-        if answer.status != 200:
-            return answer.status, answer.read().decode()
-        return answer.status, {hit["_index"] for hit in json.load(answer)["hits"]["hits"]}
+    endpoint = Endpoint(f"http://{HOST}:{server.search_port}", PATIENCE_S)
+    answer = endpoint.request(f"GET /{topics}/_search?q=needle", None, {"Authorization": who} if who else {})
+    assert ("WWW-Authenticate" in answer.headers) == (answer.status == 401)
+    if answer.status != 200:
+        return answer.status, answer.body.decode()
+    return answer.status, {hit["_index"] for hit in json.loads(answer.body)["hits"]["hits"]}
 
 
 def test_callers_log_in_and_find_only_what_they_may_read(request: pytest.FixtureRequest, server: ChronikBroker):

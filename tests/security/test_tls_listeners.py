@@ -30,7 +30,7 @@ from security.encrypted import (
 from support import kafka_tools, raw, wire
 from support.admin import create_topic
 from support.deadline import wait_until
-from support.harness import ChronikBroker, free_port, server_binary
+from support.harness import ChronikBroker, free_port, server_binary, write_properties
 from support.metrics import scrape
 from support.serving import scratch, serve
 
@@ -393,7 +393,6 @@ def test_java_reaches_a_server_whose_stores_keytool_has_written(site: Site, new_
         "ssl.keystore.location": make(folder, "/CN=old", issuer=site.ca.root).pkcs12(),
         "ssl.keystore.password": PASSWORD,
     }
-    config = folder / "client.properties"
-    config.write_text("".join(f"{key}={value}\n" for key, value in client.items()))
+    config = write_properties(folder / "client.properties", client)
     arguments = ["--bootstrap-server", f"127.0.0.1:{port}", "--command-config", config, "--create", "--topic", topic]
     assert "Created topic" in kafka_tools.run_tool(kafka_tools.TOPICS, *arguments)

@@ -14,6 +14,7 @@ from queues.sharing import connect
 from support import kafka_tools, otlp
 from support.admin import create_topic
 from support.clusters import Cluster
+from support.commands import command
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import ChronikBroker, server_binary
 from support.messages import ApiConnection
@@ -37,8 +38,7 @@ def server(start_broker) -> ChronikBroker:
 
 
 def config(server: ChronikBroker, *words: str) -> subprocess.CompletedProcess[str]:
-    command = [server_binary(), "--brokers", server.bootstrap, "-o", "json", "config", *words]
-    return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    return command(None, "--brokers", server.bootstrap, "-o", "json", "config", *words, timeout_s=PATIENCE_S)
 
 
 def subscribe(server: ChronikBroker, *settings: str) -> None:

@@ -7,8 +7,9 @@ import pytest
 from confluent_kafka import Producer
 
 from support.admin import create_topic
+from support.commands import command
 from support.deadline import PATIENCE_S, wait_until
-from support.harness import Broker, server_binary
+from support.harness import Broker
 from support.metrics import scrape
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
@@ -18,8 +19,7 @@ UNSTABLE = 'kafka_cluster_partition_laststableoffsetlag{topic="orders",partition
 
 
 def run(broker: Broker, *arguments: str) -> subprocess.CompletedProcess:
-    command = [str(server_binary()), *arguments, "--brokers", broker.bootstrap]
-    return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    return command(broker.bootstrap, *arguments, timeout_s=PATIENCE_S)
 
 
 def hanging(broker: Broker) -> list[dict]:

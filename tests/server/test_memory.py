@@ -8,7 +8,6 @@ import socket
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
 
 import pytest
 
@@ -17,6 +16,7 @@ from support.admin import create_topic
 from support.deadline import wait_until
 from support.harness import ChronikBroker
 from support.metrics import scrape
+from support.proc import memory_mib
 
 pytestmark = pytest.mark.chronik_only
 
@@ -37,12 +37,6 @@ IDLE_CONNECTIONS = 5_000
 IDLE_CONNECTION_BOUND_BYTES = 4_096
 # What a well-behaved client may have to wait while others are stuck.
 PATIENCE_S = 30.0
-
-
-def memory_mib(broker: ChronikBroker, field: str = "VmHWM") -> float:
-    """Resident memory of the server in MiB: its peak, or with VmRSS that of now."""
-    status = Path(f"/proc/{broker.pid}/status").read_text()
-    return int(re.search(rf"^{field}:\s+(\d+) kB", status, re.MULTILINE)[1]) / 1_024
 
 
 def held_bytes(broker: ChronikBroker) -> dict[str, int]:
@@ -105,7 +99,7 @@ def test_consumers_that_never_read_cost_others_nothing(start_broker, topic: str,
             store(broker, topic, batch, 20_000_000 // batch_bytes)
             for partition in range(PARTITIONS):
                 assert fetched_bytes(broker, topic, partition) > batch_bytes
-    peak = memory_mib(broker)
+    peak = memory_mib(broker.pid)
     record_property(f"peak memory, {SLOW_CONSUMERS} deaf consumers, {batch_bytes} B batches", f"{peak:.0f} MiB")
     assert peak < RSS_BOUND_MIB
     wait_until("their memory to come back", PATIENCE_S, lambda: held_bytes(broker)["cold_reads"] == 0)
@@ -135,7 +129,7 @@ def test_many_large_batches_at_once_are_all_stored(start_broker, topic: str, rec
         connection.close()
 
     assert failures == []
-    peak = memory_mib(broker)
+    peak = memory_mib(broker.pid)
     record_property(f"peak memory, {BURST_CONNECTIONS} batches of 1 MB at once", f"{peak:.0f} MiB")
     assert peak < RSS_BOUND_MIB
 
@@ -160,7 +154,7 @@ def test_senders_that_stop_half_way_give_way(start_broker, topic: str):
         sender.join()
     for one in stuck:
         one.close()
-    assert memory_mib(broker) < RSS_BOUND_MIB
+    assert memory_mib(broker.pid) < RSS_BOUND_MIB
     wait_until("their memory to come back", PATIENCE_S, lambda: held_bytes(broker)["large_requests"] == 0)
 
 
@@ -234,7 +228,7 @@ def test_batches_are_as_large_as_the_settings_say(start_broker, topic: str, reco
         broker.kill9()
         broker.start()
         assert fetched_bytes(broker, topic, 0) > HUGE_BATCH_BYTES
-    peak = memory_mib(broker)
+    peak = memory_mib(broker.pid)
     record_property("peak memory, batches of 120 MB", f"{peak:.0f} MiB")
     assert peak < RSS_BOUND_MIB + 2 * HUGE_BATCH_BYTES / 2**20
 
@@ -256,9 +250,9 @@ def test_an_idle_connection_costs_little(start_broker, record_property):
 
     # What the server needs once, whatever the number of connections, is not theirs.
     connect(FIRST_CONNECTIONS)
-    before = memory_mib(broker, "VmRSS")
+    before = memory_mib(broker.pid, "VmRSS")
     connect(IDLE_CONNECTIONS)
-    each = (memory_mib(broker, "VmRSS") - before) * (1 << 20) / IDLE_CONNECTIONS
+    each = (memory_mib(broker.pid, "VmRSS") - before) * (1 << 20) / IDLE_CONNECTIONS
     for one in sockets:
         one.close()
 

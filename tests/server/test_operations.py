@@ -18,6 +18,7 @@ from support.harness import Broker, ChronikBroker, free_port, server_binary
 from support.proc import of_threads
 from support.producing import RecordingProducer
 from support.reading import read_partitions
+from support.web import get_page
 
 ROUNDS = int(os.environ.get("CHRONIK_ROUNDS", "5"))
 SEED = int(os.environ.get("CHRONIK_SEED", "1"))
@@ -324,11 +325,7 @@ def test_metrics_count_what_is_produced(broker: Broker, topic: str):
 
 def get(broker: Broker, path: str) -> tuple[int, str]:
     assert isinstance(broker, ChronikBroker)
-    try:
-        with urllib.request.urlopen(f"http://127.0.0.1:{broker.metrics_port}{path}", timeout=10) as response:
-            return response.status, response.read().decode()
-    except urllib.error.HTTPError as refused:
-        return refused.code, refused.read().decode()
+    return get_page(broker, path, 10)
 
 
 def samples(text: str) -> dict[str, str]:

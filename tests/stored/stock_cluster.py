@@ -25,6 +25,7 @@ from confluent_kafka import admin as kafka
 
 from stored import stock
 from support.admin import admin
+from support.commands import output_of
 from support.deadline import wait_until
 from support.harness import Broker, server_binary
 from support.reading import read_topic
@@ -91,10 +92,7 @@ def running(root: Path) -> Iterator[list[StoredNode]]:
 
 def run(*words: str | Path, brokers: str = BROKERS) -> str:
     """The JSON of a client command that has to succeed."""
-    command = [server_binary(), *words, "--brokers", brokers, "--output", "json"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
-    assert done.returncode == 0, f"{words}: {done.stderr}"
-    return done.stdout
+    return output_of(brokers, *words, "--output", "json", timeout_s=PATIENCE_S)
 
 
 def ledger(bootstrap: str, **config: str) -> list[str]:

@@ -14,7 +14,7 @@ from remote.remotes import remote, wait_uploaded, with_bucket
 from schemas.registries import call, fixed
 from stored.test_stored_cluster import own_network
 from stored.test_stored_raise import upgrade
-from support.commands import command
+from support.commands import command, output_of
 from support.harness import ChronikBroker
 from support.statuses import NEWEST_LEVEL
 
@@ -28,17 +28,13 @@ JOBS = range(12, 30)
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.usefixtures("own_network")]
 
 
-def run(broker: ChronikBroker, *words: str | int) -> str:
-    done = command(broker.bootstrap, *words)
-    assert done.returncode == 0, done
-    return done.stdout
-
-
 def facts(broker: ChronikBroker) -> dict:
     get = lambda path: call(broker, f"GET {path}")[1]
-    read = lambda *words: run(broker, "consume", *words, "--from-beginning", "--exit-at-end", "--format=value")
+    read = lambda *words: output_of(
+        broker.bootstrap, "consume", *words, "--from-beginning", "--exit-at-end", "--format=value"
+    )
     digest = lambda text: [text.count("\n"), hashlib.sha256(text.encode()).hexdigest()]
-    topics = [it["topic"] for it in json.loads(run(broker, "topic", "list", "--output=json"))]
+    topics = [it["topic"] for it in json.loads(output_of(broker.bootstrap, "topic", "list", "--output=json"))]
     refusal = command(broker.bootstrap, "produce", "avro", "plain").stderr
     return {
         "subjects": {subject: get(f"/subjects/{subject}/versions/latest") for subject in get("/subjects")},
@@ -48,7 +44,7 @@ def facts(broker: ChronikBroker) -> dict:
         "tiered": digest(read("tiered")),
         "mirrored": digest(read("mirrored")),
         "refuses a record without a schema": "INVALID_RECORD" in refusal,
-        "mirror is paused": "paused" in run(broker, "mirror", "status", "old"),
+        "mirror is paused": "paused" in output_of(broker.bootstrap, "mirror", "status", "old"),
     }
 
 
@@ -67,10 +63,12 @@ def test_the_features_of_a_release_are_as_they_were_and_go_on(new_broker, versio
     broker.start()
     assert facts(broker) == expected
 
-    jobs = run(broker, "consume", "jobs", "--share", "--group=workers", "--format=value", "-n", len(JOBS))
+    jobs = output_of(
+        broker.bootstrap, "consume", "jobs", "--share", "--group=workers", "--format=value", "-n", len(JOBS)
+    )
     assert sorted(map(int, jobs.split())) == list(JOBS)
     status, registered = call(broker, "POST /subjects/new/versions", fixed(1))
     assert status == 200 and registered["id"] > max(it["id"] for it in expected["subjects"].values())
-    run(broker, "produce", "tiered", "one more")
+    output_of(broker.bootstrap, "produce", "tiered", "one more")
     wait_uploaded(broker.bootstrap, "tiered")
     assert remote("verify", broker.root / "bucket")["faults"] == []

@@ -15,10 +15,11 @@ import signal
 import socket
 import subprocess
 import time
+from collections.abc import Mapping
 from pathlib import Path
 
 from support import wire
-from support.deadline import Deadline, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 KAFKA_LIB = Path(os.environ.get("KAFKA_LIB", REPOSITORY / "target/kafka-tools/lib"))
@@ -133,6 +134,13 @@ class Broker:
         """Returns once the broker answers ApiVersions; fails at once when the process ended."""
         wait_until(f"{self.bootstrap} to answer ApiVersions", self.ready_deadline_s, self._answers)
 
+    def refused_start(self) -> int:
+        """Starts a process that has to end by itself, and returns its exit status."""
+        self.spawn()
+        status = self.process.wait(PATIENCE_S)
+        self.process = None
+        return status
+
     def kill9(self) -> None:
         """SIGKILL, and the process reaped."""
         assert self.process is not None, "the broker is not running"
@@ -173,6 +181,11 @@ class Broker:
         """Everything the process wrote so far, over all its lives."""
         return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
 
+    def wait_for_line(self, *parts: str, timeout_s: float = PATIENCE_S) -> list[str]:
+        """The lines of the log that have all these parts, once there is one."""
+        found = lambda: [line for line in self.stderr().splitlines() if all(part in line for part in parts)]
+        return wait_until(f"{self.bootstrap} to log {parts}", timeout_s, found)
+
     def tail(self, lines: int = 40) -> str:
         """The last lines it wrote."""
         return "\n".join(self.stderr().splitlines()[-lines:])
@@ -208,7 +221,7 @@ class ChronikBroker(Broker):
         command += ["--kafka-port", str(self.port), "--metrics-port", str(self.metrics_port)]
         command += ["--data-dir", str(self.data_dir)]
         if self.properties:
-            command += ["--config", str(_write_properties(self.root / "server.properties", self.properties))]
+            command += ["--config", str(write_properties(self.root / "server.properties", self.properties))]
         return [*command, *self.extra_args, "standalone"]
 
     def _probe(self) -> bool:
@@ -250,7 +263,7 @@ class KafkaBroker(Broker):
         self.class_path = [f"{KAFKA_LIB}/*"]
 
     def command(self) -> list[str]:
-        config = _write_properties(self.root / "server.properties", self._properties() | self.properties)
+        config = write_properties(self.root / "server.properties", self._properties() | self.properties)
         if not self.data_dir.exists():
             self._format(config)
         return [*self._java(), *self.jvm_flags, "-cp", ":".join(self.class_path), "kafka.Kafka", str(config)]
@@ -311,7 +324,7 @@ def make_broker(root: Path, properties: dict[str, str] | None = None, owned: boo
     return ChronikBroker(root, properties)
 
 
-def _write_properties(path: Path, properties: dict[str, str]) -> Path:
+def write_properties(path: Path, properties: Mapping[str, object]) -> Path:
     path.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
     return path
 

@@ -1,11 +1,11 @@
 """Nodes of one cluster on this machine, each started from a cluster file of its own."""
 
 import json
-import subprocess
 from pathlib import Path
 
 from support.batches import split
-from support.deadline import PATIENCE_S, wait_until
+from support.commands import output_of
+from support.deadline import PATIENCE_S
 from support.harness import ChronikBroker, free_port, server_binary
 from support.metrics import scrape
 
@@ -47,11 +47,8 @@ class Node(ChronikBroker):
 
     def run(self, *arguments: str, records: list[str] | None = None) -> list[str]:
         """Lines that a client command prints, with this node as the only one that it knows."""
-        command = [str(server_binary()), *arguments, "--brokers", self.bootstrap]
         given = None if records is None else "".join(f"{record}\n" for record in records)
-        done = subprocess.run(command, input=given, capture_output=True, text=True, timeout=PATIENCE_S)
-        assert done.returncode == 0, f"{command}: {done.stderr}"
-        return done.stdout.splitlines()
+        return output_of(self.bootstrap, *arguments, input=given, timeout_s=PATIENCE_S).splitlines()
 
     def create_topic(self, *arguments: str) -> None:
         """`topic create`, again where an election leaves open whether the topic was created."""
@@ -61,18 +58,6 @@ class Node(ChronikBroker):
             if not any(code in str(error) for code in LEFT_OPEN):
                 raise
             self.run("topic", "create", *arguments, "--if-not-exists")
-
-    def wait_for_line(self, *parts: str) -> None:
-        """Returns once one line of the log has all these parts."""
-        is_logged = lambda: any(all(part in line for part in parts) for line in self.stderr().splitlines())
-        wait_until(f"node {self.node_id} to log {parts}", PATIENCE_S, is_logged)
-
-    def refused_start(self) -> int:
-        """Starts a process that has to end by itself, and returns its exit status."""
-        self.spawn()
-        status = self.process.wait(PATIENCE_S)
-        self.process = None
-        return status
 
     def stored_batches(self, topic: str, partition: int) -> list[bytes]:
         """What the segments of a replica hold. That is everything after a graceful stop."""

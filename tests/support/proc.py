@@ -1,4 +1,4 @@
-"""What the kernel says about the threads of a process."""
+"""What the kernel says about a process and its threads."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -11,3 +11,8 @@ def of_threads(pid: int, file: str) -> dict[Path, str]:
         with suppress(FileNotFoundError, ProcessLookupError):
             found[task] = (task / file).read_text().strip()
     return found
+
+
+def memory_mib(pid: int, field: str = "VmHWM") -> float:
+    """Resident memory: its peak, or with VmRSS that of now."""
+    return int(Path(f"/proc/{pid}/status").read_text().partition(f"{field}:")[2].split()[0]) / 1_024

@@ -1,14 +1,13 @@
 """The status of a cluster, by command line and over HTTP."""
 
 import json
-import urllib.error
-import urllib.request
 from collections.abc import Callable
 from typing import Any
 
-from support.commands import command
+from support.commands import said_by
 from support.deadline import PATIENCE_S, wait_until
-from support.harness import HOST, ChronikBroker
+from support.harness import ChronikBroker
+from support.web import get_page
 
 # Exit status of a question whose answer is no.
 NO = 3
@@ -19,18 +18,12 @@ NEWEST_LEVEL = 2
 
 def ask(brokers: str, *arguments: str | int, expect: int = 0) -> str:
     """All that `cluster status` prints."""
-    done = command(brokers, "cluster", "status", *arguments)
-    assert done.returncode == expect, done
-    return done.stdout + done.stderr
+    return said_by(brokers, "cluster", "status", *arguments, status=expect)
 
 
 def get(node: ChronikBroker, path: str = "/v1/cluster/status") -> tuple[int, dict]:
-    try:
-        with urllib.request.urlopen(f"http://{HOST}:{node.metrics_port}{path}", timeout=PATIENCE_S) as answer:
-            return answer.status, json.load(answer)
-    except urllib.error.HTTPError as refused:
-        with refused:
-            return refused.code, json.load(refused)
+    status, text = get_page(node, path)
+    return status, json.loads(text)
 
 
 def wait_status(node: ChronikBroker, what: str, holds: Callable[[dict], Any]) -> dict:

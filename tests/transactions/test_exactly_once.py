@@ -18,7 +18,7 @@ from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.exchange import GROUP, Request
-from support.harness import free_port
+from support.harness import free_port, write_properties
 from support.reading import assert_same, consumer
 from support.requests import ask
 from support.threads import Working
@@ -220,8 +220,7 @@ class Connect(Jvm):
         }
         for kind in ("config", "offset", "status"):
             settings |= {f"{kind}.storage.topic": f"connect-{kind}", f"{kind}.storage.replication.factor": -1}
-        path = folder / "worker.properties"
-        path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+        path = write_properties(folder / "worker.properties", settings)
         super().__init__("kafka_connect", folder, "org.apache.kafka.connect.cli.ConnectDistributed", path)
 
     def call(self, path: str, body: dict | None = None) -> dict | None:

@@ -1,12 +1,11 @@
 """Which program a node runs, and what its cluster and its directory say of levels."""
 
-import json
 import re
 import subprocess
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from support.commands import command
+from support.commands import command, json_of
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import ChronikBroker
 from support.statuses import NEWEST_LEVEL
@@ -48,9 +47,7 @@ def level(brokers: str) -> int:
 
 def report(brokers: str, *flags: str) -> dict[str, Any]:
     """What `cluster upgrade` says, which has to succeed."""
-    done = upgrade(brokers, *flags, "--output", "json")
-    assert done.returncode == 0, done
-    return json.loads(done.stdout)
+    return json_of(brokers, "cluster", "upgrade", *flags)
 
 
 def wait_raisable(brokers: str) -> None:
@@ -91,8 +88,5 @@ def wait_marked(nodes: list[ChronikBroker]) -> None:
 
 def refused_start(node: ChronikBroker) -> str:
     """The last words of a process that has to end by itself."""
-    node.spawn()
-    status = node.process.wait(PATIENCE_S)
-    node.process = None
-    assert status > 0, node.tail()
+    assert node.refused_start() > 0, node.tail()
     return node.tail(3)
