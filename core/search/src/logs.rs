@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use chronik_model::batch::BatchHeader;
-use chronik_model::{Offset, PartitionIndex, ProducerId, TopicId, TopicName};
+use chronik_model::batch::Aborted;
+use chronik_model::{Offset, PartitionIndex, TopicId, TopicName};
 
 use crate::decoding::Schemas;
 use crate::index::{Candidates, Question};
@@ -113,29 +113,6 @@ pub enum Read {
     Batches(Bytes, Vec<Aborted>),
     /// The offset is not in the log, which starts here now.
     StartsAt(Offset),
-}
-
-/// A transaction whose records do not count.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Aborted {
-    /// Whose it was.
-    pub producer_id: ProducerId,
-    /// Where it began. It ends at the producer's next marker.
-    pub first_offset: Offset,
-}
-
-impl Aborted {
-    /// Whether a batch is of one of the transactions that a Fetch has listed. Batches must come in their order: a marker
-    /// takes its transaction off the list.
-    pub fn covers(aborted: &mut Vec<Self>, header: &BatchHeader) -> bool {
-        let is_own = |it: &Self| {
-            it.producer_id == header.producer_id() && it.first_offset <= header.last_offset()
-        };
-        if header.is_control() {
-            aborted.retain(|it| !is_own(it));
-        }
-        header.is_transactional() && aborted.iter().any(is_own)
-    }
 }
 
 /// The topics that a list like `orders,logs-*,-logs-old` names. `*` and `_all` leave internal topics out.

@@ -7,13 +7,11 @@ mod registry;
 mod requests;
 mod walks;
 
-use chronik_model::batch::{BatchBuilder, BatchSpec, BatchView};
+use chronik_model::batch::{Aborted, BatchBuilder, BatchSpec, BatchView};
 use chronik_model::{Offset, PartitionIndex, TopicId, TopicName};
 
 use crate::index::{Candidates, Question};
-use crate::{
-    Aborted, Extent, Failure, Health, Logs, Operator, Query, QueryError, Read, Syntax, Topic,
-};
+use crate::{Extent, Failure, Health, Logs, Operator, Query, QueryError, Read, Syntax, Topic};
 
 /// 2026-12-24T10:00:00Z.
 const NOW_MS: i64 = 1_798_106_400_000;

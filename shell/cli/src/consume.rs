@@ -12,15 +12,15 @@ use chronik_client::{
     Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, LATEST, Member, Reader, Retry,
     Standing, Target, is_transient, list_offset_as, no_such_partition,
 };
-use chronik_model::batch::{BatchError, BatchView, batches, records};
+use chronik_model::batch::{Aborted, BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
-use chronik_search::Aborted;
 
 use crate::args::{GlobalArgs, OutputFormat, RecordFormat, StartOffset};
 use crate::record_format::write_record;
-pub use args::{Acknowledge, ConsumeArgs};
 use decoding::Decoding;
+
+pub use args::{Acknowledge, ConsumeArgs};
 
 /// Runs `consume` until its count, its end or its timeout is reached; for ever without any of them.
 pub(crate) fn run(

@@ -2,10 +2,10 @@
 
 use std::io::{self, Write};
 
-use chronik_client::registry::{Decoded, Part};
 use chronik_client::{plain, plain_json, record_json};
 use chronik_model::batch::RecordView;
 use chronik_model::{PartitionIndex, TopicName, calendar};
+use chronik_registry_client::{Decoded, Part};
 
 use crate::args::RecordFormat;
 

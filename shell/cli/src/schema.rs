@@ -8,14 +8,15 @@ mod file;
 
 use std::io::Write;
 
-use chronik_client::registry::{Session, Setting, Version};
 use chronik_client::{Client, ClientError, ClientResult, plain};
+use chronik_registry_client::{Session, Setting, Version};
 use chronik_schema::SchemaId;
 use serde_json::json;
 
 use crate::args::{GlobalArgs, OutputFormat};
 use crate::output::{Table, warn, write_json};
 use args::{FileArgs, SchemaCommand};
+
 pub use args::{RegistryArgs, SchemaArgs};
 pub use encoder::EncodeArgs;
 pub(crate) use encoder::Encoder;

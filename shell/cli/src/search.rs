@@ -4,13 +4,14 @@ use std::io::{self, Write};
 use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant};
 
-use chronik_client::registry::{Decode, Registry};
-use chronik_client::{Client, ClientError, ClientResult, ClusterLogs, Route, now_ms, plain};
+use chronik_client::{Client, ClientError, ClientResult, now_ms, plain};
 use chronik_model::{Offset, calendar};
+use chronik_registry_client::{Decode, Registry};
 use chronik_search::{
     Covered, Cursor, Hints, Operator, Order, Query, QueryError, Step, Syntax, Topic, Walk,
     parse_time, select,
 };
+use chronik_search_client::{ClusterLogs, Route};
 use clap::Args;
 use serde_json::json;
 
@@ -73,11 +74,11 @@ pub(crate) fn run(
     out: &mut dyn Write,
 ) -> ClientResult<()> {
     let began = Instant::now();
-    let query = args.query()?;
+    let query = args.query().map_err(usage)?;
     let (registry, decode) = args.decoding(globals)?;
     let mut logs = ClusterLogs::new(client, Route::Leader).decoding(registry, decode);
     let cursor = args.cursor(query, logs.learn_topics()?)?;
-    let mut walk = Walk::open(cursor, &mut logs)?;
+    let mut walk = Walk::open(cursor, &mut logs).map_err(usage)?;
     let format = match globals.output {
         OutputFormat::Json => RecordFormat::Json,
         OutputFormat::Table => args.format,
@@ -162,7 +163,7 @@ impl SearchArgs {
                 .next
                 .as_deref()
                 .expect("clap asks for a query or a token");
-            return Ok(Cursor::from_token(token, &all)?);
+            return Cursor::from_token(token, &all).map_err(usage);
         };
         let missing = |name: &str| {
             ClientError::cannot(format!("search {}", plain(name)), "there is no such topic")
@@ -264,4 +265,8 @@ fn parse_when(text: &str) -> Result<RangeInclusive<i64>, String> {
     let ago = parse_time(&format!("now-{text}"), now_ms());
     ago.or_else(|_| parse_time(text, now_ms()))
         .map_err(|error| error.0)
+}
+
+fn usage(error: QueryError) -> ClientError {
+    ClientError::Usage(plain(&error.0).into_owned())
 }

@@ -156,7 +156,7 @@ impl Client {
     }
 
     /// Whether the broker knows requests of this kind.
-    pub(crate) fn serves<A: Api>(&mut self, target: Target, _request: &A) -> ClientResult<bool> {
+    pub fn serves<A: Api>(&mut self, target: Target, _request: &A) -> ClientResult<bool> {
         Ok(self.connection(target)?.version_of::<A>().is_ok())
     }
 

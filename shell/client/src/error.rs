@@ -5,12 +5,12 @@ use std::fmt::Display;
 use std::io;
 
 use chronik_model::ErrorCode;
-use chronik_search::QueryError;
+use chronik_runtime::waiting;
 
 use crate::args::BrokerAddress;
 use crate::connection::REFUSED;
 use crate::output::plain;
-use crate::waiting;
+use crate::system;
 
 /// The result of a call of the client, or of a command.
 pub type ClientResult<T> = Result<T, ClientError>;
@@ -143,8 +143,14 @@ impl ClientError {
     pub fn unreachable(addresses: &[BrokerAddress], mut reasons: Vec<String>) -> Self {
         let mut refused = addresses.iter().zip(&reasons).filter(|it| it.1 == REFUSED);
         let waits = refused.find_map(|(address, _)| {
-            let line = waiting::ask(address)?;
-            Some(format!("The node at {address} runs and says: {line}"))
+            if system::is_simulated() {
+                return None;
+            }
+            let line = waiting::ask(&address.host, address.port)?;
+            Some(format!(
+                "The node at {address} runs and says: {}",
+                plain(&line)
+            ))
         });
         // Such a reason is about a port that has accepted the connection.
         let next = match reasons.iter().any(|it| it.contains("security.protocol")) {
@@ -244,12 +250,6 @@ impl ClientError {
         } else {
             1
         }
-    }
-}
-
-impl From<QueryError> for ClientError {
-    fn from(error: QueryError) -> Self {
-        Self::Usage(plain(&error.0).into_owned())
     }
 }
 

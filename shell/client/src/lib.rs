@@ -11,38 +11,32 @@ mod client;
 mod connection;
 mod coordinator;
 mod error;
-mod java;
 mod login;
-mod logs;
 mod member;
 mod offsets;
 mod output;
 mod partitioner;
 mod reader;
-pub mod registry;
 mod retry;
 mod share;
 mod socket;
 mod status;
 mod stream;
 pub mod system;
-pub mod waiting;
 mod writer;
 
 pub use args::{
     Acks, BrokerAddress, CompressionArg, Isolation, KeyValue, parse_duration, parse_node,
     parse_offset, parse_partition, parse_rate, parse_topic,
 };
+pub use chronik_model::batch::Aborted;
 use chronik_protocol::api;
 pub use chronik_protocol::api::{Api, Versions};
-pub use chronik_search::Aborted;
 pub use client::{Client, IfMissing, Partition, Target, Topic, no_such_partition, wire_name};
 pub use connection::{Connection, Opened};
 pub use coordinator::{call_coordinator, wire_group};
 pub use error::{ClientError, ClientResult, check, is_transient, is_unknown_topic};
-pub use java::{JavaOptions, NoProperty, Property, read_properties};
-pub use login::{Login, LoginArgs, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
-pub use logs::{ClusterLogs, Route};
+pub use login::{Login, LoginArgs, RegistryLogin, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
 pub use member::{Member, Standing};
 pub use offsets::{
     EARLIEST, LATEST, ListedOffsets, LogMark, list_offset, list_offset_as, offsets_at_once,

@@ -14,19 +14,20 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use chronik_runtime::java::JavaOptions;
 use chronik_security::sasl::{Credentials, LoginModule, Mechanism};
 use chronik_tls::client_config;
 use clap::Args;
 use rustls::ClientConfig;
 
 use crate::error::{ClientError, ClientResult};
-use crate::java::JavaOptions;
 use properties::Properties;
-pub(crate) use registry::RegistryLogin;
+use token::Tokens;
+
+pub use registry::RegistryLogin;
 pub use sasl::{SaslExchange, SaslStep};
 pub use tls::{TLS_SCRATCH_BYTES, Tls};
 pub(crate) use tls::{explain, failure_of};
-use token::Tokens;
 
 /// The option of all clients that names their properties.
 #[derive(Debug, Clone, Default, Args)]

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_model::batch::Aborted;
 use chronik_model::{ErrorCode, Offset, PartitionIndex, ProducerId, TopicName};
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::fetch_response::PartitionData;
 use chronik_protocol::messages::{BrokerId, FetchRequest};
-use chronik_search::Aborted;
 
 use crate::args::Isolation;
 use crate::client::{Client, Target, wire_name};

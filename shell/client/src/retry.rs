@@ -35,7 +35,7 @@ impl Retry {
     }
 
     /// The same for any outcome, such as an answer with several codes. Returns the last.
-    pub(crate) fn repeat<T>(
+    pub fn repeat<T>(
         mut self,
         may_pass: impl Fn(&T) -> bool,
         mut attempt: impl FnMut(bool) -> T,

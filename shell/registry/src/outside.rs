@@ -1,15 +1,16 @@
 //! The registry that `registry.url` names, with what it has told.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use chronik_client::plain;
-use chronik_client::registry::Outside as Servers;
 use chronik_http::{Lease, Node};
 use chronik_metrics::RegistrySample;
 use chronik_protocol::own::registry::{Call, CallAnswer};
 use chronik_registry::{Cache, Decision, Occasion, Relay, Request, Upstream};
+use chronik_registry_client::Outside as Servers;
 use chronik_runtime::log;
 use chronik_runtime::repeats::RepeatLimit;
 use chronik_runtime::sync::lock;

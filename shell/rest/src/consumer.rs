@@ -16,9 +16,9 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use chronik_client::Login;
-use chronik_client::registry::escaped;
 use chronik_http::{HttpCaller, Response};
 use chronik_model::{Offset, Principal, TopicName};
+use chronik_registry_client::escaped;
 use chronik_runtime::sync::lock;
 use regex::Regex;
 use serde_json::{Value, json};
@@ -27,8 +27,9 @@ use crate::Call;
 use crate::raw::Fields;
 use crate::read::Place;
 use crate::refusal::{BUSY, Done, INSTANCE_EXISTS, NO_INSTANCE, Refusal};
-pub(crate) use operations::Operation;
 use settings::Settings;
+
+pub(crate) use operations::Operation;
 
 /// Of one node. Each has a thread, and two connections while it is in a group.
 const MAX_INSTANCES: usize = 256;

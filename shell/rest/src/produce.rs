@@ -2,10 +2,10 @@
 
 use std::rc::Rc;
 
-use chronik_client::registry::Part;
 use chronik_client::{IfMissing, now_ms};
 use chronik_http::Response;
 use chronik_model::{PartitionIndex, TopicName};
+use chronik_registry_client::Part;
 use serde_json::{Value, json};
 
 use crate::Call;

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use base64::Engine;
-use chronik_client::registry::Part;
 use chronik_client::{Aborted, IfMissing, Isolation, Target, aborted_in, is_transient, wire_name};
 use chronik_http::Response;
 use chronik_model::batch::{BatchError, RecordView, batches, records};
@@ -13,6 +12,7 @@ use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::fetch_response::PartitionData;
 use chronik_protocol::messages::{BrokerId, FetchRequest};
+use chronik_registry_client::Part;
 use chronik_runtime::sync::lock;
 
 use crate::Call;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use chronik_client::registry::{Definition, Part, Registry, Session, Version, escaped};
 use chronik_client::{Client, ClientError};
 use chronik_model::TopicName;
 use chronik_model::batch::RecordView;
+use chronik_registry_client::{Definition, Part, Registry, Session, Version, escaped};
 use chronik_schema::framing::{KEY_HEADER, VALUE_HEADER};
 use chronik_schema::{Format, Framed, Schema, SchemaId};
 use serde_json::json;

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use chronik_client::registry::Part;
 use chronik_client::{IfMissing, Topic, now_ms};
 use chronik_http::{Pieces, Response};
 use chronik_model::{PartitionIndex, TopicName, calendar};
+use chronik_registry_client::Part;
 use serde_json::{Value, json};
 
 use crate::Call;

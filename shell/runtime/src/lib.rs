@@ -1,11 +1,14 @@
 //! What all threads of the server share: locks, the clock, signals, the freeze detector, and the names under which they log.
+//! The server also shares [`java`] and [`waiting`] with the commands.
 
 pub mod clock;
 pub mod freeze;
+pub mod java;
 pub mod logger;
 pub mod repeats;
 pub mod signals;
 pub mod sync;
+pub mod waiting;
 
 use std::fmt::Display;
 use std::io::Write;

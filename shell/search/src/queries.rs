@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_client::{BrokerAddress, Client, ClientError, ClusterLogs, Login, Route};
+use chronik_client::{BrokerAddress, Client, ClientError, Login};
 use chronik_http::{Inside, Node, Problem, Visit};
 use chronik_runtime::clock::Clock;
 use chronik_search::elastic::{self, Answer, Host, Request};
+use chronik_search_client::{ClusterLogs, Route};
 use chronik_settings::{HostPort, ServerConfig};
 
 /// A node that takes longer for one request counts as silent.

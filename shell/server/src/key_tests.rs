@@ -115,7 +115,7 @@ fn names_in_code() -> BTreeSet<String> {
         "core/controller/src/config_validator.rs",
         "core/model/src/tier/attach.rs",
         "core/shard/src/throttle.rs",
-        "shell/client/src/registry/outside.rs",
+        "shell/registry-client/src/outside.rs",
         "shell/tls/src/settings.rs",
     ] {
         own += &code_of(&repository().join(file));

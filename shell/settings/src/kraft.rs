@@ -1,8 +1,8 @@
 //! A cluster in Kafka's words: `controller.quorum.voters`, `controller.quorum.bootstrap.servers` and `process.roles`.
 
-use chronik_client::waiting::is_this_machine;
 use chronik_model::NodeId;
 use chronik_node::{Listed, MAX_MEMBERS, PeerAddress, Roles};
+use chronik_runtime::waiting::is_this_machine;
 
 use super::cluster::{BROKER_LISTENER, ClusterConfig, SharedHost};
 use super::failure::ConfigFailure;

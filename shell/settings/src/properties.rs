@@ -1,6 +1,6 @@
 //! `server.properties`, in the syntax of Java.
 
-use chronik_client::{NoProperty, read_properties};
+use chronik_runtime::java::{NoProperty, read_properties};
 
 use super::failure::ConfigFailure;
 use super::settings::{Origin, Setting};

@@ -1,286 +1,41 @@
-//! Which crate may import which. Everything that is not in the tables is forbidden, test and build
+//! Which crate may import which. Everything that ARCHITECTURE.md does not draw is forbidden, test and build
 //! dependencies included.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::Problem;
-use super::workspace::{Dependency, Kind, Workspace};
-
-/// The drawing in ARCHITECTURE.md, as data: a crate and what it may import. A crate that is absent
-/// imports none of ours.
-const EDGES: &[(&str, &[&str])] = &[
-    ("protocol", &["model"]),
-    ("storage", &["model"]),
-    ("replication", &["model"]),
-    ("security", &["model"]),
-    ("controller", &["model", "security"]),
-    ("streams", &["model"]),
-    ("coordinator", &["model", "streams"]),
-    ("share", &["model", "coordinator"]),
-    ("status", &["model"]),
-    ("search", &["model", "schema"]),
-    ("schema", &["model"]),
-    ("tier", &["model"]),
-    ("telemetry", &["model"]),
-    ("registry", &["model", "protocol", "schema"]),
-    (
-        "mirror",
-        &["model", "protocol", "security", "controller", "messages"],
-    ),
-    ("tls", &["model"]),
-    (
-        "messages",
-        &[
-            "model",
-            "protocol",
-            "storage",
-            "controller",
-            "coordinator",
-            "share",
-            "security",
-            "status",
-            "tier",
-        ],
-    ),
-    // These three machines never import each other, so they compile side by side.
-    (
-        "frontend",
-        &[
-            "model",
-            "protocol",
-            "storage",
-            "controller",
-            "coordinator",
-            "share",
-            "security",
-            "status",
-            "telemetry",
-            "messages",
-        ],
-    ),
-    (
-        "shard",
-        &[
-            "model",
-            "protocol",
-            "storage",
-            "controller",
-            "coordinator",
-            "share",
-            "replication",
-            "status",
-            "messages",
-            "tier",
-        ],
-    ),
-    ("quorum", &["model", "controller", "status", "messages"]),
-    (
-        "node",
-        &[
-            "model",
-            "protocol",
-            "storage",
-            "controller",
-            "coordinator",
-            "messages",
-            "frontend",
-            "shard",
-            "quorum",
-            "status",
-            "tier",
-        ],
-    ),
-    ("runtime", &["model", "status"]),
-    ("settings", &["model", "security", "node", "client", "tls"]),
-    (
-        "metrics",
-        &[
-            "model",
-            "storage",
-            "security",
-            "status",
-            "telemetry",
-            "node",
-            "runtime",
-        ],
-    ),
-    ("disk", &["model", "storage", "runtime"]),
-    (
-        "ports",
-        &["model", "node", "metrics", "runtime", "settings", "tls"],
-    ),
-    (
-        "http",
-        &[
-            "model", "security", "status", "node", "client", "metrics", "ports", "runtime",
-            "settings", "tls",
-        ],
-    ),
-    // No `protocol`: the broker reads frames through `node`, and wire structs stop at its door.
-    (
-        "broker",
-        &[
-            "model",
-            "storage",
-            "security",
-            "status",
-            "node",
-            "client",
-            "disk",
-            "http",
-            "metrics",
-            "objects",
-            "ports",
-            "runtime",
-            "settings",
-            "telemetry",
-            "tls",
-        ],
-    ),
-    (
-        "console",
-        &[
-            "model", "status", "search", "node", "client", "http", "runtime", "settings",
-        ],
-    ),
-    (
-        "search-service",
-        &[
-            "model", "storage", "search", "node", "client", "disk", "http", "metrics", "runtime",
-            "settings",
-        ],
-    ),
-    (
-        "registry-service",
-        &[
-            "model", "protocol", "security", "registry", "node", "client", "http", "runtime",
-            "settings", "metrics", "schema",
-        ],
-    ),
-    (
-        "rest",
-        &[
-            "model", "protocol", "schema", "node", "client", "http", "metrics", "runtime",
-            "settings",
-        ],
-    ),
-    (
-        "mirror-service",
-        &[
-            "model", "mirror", "node", "client", "http", "metrics", "runtime", "settings",
-        ],
-    ),
-    (
-        "server",
-        &[
-            "model",
-            "security",
-            "node",
-            "backup",
-            "broker",
-            "cli",
-            "client",
-            "console",
-            "http",
-            "metrics",
-            "ports",
-            "runtime",
-            "search-service",
-            "mirror-service",
-            "registry-service",
-            "rest",
-            "settings",
-        ],
-    ),
-    (
-        "client",
-        &[
-            "model", "protocol", "security", "status", "search", "schema", "tls",
-        ],
-    ),
-    (
-        "cli",
-        &[
-            "model", "protocol", "status", "search", "schema", "mirror", "client",
-        ],
-    ),
-    (
-        "backup",
-        &[
-            "model", "protocol", "search", "mirror", "registry", "client", "cli", "objects",
-            "share", "tier",
-        ],
-    ),
-    ("objects", &["tier", "client", "tls"]),
-    ("bench", &["client", "protocol", "model"]),
-    ("race", &["model", "protocol"]),
-    ("sim-disk", &["model", "storage"]),
-    (
-        "test-cluster",
-        &["model", "protocol", "controller", "messages"],
-    ),
-    (
-        "sim",
-        &[
-            "model", "protocol", "storage", "security", "mirror", "registry", "node", "sim-disk",
-            "tier", "status", "backup", "cli", "client",
-        ],
-    ),
-    (
-        "hostile",
-        &[
-            "model",
-            "schema",
-            "protocol",
-            "storage",
-            "controller",
-            "coordinator",
-            "security",
-            "registry",
-            "node",
-            "share",
-            "tier",
-            "tls",
-        ],
-    ),
-];
-
-/// What tests may import besides, drawn with an arrow of its own.
-const TEST_EDGES: &[(&str, &[&str])] = &[
-    ("storage", &["sim-disk"]),
-    ("frontend", &["test-cluster"]),
-    ("shard", &["sim-disk", "test-cluster"]),
-    ("node", &["sim-disk", "test-cluster"]),
-    ("sim", &["controller"]),
-];
+use super::workspace::{Kind, Workspace};
 
 const DRAWING: &str = "ARCHITECTURE.md";
 const ARROW: &str = "->";
 const TEST_ARROW: &str = "~>";
 
-/// Every import between our crates is in the table.
+/// What stands beside the broker. A feature's other crates have its name before a `-`.
+const FEATURES: [&str; 8] = [
+    "backup", "cli", "console", "mirror", "registry", "rest", "schema", "search",
+];
+
+/// Every import between our crates is drawn.
 pub(super) fn imports(workspace: &Workspace) -> Vec<Problem> {
+    let Some(drawn) = workspace.text(DRAWING).and_then(drawn_edges) else {
+        return vec![format!(
+            "{DRAWING}: no block ```edges with lines like `protocol -> model`"
+        )];
+    };
     let ours: BTreeSet<&str> = workspace.packages.iter().map(|p| p.name.as_str()).collect();
-    let always: BTreeMap<&str, &[&str]> = EDGES.iter().copied().collect();
-    let in_tests: BTreeMap<&str, &[&str]> = TEST_EDGES.iter().copied().collect();
     let mut problems = Vec::new();
     for package in &workspace.packages {
         let from = short_name(&package.name);
-        let allowed = |dependency: &Dependency, to| {
-            let of = |table: &BTreeMap<&str, &[&str]>| {
-                table.get(from).is_some_and(|allowed| allowed.contains(&to))
-            };
-            to == from || of(&always) || (dependency.kind == Kind::Dev && of(&in_tests))
-        };
         let imported = package
             .dependencies
             .iter()
             .filter(|d| ours.contains(d.name.as_str()));
         for dependency in imported {
             let to = short_name(&dependency.name);
-            if !allowed(dependency, to) {
+            let has = |arrow| drawn.contains(&edge(from, arrow, to));
+            if !(to == from || has(ARROW) || (dependency.kind == Kind::Dev && has(TEST_ARROW))) {
                 problems.push(format!(
-                    "{}/Cargo.toml: {from} -> {to} is not an allowed edge (xtask/src/tidy/edges.rs)",
+                    "{}/Cargo.toml: {from} -> {to} is not an allowed edge ({DRAWING})",
                     package.folder
                 ));
             }
@@ -289,32 +44,29 @@ pub(super) fn imports(workspace: &Workspace) -> Vec<Problem> {
     problems
 }
 
-/// The drawing says what the table says.
-pub(super) fn drawing(workspace: &Workspace) -> Vec<Problem> {
-    let Some(text) = workspace.text(DRAWING) else {
-        return Vec::new();
-    };
-    let Some(drawn) = drawn_edges(text) else {
-        return vec![format!(
-            "{DRAWING}: no block ```edges with lines like `protocol -> model`"
-        )];
-    };
-    let tables = [(EDGES, ARROW), (TEST_EDGES, TEST_ARROW)];
-    let allowed: BTreeSet<Edge> = tables
-        .iter()
-        .flat_map(|(table, arrow)| table.iter().map(move |row| (arrow, row)))
-        .flat_map(|(arrow, (from, to))| to.iter().map(move |to| edge(from, arrow, to)))
-        .collect();
-    let undrawn = allowed
-        .difference(&drawn)
-        .map(|e| (e, "is allowed but not drawn"));
-    let unknown = drawn
-        .difference(&allowed)
-        .map(|e| (e, "is drawn but not allowed"));
-    undrawn
-        .chain(unknown)
-        .map(|((from, arrow, to), why)| format!("{DRAWING}: {from} {arrow} {to} {why}"))
-        .collect()
+/// No chain of drawn edges leads from the broker to a feature, so the broker can be read and built alone.
+pub(super) fn broker_alone(workspace: &Workspace) -> Vec<Problem> {
+    let drawn = workspace
+        .text(DRAWING)
+        .and_then(drawn_edges)
+        .unwrap_or_default();
+    let (mut reached, mut pending, mut problems) = (BTreeSet::new(), vec!["broker"], Vec::new());
+    while let Some(importer) = pending.pop() {
+        for (from, arrow, to) in drawn.iter().filter(|(from, ..)| from == importer) {
+            if to
+                .split('-')
+                .next()
+                .is_some_and(|it| FEATURES.contains(&it))
+            {
+                problems.push(format!(
+                    "{DRAWING}: {from} {arrow} {to} makes the broker depend on a feature"
+                ));
+            } else if reached.insert(to) {
+                pending.push(to);
+            }
+        }
+    }
+    problems
 }
 
 type Edge = (String, &'static str, String);
@@ -349,10 +101,10 @@ fn short_name(package: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::super::workspace::{Dependency, Kind, Package, Workspace};
-    use super::{ARROW, EDGES, TEST_ARROW, TEST_EDGES, drawing, imports};
+    use super::{DRAWING, broker_alone, imports};
 
     #[test]
-    fn only_the_edges_of_the_table_are_allowed() {
+    fn only_drawn_edges_are_allowed() {
         let check = |from: &str, to: &str, kind: Kind, allowed: bool| {
             let package = |name: &str| Package {
                 name: name.to_owned(),
@@ -368,13 +120,15 @@ mod tests {
                     kind: Kind::Normal,
                 },
             ];
-            let workspace = Workspace::of_packages(vec![
+            let mut workspace =
+                Workspace::of(&[(DRAWING, include_str!("../../../ARCHITECTURE.md"))]);
+            workspace.packages = vec![
                 Package {
                     dependencies,
                     ..package(from)
                 },
                 package(to),
-            ]);
+            ];
             assert_eq!(imports(&workspace).is_empty(), allowed, "{from} -> {to}");
         };
         check("chronik-storage", "chronik-model", Kind::Normal, true);
@@ -388,7 +142,9 @@ mod tests {
         check("chronik-model", "chronik-storage", Kind::Build, false);
         check("chronik-server", "chronik-node", Kind::Normal, true);
         check("chronik-server", "chronik-protocol", Kind::Normal, false);
+        // The state machines never import each other, so they compile side by side.
         check("chronik-shard", "chronik-frontend", Kind::Dev, false);
+        // The broker reads frames through `node`, and sees no wire structs.
         check("chronik-broker", "chronik-protocol", Kind::Normal, false);
         check("chronik-broker", "chronik-console", Kind::Normal, false);
         check("chronik-console", "chronik-broker", Kind::Normal, false);
@@ -402,36 +158,16 @@ mod tests {
     }
 
     #[test]
-    fn the_drawing_equals_the_table() {
-        let check = |block: &str, expected: usize| {
-            let workspace = Workspace::of(&[("ARCHITECTURE.md", block)]);
-            let problems = drawing(&workspace);
+    fn no_chain_of_edges_leads_from_the_broker_to_a_feature() {
+        let check = |lines: &str, expected: usize| {
+            let page = format!("```edges\nbroker -> http\nhttp -> client\n{lines}\n```\n");
+            let problems = broker_alone(&Workspace::of(&[(DRAWING, &page)]));
             assert_eq!(problems.len(), expected, "{problems:?}");
         };
-        let draw = |table: &[(&str, &[&str])], arrow| -> String {
-            let line = |(from, to): &(&str, &[&str])| format!("{from} {arrow} {}\n", to.join(", "));
-            table.iter().map(line).collect()
-        };
-        let lines = draw(EDGES, ARROW) + &draw(TEST_EDGES, TEST_ARROW);
-        check(&format!("# Rooms\n```edges\n{lines}```\n"), 0);
-        check(&format!("```edges\n{lines}model -> node\n```\n"), 1);
-        check(&format!("```edges\n{lines}```\nmodel -> node\n"), 0);
-        check(
-            &format!(
-                "```edges\n{}```\n",
-                lines.replace("race -> model, protocol\n", "")
-            ),
-            2,
-        );
-        // Drawn as an import of the crate itself, an import of its tests is a lie.
-        check(
-            &format!(
-                "```edges\n{}```\n",
-                lines.replace("storage ~> sim-disk", "storage -> sim-disk")
-            ),
-            2,
-        );
-        check("no block", 1);
-        assert!(drawing(&Workspace::default()).is_empty());
+        check("console -> client, search", 0);
+        check("client -> model, search", 1);
+        check("http, client -> registry-client", 2);
+        check("```\nclient -> search", 0);
+        assert_eq!(imports(&Workspace::of(&[(DRAWING, "no block")])).len(), 1);
     }
 }

@@ -26,7 +26,7 @@ type Rule = fn(&Workspace) -> Vec<Problem>;
 
 const RULES: &[Rule] = &[
     edges::imports,
-    edges::drawing,
+    edges::broker_alone,
     purity::dependencies,
     purity::paths,
     purity::wire_structs,

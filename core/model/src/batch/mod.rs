@@ -23,6 +23,7 @@
 
 #![warn(clippy::indexing_slicing)]
 
+mod aborted;
 mod builder;
 mod control;
 mod crc;
@@ -41,6 +42,7 @@ mod varint;
 mod view;
 mod walk;
 
+pub use aborted::Aborted;
 pub use builder::{BatchBuilder, BatchSpec, BuildError, ProducerState};
 pub use control::{ControlKind, EndTxnMarker, Marker, end_txn_marker};
 pub use error::{BatchError, RecordError};

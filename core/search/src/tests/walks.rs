@@ -1,12 +1,14 @@
 //! Walks give every hit once and in order, however they are cut into pages, and call nothing searched that was not.
 
-use chronik_model::batch::{BatchSpec, ControlKind, EndTxnMarker, ProducerState, end_txn_marker};
+use chronik_model::batch::{
+    Aborted, BatchSpec, ControlKind, EndTxnMarker, ProducerState, end_txn_marker,
+};
 use chronik_model::compression::Codec;
 use chronik_model::rng::Rng;
 use chronik_model::{Offset, ProducerEpoch, ProducerId, TopicId, TopicName};
 
 use super::{Entry, Log, Stored, parsed};
-use crate::{Aborted, Cursor, Logs, Operator, Order, Step, Topic, Walk, select};
+use crate::{Cursor, Logs, Operator, Order, Step, Topic, Walk, select};
 
 const ORDERS: [Order; 3] = [Order::NewestFirst, Order::OldestFirst, Order::AsStored];
 

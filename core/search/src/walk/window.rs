@@ -7,12 +7,13 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use chronik_model::Offset;
-use chronik_model::batch::{BatchError, BatchView, OwnedRecord, RecordView, batches, records};
+use chronik_model::batch::{
+    Aborted, BatchError, BatchView, OwnedRecord, RecordView, batches, records,
+};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 
 use crate::cursor::Order;
 use crate::doubt::Doubts;
-use crate::logs::Aborted;
 
 /// Bytes of one read.
 const READ_BYTES: Range<usize> = (16 << 10)..(1 << 20);

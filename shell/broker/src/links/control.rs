@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
-use chronik_client::waiting::Notice;
 use chronik_metrics::QuorumSample;
 use chronik_model::Mono;
 use chronik_node::api::controller_endpoint;
@@ -16,6 +15,7 @@ use chronik_node::{ClusterView, Message, PeersInput, Quorum, QuorumInput, ShardI
 use chronik_runtime::freeze::{Beat, Role};
 use chronik_runtime::log;
 use chronik_runtime::sync::lock;
+use chronik_runtime::waiting::Notice;
 use chronik_status::Pace;
 use mio::Events;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
-use chronik_client::waiting::Notice;
 use chronik_node::{Message, Peers, Quorum};
+use chronik_runtime::waiting::Notice;
 use chronik_security::authorizer::Authorizer;
 use chronik_settings::{Place, ServerConfig};
 

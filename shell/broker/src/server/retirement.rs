@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use chronik_client::waiting::{Notice, removed};
+use chronik_runtime::waiting::{Notice, removed};
 use chronik_settings::ServerConfig;
 
 use super::listeners::Sockets;

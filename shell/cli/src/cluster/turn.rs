@@ -4,10 +4,11 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use chronik_client::{
-    BrokerAddress, ClientError, ClientResult, Connection, Login, ask_status, ask_turn, waiting,
+    BrokerAddress, ClientError, ClientResult, Connection, Login, ask_status, ask_turn,
 };
 use chronik_model::{ErrorCode, NodeId, Offset};
 use chronik_protocol::own::turn::{TurnRequest, TurnStep};
+use chronik_runtime::waiting;
 use chronik_status::{ClusterStatus, Next, Waiter};
 use clap::Args;
 use serde_json::json;

@@ -1,8 +1,8 @@
 //! The options of `consume`.
 
-use chronik_client::registry::Decode;
 use chronik_client::{Isolation, parse_partition, parse_topic};
 use chronik_model::{PartitionIndex, TopicName};
+use chronik_registry_client::Decode;
 use clap::{Args, ValueEnum};
 
 use crate::args::{RecordFormat, StartOffset, parse_non_empty};

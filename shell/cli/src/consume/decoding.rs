@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use chronik_client::registry::{Decode, Decoded, Decoder, Part};
 use chronik_client::{Client, ClientResult};
 use chronik_model::PartitionIndex;
 use chronik_model::batch::RecordView;
+use chronik_registry_client::{Decode, Decoded, Decoder, Part};
 
 use super::ConsumeArgs;
 use crate::args::{GlobalArgs, RecordFormat};

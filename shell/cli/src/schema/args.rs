@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use chronik_client::ClientResult;
-use chronik_client::registry::{
+use chronik_registry_client::{
     Reference, Registry, parse_id, parse_version, parse_version_or_latest,
 };
 use chronik_schema::{Level, SchemaId};

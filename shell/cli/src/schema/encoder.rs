@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use chronik_client::registry::{self, Part, Session, Wanted};
 use chronik_client::{Client, ClientError, ClientResult, plain};
 use chronik_model::TopicName;
+use chronik_registry_client::{self as registry, Part, Session, Wanted};
 use clap::Args;
 
 use super::args::RegistryArgs;

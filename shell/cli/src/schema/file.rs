@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use chronik_client::registry::{Definition, Reference};
 use chronik_client::{ClientError, ClientResult};
+use chronik_registry_client::{Definition, Reference};
 use chronik_schema::json::Json;
 use chronik_schema::{Format, MAX_SCHEMA_BYTES};
 

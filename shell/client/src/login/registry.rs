@@ -16,18 +16,18 @@ use super::read_file;
 
 /// The registry's keys in a file of client properties. Those for Kafka do not count: it is another server.
 #[derive(Debug, Default)]
-pub(crate) struct RegistryLogin {
+pub struct RegistryLogin {
     /// `schema.registry.url`. It may have a password.
-    pub(crate) urls: Option<Secret>,
+    pub urls: Option<Secret>,
     /// The value of the header `Authorization`.
     authorization: Option<Secret>,
     /// Of `schema.registry.ssl.*`, if any is set.
-    pub(crate) tls: Option<Arc<ClientConfig>>,
+    pub tls: Option<Arc<ClientConfig>>,
 }
 
 impl RegistryLogin {
     /// Reads the file, and the stores that it names.
-    pub(crate) fn of_file(path: &Path) -> Result<Self, String> {
+    pub fn of_file(path: &Path) -> Result<Self, String> {
         Self::of(
             &Properties::parse(&read_file(path)?, &mut |_| {})?,
             "schema.registry.",
@@ -35,7 +35,7 @@ impl RegistryLogin {
     }
 
     /// The same keys in the settings of a node.
-    pub(crate) fn of_node(settings: &BTreeMap<String, String>) -> Result<Self, String> {
+    pub fn of_node(settings: &BTreeMap<String, String>) -> Result<Self, String> {
         Self::of(&Properties(settings.clone()), "registry.")
     }
 
@@ -75,7 +75,7 @@ impl RegistryLogin {
     }
 
     /// The header `Authorization` for `url`. A user in the address comes first.
-    pub(crate) fn authorization(&self, url: &str) -> Option<Secret> {
+    pub fn authorization(&self, url: &str) -> Option<Secret> {
         let host = url.split('/').nth(2).unwrap_or_default();
         match host.rsplit_once('@') {
             Some((user, _)) => Some(basic(&percent_decode_str(user).collect::<Vec<_>>())),

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use chronik_client::registry::Part;
 use chronik_client::{
-    Client, ClusterLogs, NewRecord, WriteOptions, Writer, now_ms, parse_partition, record_json,
+    Client, NewRecord, WriteOptions, Writer, now_ms, parse_partition, record_json,
 };
 use chronik_http::{Need, Problem, Visit};
 use chronik_model::{Offset, PartitionIndex, TopicName};
+use chronik_registry_client::Part;
 use chronik_search::{
     Coverage, Covered, Cursor, Logs, Operator, Order, QueryError, Step, Syntax, Topic, Walk,
 };
+use chronik_search_client::ClusterLogs;
 use serde_json::{Value, json};
 
 use super::decoded::{self, DECODED};
@@ -208,7 +209,7 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
     let command = Command::new("search")
         .flag("oldest-first", is_oldest_first)
         .on(&[topic.name.as_str(), words(input)]);
-    let mut logs = ClusterLogs::new(&mut call.client, chronik_client::Route::Bootstrap);
+    let mut logs = ClusterLogs::new(&mut call.client, chronik_search_client::Route::Bootstrap);
     let topics = [logs.learn_topic(topic)];
     let cursor = match input.word("next") {
         Some(token) => Cursor::from_token(&token, &topics).map_err(wrong)?,
@@ -225,7 +226,7 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
 
 fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?;
-    let mut logs = ClusterLogs::new(&mut call.client, chronik_client::Route::Bootstrap);
+    let mut logs = ClusterLogs::new(&mut call.client, chronik_search_client::Route::Bootstrap);
     let topics = [logs.learn_topic(topic)];
     let cursor = begin(&call.input, Order::NewestFirst, &topics)?;
     let indexes = (0..).map(PartitionIndex).take(topics[0].partitions);

@@ -1,11 +1,11 @@
 //! The subjects of the schema registry. The registry checks the caller's rights.
 
-use chronik_client::registry::{
+use chronik_client::{Client, ClientError, ClientResult};
+use chronik_http::{Need, Problem};
+use chronik_registry_client::{
     Definition, Reference, Registry, Session, Setting, Version, escaped, parse_id, parse_version,
     parse_version_or_latest,
 };
-use chronik_client::{Client, ClientError, ClientResult};
-use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Command, Input, PAGE, PAGING, merged, parsed};

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_client::registry::{Registry, Session, escaped};
 use chronik_client::{Client, ClientResult, Login};
 use chronik_http::Node;
 use chronik_model::Principal;
 use chronik_registry::validation::{Found, Lookup, Wanted};
+use chronik_registry_client::{Registry, Session, escaped};
 use chronik_schema::SchemaId;
 use serde_json::{Value, json};
 

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_client::{BrokerAddress, Client, ClusterLogs, Login, Route};
+use chronik_client::{BrokerAddress, Client, Login};
 use chronik_http::Node;
 use chronik_model::{Principal, TopicId, TopicName};
 use chronik_search::{Decoding, Known, Naming, Part, SchemaId, Schemas};
+use chronik_search_client::{ClusterLogs, Route};
 
 /// A registry that takes longer for one request counts as silent.
 const TIMEOUT: Duration = Duration::from_secs(3);

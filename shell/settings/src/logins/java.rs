@@ -12,14 +12,14 @@ const SECTION: &str = "KafkaServer";
 
 /// The Java system properties in the environment.
 pub(super) struct JavaOptions<'a> {
-    options: chronik_client::JavaOptions,
+    options: chronik_runtime::java::JavaOptions,
     world: &'a World<'a>,
     pub(super) allowed_urls: Option<String>,
 }
 
 impl<'a> JavaOptions<'a> {
     pub(super) fn of(world: &'a World<'a>) -> Self {
-        let options = chronik_client::JavaOptions::of(&|name| {
+        let options = chronik_runtime::java::JavaOptions::of(&|name| {
             let found = world.variables.iter().find(|it| it.0 == name);
             found.map(|(_, value)| value.clone())
         });

@@ -4,7 +4,7 @@ use std::fs;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use chronik_client::read_properties;
+use chronik_runtime::java::read_properties;
 use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
 

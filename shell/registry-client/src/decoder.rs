@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_client::{Client, ClientResult, IfMissing, Target};
 use chronik_model::TopicName;
 use chronik_model::batch::RecordView;
 use chronik_model::config::SchemaDecode;
@@ -16,8 +17,6 @@ use clap::ValueEnum;
 use serde_json::Value;
 
 use super::{Registry, escaped};
-use crate::client::{Client, IfMissing, Target};
-use crate::error::ClientResult;
 
 /// After so long, a subject or schema that was missing is asked for again.
 const MISS_TIME: Duration = Duration::from_secs(1);
@@ -103,7 +102,7 @@ impl Decoder {
     }
 
     /// Whether a part that names a schema is meant to be decoded.
-    pub(crate) fn decodes(
+    pub fn decodes(
         &mut self,
         client: &mut Client,
         part: Part,
@@ -113,7 +112,7 @@ impl Decoder {
     }
 
     /// The same for [`Naming::Doubtful`]. The registry is asked once, and its silence means no.
-    pub(crate) fn is_known_to_decode(&mut self, client: &mut Client, part: Part) -> bool {
+    pub fn is_known_to_decode(&mut self, client: &mut Client, part: Part) -> bool {
         let silence = self.silences.get(&part);
         if silence.is_some_and(|it| it.elapsed() < SILENCE_TIME) {
             return false;
@@ -145,7 +144,7 @@ impl Decoder {
     }
 
     /// Asks for a schema, and does not keep it. The inner error says why there is none for this caller.
-    pub(crate) fn fetch(
+    pub fn fetch(
         &self,
         client: &mut Client,
         part: Part,

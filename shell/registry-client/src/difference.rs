@@ -2,14 +2,13 @@
 
 use std::fmt::{self, Write};
 
+use chronik_client::{ClientError, ClientResult, plain, plain_json};
 use chronik_schema::json::Json;
 use chronik_schema::{Direction, Finding, Policy};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{Definition, Session, Setting, Version, escaped};
-use crate::error::{ClientError, ClientResult};
-use crate::output::{plain, plain_json};
 
 /// Unchanged lines that are shown on each side of a change.
 const CONTEXT_LINES: usize = 3;

@@ -8,10 +8,6 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::os::unix::net::{SocketAddr as Name, UnixListener, UnixStream};
 use std::time::Duration;
 
-use crate::args::BrokerAddress;
-use crate::output::plain;
-use crate::system;
-
 /// The node's side. It ends when it is dropped.
 #[derive(Debug)]
 pub struct Notice(Vec<UnixListener>);
@@ -60,19 +56,18 @@ pub fn is_this_machine(ip: IpAddr) -> bool {
 }
 
 /// What the node says that has just refused a connection to this address, if it is on this machine and waits.
-pub(crate) fn ask(address: &BrokerAddress) -> Option<String> {
-    if system::is_simulated() {
-        return None;
-    }
+/// Any local process may have written the line.
+#[must_use]
+pub fn ask(host: &str, port: u16) -> Option<String> {
     let read = |host| {
-        let stream = UnixStream::connect_addr(&name(host, address.port)?)?;
+        let stream = UnixStream::connect_addr(&name(host, port)?)?;
         stream.set_read_timeout(Some(PATIENCE))?;
         let mut line = vec![0; MAX_LINE_BYTES];
         let length = (&stream).read(&mut line)?;
         line.truncate(length);
-        io::Result::Ok(plain(&String::from_utf8_lossy(&line)).to_string())
+        io::Result::Ok(String::from_utf8_lossy(&line).into_owned())
     };
-    let found = (address.host.as_str(), address.port).to_socket_addrs();
+    let found = (host, port).to_socket_addrs();
     let own = found
         .ok()?
         .map(|it| it.ip())

@@ -1,10 +1,10 @@
 //! What the commands and the console do to a subject: check, create, delete, and its settings.
 
+use chronik_client::ClientResult;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{Definition, Session, Version, escaped};
-use crate::error::ClientResult;
 
 /// The codes with which a registry says that a subject or version is soft-deleted already.
 const SOFT_DELETED: [i64; 2] = [40_404, 40_406];

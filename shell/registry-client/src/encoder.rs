@@ -3,11 +3,10 @@
 use std::str::FromStr;
 
 use bytes::Bytes;
+use chronik_client::{ClientError, ClientResult, plain};
 use chronik_schema::{Format, Guid, Schema, SchemaId};
 
 use super::{Session, parse_version_or_latest};
-use crate::error::{ClientError, ClientResult};
-use crate::output::plain;
 
 /// Which schema is to be written with: `latest`, a version, or `id:NUMBER`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,20 +5,17 @@ mod schemas;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronik_client::{
+    Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, Isolation, LATEST, LogMark,
+    Reader, Retry, Target, is_transient,
+};
 use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::MetadataRequest;
 use chronik_protocol::own::OwnRequest;
+use chronik_registry_client::{Decode, Decoder, Registry};
 use chronik_search::index::{Answer, Candidates, Question};
 use chronik_search::{Extent, Failure, Health, Logs, Read, Topic};
-
-use crate::args::Isolation;
-use crate::client::{Client, IfMissing, Target};
-use crate::error::{ClientError, ClientResult, is_transient};
-use crate::offsets::{EARLIEST, LATEST, LogMark};
-use crate::reader::{Fetched, Reader};
-use crate::registry::{Decode, Decoder, Registry};
-use crate::retry::Retry;
 
 /// How long a search waits for new leaders: a broker's session, and the election of a controller.
 const PATIENCE: Duration = Duration::from_secs(6);
@@ -104,7 +101,7 @@ impl<'a> ClusterLogs<'a> {
     }
 
     /// Notes the leaders of a topic, for a search that needs no other.
-    pub fn learn_topic(&mut self, topic: crate::client::Topic) -> Topic {
+    pub fn learn_topic(&mut self, topic: chronik_client::Topic) -> Topic {
         self.learn_leaders(&topic);
         Topic {
             partitions: topic.partitions.len(),
@@ -114,7 +111,7 @@ impl<'a> ClusterLogs<'a> {
         }
     }
 
-    fn learn_leaders(&mut self, topic: &crate::client::Topic) {
+    fn learn_leaders(&mut self, topic: &chronik_client::Topic) {
         let leaders = topic.partitions.iter().map(|it| it.leader);
         self.leaders.insert(topic.name.clone(), leaders.collect());
     }

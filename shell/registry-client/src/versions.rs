@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use chronik_client::{ClientError, ClientResult, plain};
 use chronik_schema::{
     Format, Import, MAX_DEPTH, MAX_IMPORTED_BYTES, Picker, Rules, Schema, SchemaError, SchemaId,
 };
@@ -12,8 +13,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{Session, escaped};
-use crate::error::{ClientError, ClientResult};
-use crate::output::plain;
 
 /// The most schemas that one reaches through its references.
 const MAX_IMPORTS: usize = 1_000;

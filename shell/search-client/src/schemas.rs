@@ -1,13 +1,12 @@
 //! The schemas that the records of a search name.
 
+use chronik_client::{Client, ClientResult};
 use chronik_model::TopicName;
+use chronik_registry_client::{Decode, Decoder, Registry};
 use chronik_schema::SchemaId;
 use chronik_search::{Known, Naming, Part, Schemas};
 
 use super::ClusterLogs;
-use crate::client::Client;
-use crate::error::ClientResult;
-use crate::registry::{Decode, Decoder, Registry};
 
 impl ClusterLogs<'_> {
     /// The same logs with the schemas of this registry. Without this it is the cluster's, and [`Decode::Auto`].

@@ -5,11 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::RegistryLogin;
 use chronik_protocol::own::registry::Call;
 use chronik_security::sasl::Secret;
 use chronik_tls::{Http, HttpRequest, KeptHttp, system_roots, without_password};
-
-use crate::login::RegistryLogin;
 
 const MEDIA_TYPE: &[u8] = b"application/vnd.schemaregistry.v1+json";
 /// A list of 100,000 subjects fits.

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::{Client, ClientError, ClientResult, RegistryLogin, Retry, Target, plain};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::registry::{Call, CallAnswer, Field, RegistryRequest};
@@ -19,11 +20,6 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::client::{Client, Target};
-use crate::error::{ClientError, ClientResult};
-use crate::login::RegistryLogin;
-use crate::output::plain;
-use crate::retry::Retry;
 pub use chronik_search::{Decoded, Part};
 pub use decoder::{Decode, Decoder};
 pub use difference::Difference;
@@ -91,7 +87,7 @@ impl Registry {
     }
 
     /// Whether somebody has named it.
-    pub(crate) const fn is_outside(&self) -> bool {
+    pub const fn is_outside(&self) -> bool {
         self.0.is_some()
     }
 
