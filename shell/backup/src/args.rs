@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_client::{KeyValue, now_ms, parse_duration, parse_rate, parse_topic};
-use chronik_mirror::document::{Names, matches};
+use chronik_cli::transfer::selection::{Selection, parse_age, parse_time};
+use chronik_client::{KeyValue, parse_duration, parse_rate, parse_topic};
 use chronik_model::TopicName;
 use clap::{Args, Subcommand};
 
@@ -155,66 +155,4 @@ pub(crate) struct Which {
     /// The snapshot with this number.
     #[arg(long = "snapshot", conflicts_with = "at_ms", value_name = "NUMBER")]
     pub(crate) number: Option<u64>,
-}
-
-/// Some of the topics.
-#[derive(Debug, Clone, Default, Args)]
-pub(crate) struct Selection {
-    /// Only these topics, with * for any characters [default: all].
-    #[arg(long = "topic", value_delimiter = ',', value_name = "TOPIC")]
-    included: Vec<String>,
-    /// Not these topics, with * for any characters.
-    #[arg(long = "exclude", value_delimiter = ',', value_name = "TOPIC")]
-    excluded: Vec<String>,
-}
-
-impl Selection {
-    pub(crate) fn has(&self, name: &str) -> bool {
-        let is_among = |patterns: &[String]| patterns.iter().any(|it| matches(it, name));
-        (self.included.is_empty() || is_among(&self.included)) && !is_among(&self.excluded)
-    }
-
-    pub(crate) fn names(&self) -> Names {
-        Names {
-            included: self.included.clone(),
-            excluded: self.excluded.clone(),
-        }
-    }
-
-    pub(crate) const fn is_everything(&self) -> bool {
-        self.included.is_empty() && self.excluded.is_empty()
-    }
-
-    /// The first `--topic` that matches none of these names. It may be mistyped.
-    pub(crate) fn unmatched<'a>(
-        &self,
-        names: impl Iterator<Item = &'a str> + Clone,
-    ) -> Option<&str> {
-        let mut patterns = self.included.iter().map(String::as_str);
-        patterns.find(|pattern| !names.clone().any(|name| matches(pattern, name)))
-    }
-
-    /// A note for each `--exclude` that matches none of these names. It is no failure: the topic may come later.
-    pub(crate) fn idle_exclusions<'a>(
-        &self,
-        names: impl Iterator<Item = &'a str> + Clone,
-    ) -> Vec<String> {
-        let patterns = self.excluded.iter();
-        let idle = patterns.filter(|pattern| !names.clone().any(|name| matches(pattern, name)));
-        idle.map(|pattern| format!("--exclude {pattern} matches no topic"))
-            .collect()
-    }
-}
-
-/// The last millisecond that a time stands for.
-fn parse_time(text: &str) -> Result<i64, String> {
-    let span = chronik_search::parse_time(text, now_ms());
-    span.map(|it| *it.end()).map_err(|error| error.to_string())
-}
-
-/// The time in ms that lies so long ago.
-pub(crate) fn parse_age(text: &str) -> Result<i64, String> {
-    let is_plain = text.bytes().all(|it| it.is_ascii_alphanumeric());
-    let time = parse_time(&format!("now-{text}")).ok().filter(|_| is_plain);
-    time.ok_or_else(|| "expected a number and a unit: 90s, 10m, 12h, 30d, 4w".to_owned())
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_cli::CommandError;
 use chronik_model::calendar;
 use chronik_objects::Store;
 
 use crate::args::Which;
 use crate::data_file::DataFile;
-use crate::error::BackupError;
 use crate::snapshot::Snapshot;
 
 const SNAPSHOTS: &str = "snapshots";
@@ -26,15 +26,15 @@ pub(crate) struct Backup {
 
 impl Backup {
     /// Nothing is read or written yet. `timeout` is how long S3 may be silent.
-    pub(crate) fn at(place: &str, timeout: Duration) -> Result<Self, BackupError> {
+    pub(crate) fn at(place: &str, timeout: Duration) -> Result<Self, CommandError> {
         Ok(Self {
-            store: chronik_objects::of_backup(place, timeout).map_err(BackupError::Usage)?,
+            store: chronik_objects::of_backup(place, timeout).map_err(CommandError::Usage)?,
             place: place.trim_end_matches('/').to_owned(),
         })
     }
 
     /// The numbers of all snapshots, in order.
-    pub(crate) fn numbers(&self) -> Result<Vec<u64>, BackupError> {
+    pub(crate) fn numbers(&self) -> Result<Vec<u64>, CommandError> {
         let keys = self.list(SNAPSHOTS)?.into_keys();
         let number = |key: String| {
             let name = key.rsplit('/').next()?;
@@ -45,16 +45,16 @@ impl Backup {
     }
 
     /// The same, for a command that has nothing to do without any.
-    pub(crate) fn existing_numbers(&self) -> Result<Vec<u64>, BackupError> {
+    pub(crate) fn existing_numbers(&self) -> Result<Vec<u64>, CommandError> {
         let (numbers, place) = (self.numbers()?, &self.place);
         if numbers.is_empty() {
             let advice = format!("{place} has no snapshot. Write one with: backup create {place}");
-            return Err(BackupError::Usage(advice));
+            return Err(CommandError::Usage(advice));
         }
         Ok(numbers)
     }
 
-    pub(crate) fn snapshot(&self, number: u64) -> Result<Snapshot, BackupError> {
+    pub(crate) fn snapshot(&self, number: u64) -> Result<Snapshot, CommandError> {
         let key = snapshot_key(number);
         let snapshot = Snapshot::decode(&self.get(&key)?).map_err(|why| self.damaged(&key, why))?;
         if snapshot.number != number {
@@ -64,11 +64,11 @@ impl Backup {
     }
 
     /// The snapshot that the command line means. A damaged one is never passed over: it may be the one.
-    pub(crate) fn choose(&self, which: Which) -> Result<Snapshot, BackupError> {
+    pub(crate) fn choose(&self, which: Which) -> Result<Snapshot, CommandError> {
         let numbers = self.existing_numbers()?.into_iter().rev();
         for number in numbers.filter(|it| which.number.is_none_or(|wanted| *it == wanted)) {
             let snapshot = self.snapshot(number).map_err(|error| {
-                BackupError::Failed(format!("{error}. Choose another snapshot with --snapshot"))
+                CommandError::Failed(format!("{error}. Choose another snapshot with --snapshot"))
             })?;
             if which.at_ms.is_none_or(|at_ms| snapshot.time_ms <= at_ms) {
                 return Ok(snapshot);
@@ -81,11 +81,11 @@ impl Backup {
         let place = &self.place;
         let advice =
             format!("{place} has no snapshot {wanted}. See them with: backup list {place}");
-        Err(BackupError::Usage(advice))
+        Err(CommandError::Usage(advice))
     }
 
     /// Stores a snapshot, unless another run has taken its number.
-    pub(crate) fn publish(&self, snapshot: &Snapshot) -> Result<(), BackupError> {
+    pub(crate) fn publish(&self, snapshot: &Snapshot) -> Result<(), CommandError> {
         let key = snapshot_key(snapshot.number);
         // The other run's snapshot may be pruned already.
         let is_newest = self.numbers()?.last() <= Some(&snapshot.number);
@@ -93,23 +93,23 @@ impl Backup {
         if stored.transpose().map_err(self.failure("write", &key))? == Some(true) {
             return Ok(());
         }
-        Err(BackupError::Failed(format!(
+        Err(CommandError::Failed(format!(
             "another run has written snapshot {} to {} meanwhile, so this one writes none. Let one run at a time",
             snapshot.number, self.place
         )))
     }
 
-    pub(crate) fn remove_snapshot(&self, number: u64) -> Result<(), BackupError> {
+    pub(crate) fn remove_snapshot(&self, number: u64) -> Result<(), CommandError> {
         self.remove(&snapshot_key(number))
     }
 
     /// Up to this number, a snapshot that is not there is no loss.
-    pub(crate) fn pruned_up_to(&self) -> Result<u64, BackupError> {
+    pub(crate) fn pruned_up_to(&self) -> Result<u64, CommandError> {
         Ok(self.prune_marks()?.into_keys().max().unwrap_or(0))
     }
 
     /// Raises [`Self::pruned_up_to`].
-    pub(crate) fn mark_pruned(&self, number: u64) -> Result<(), BackupError> {
+    pub(crate) fn mark_pruned(&self, number: u64) -> Result<(), CommandError> {
         self.write(&format!("{PRUNED}/{number:010}"), &[])?;
         let marks = self.prune_marks()?;
         let mut lower = marks.range(..number);
@@ -127,12 +127,12 @@ impl Backup {
     }
 
     /// Keys and sizes of all data files, those of unfinished runs included.
-    pub(crate) fn data_files(&self) -> Result<BTreeMap<String, u64>, BackupError> {
+    pub(crate) fn data_files(&self) -> Result<BTreeMap<String, u64>, CommandError> {
         self.list(DATA)
     }
 
     /// The bytes of a data file, if they are what the snapshot says.
-    pub(crate) fn read(&self, key: &str, file: &DataFile) -> Result<Vec<u8>, BackupError> {
+    pub(crate) fn read(&self, key: &str, file: &DataFile) -> Result<Vec<u8>, CommandError> {
         let bytes = self.get(key)?;
         match DataFile::of(&bytes, file.snapshot) {
             Ok(found) if found == *file => Ok(bytes),
@@ -142,24 +142,24 @@ impl Backup {
     }
 
     /// Stores a data file for good.
-    pub(crate) fn write(&self, key: &str, bytes: &[u8]) -> Result<(), BackupError> {
+    pub(crate) fn write(&self, key: &str, bytes: &[u8]) -> Result<(), CommandError> {
         self.store
             .put(key, bytes)
             .map_err(self.failure("write", key))
     }
 
-    pub(crate) fn remove(&self, key: &str) -> Result<(), BackupError> {
+    pub(crate) fn remove(&self, key: &str) -> Result<(), CommandError> {
         self.store.remove(key).map_err(self.failure("remove", key))
     }
 
-    pub(crate) fn damaged(&self, key: &str, why: impl Into<String>) -> BackupError {
-        BackupError::Damaged {
+    pub(crate) fn damaged(&self, key: &str, why: impl Into<String>) -> CommandError {
+        CommandError::Damaged {
             file: format!("{}/{key}", self.place),
             why: why.into(),
         }
     }
 
-    fn prune_marks(&self) -> Result<BTreeMap<u64, String>, BackupError> {
+    fn prune_marks(&self) -> Result<BTreeMap<u64, String>, CommandError> {
         let numbered = |key: String| Some((key.rsplit('/').next()?.parse().ok()?, key));
         Ok(self
             .list(PRUNED)?
@@ -168,19 +168,19 @@ impl Backup {
             .collect())
     }
 
-    fn get(&self, key: &str) -> Result<Vec<u8>, BackupError> {
+    fn get(&self, key: &str) -> Result<Vec<u8>, CommandError> {
         let found = self.store.get(key).map_err(self.failure("read", key))?;
         found.ok_or_else(|| self.damaged(key, "is missing"))
     }
 
-    fn list(&self, directory: &str) -> Result<BTreeMap<String, u64>, BackupError> {
+    fn list(&self, directory: &str) -> Result<BTreeMap<String, u64>, CommandError> {
         self.store
             .list(directory)
             .map_err(self.failure("list", directory))
     }
 
-    fn failure(&self, verb: &str, key: &str) -> impl FnOnce(std::io::Error) -> BackupError {
-        move |error| BackupError::Storage {
+    fn failure(&self, verb: &str, key: &str) -> impl FnOnce(std::io::Error) -> CommandError {
+        move |error| CommandError::Storage {
             what: format!("{verb} {}/{key}", self.place),
             why: error.to_string(),
         }

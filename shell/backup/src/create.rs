@@ -10,6 +10,10 @@ mod reuse;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use chronik_cli::CommandError;
+use chronik_cli::report::{Report, count, size};
+use chronik_cli::transfer::cluster::{Cluster, Owner};
+use chronik_cli::transfer::work::Work;
 use chronik_client::{EARLIEST, LATEST, LogMark, now_ms};
 use chronik_mirror::steward::INHERITED_KEYS;
 use chronik_model::{TopicId, calendar};
@@ -18,11 +22,7 @@ use serde_json::json;
 
 use crate::args::CreateArgs;
 use crate::backup::Backup;
-use crate::cluster::{Cluster, Owner};
-use crate::error::BackupError;
-use crate::report::{Report, count, size};
 use crate::snapshot::{Partition, Snapshot, Topic};
-use crate::work::Work;
 use copy::{Copier, Job};
 use groups::Groups;
 
@@ -30,7 +30,7 @@ pub(crate) fn run(
     args: &CreateArgs,
     backup: &Backup,
     cluster: &mut Cluster,
-) -> Result<Report, BackupError> {
+) -> Result<Report, CommandError> {
     let began = Instant::now();
     let (cluster_id, _) = cluster.introduce()?;
     let mut notes = Vec::new();
@@ -104,7 +104,7 @@ pub(crate) fn run(
 }
 
 /// Adds ACLs and quotas. A user who may read records but not these still gets a backup.
-fn read_rules(snapshot: &mut Snapshot, cluster: &mut Cluster) -> Result<(), BackupError> {
+fn read_rules(snapshot: &mut Snapshot, cluster: &mut Cluster) -> Result<(), CommandError> {
     let missing = &mut snapshot.rules_missing;
     match cluster.acls()? {
         Ok(acls) => snapshot.acls = acls,
@@ -122,19 +122,19 @@ fn newest(
     backup: &Backup,
     cluster_id: &str,
     notes: &mut Vec<String>,
-) -> Result<(u64, Option<Snapshot>), BackupError> {
+) -> Result<(u64, Option<Snapshot>), CommandError> {
     let numbers = backup.numbers()?;
     let next = numbers.last().map_or(1, |last| last + 1);
     for number in numbers.into_iter().rev() {
         match backup.snapshot(number) {
             Ok(snapshot) if snapshot.cluster_id == cluster_id => return Ok((next, Some(snapshot))),
             Ok(snapshot) => {
-                return Err(BackupError::Usage(format!(
+                return Err(CommandError::Usage(format!(
                     "{} is a backup of cluster {}, and this is cluster {cluster_id}. Give each cluster a place of its own",
                     backup.place, snapshot.cluster_id
                 )));
             }
-            Err(error @ BackupError::Damaged { .. }) => notes.push(error.to_string()),
+            Err(error @ CommandError::Damaged { .. }) => notes.push(error.to_string()),
             Err(error) => return Err(error),
         }
     }
@@ -147,7 +147,7 @@ fn select(
     cluster: &mut Cluster,
     registry_topic: &str,
     notes: &mut Vec<String>,
-) -> Result<(Vec<chronik_client::Topic>, Vec<String>), BackupError> {
+) -> Result<(Vec<chronik_client::Topic>, Vec<String>), CommandError> {
     let mut topics = cluster.topics()?;
     let names = topics.iter().map(|it| it.name.as_str());
     notes.extend(args.topics.idle_exclusions(names));
@@ -158,7 +158,7 @@ fn select(
     {
         let advice =
             format!("the cluster has no topic {pattern}. See what is there with: topic list");
-        return Err(BackupError::Usage(advice));
+        return Err(CommandError::Usage(advice));
     }
     let others = topics.extract_if(.., |it| !args.topics.has(it.name.as_str()));
     let others: Vec<_> = others.map(|it| it.name.to_string()).collect();
@@ -202,7 +202,7 @@ fn extents(
 }
 
 /// A topic with its settings, and with partitions that are empty as yet.
-fn describe(cluster: &mut Cluster, topic: &chronik_client::Topic) -> Result<Topic, BackupError> {
+fn describe(cluster: &mut Cluster, topic: &chronik_client::Topic) -> Result<Topic, CommandError> {
     let (settings, mut inherited) = cluster.settings(Owner::Topic(&topic.name))?;
     inherited.retain(|key, _| INHERITED_KEYS.contains(&key.as_str()));
     // A partition has more replicas while it is moved.
@@ -221,7 +221,7 @@ fn describe(cluster: &mut Cluster, topic: &chronik_client::Topic) -> Result<Topi
 fn check_same_topics(
     cluster: &mut Cluster,
     before: &[chronik_client::Topic],
-) -> Result<(), BackupError> {
+) -> Result<(), CommandError> {
     let now: BTreeMap<_, _> = cluster
         .topics()?
         .into_iter()
@@ -231,7 +231,7 @@ fn check_same_topics(
         .iter()
         .find(|it| now.get(&it.name).is_some_and(|id| *id != it.id))
     {
-        Some(topic) => Err(BackupError::Failed(format!(
+        Some(topic) => Err(CommandError::Failed(format!(
             "topic {} was created anew during the backup, so no snapshot was written. Run it again",
             topic.name
         ))),

@@ -6,6 +6,10 @@ use std::process::Child;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_cli::CommandError;
+use chronik_cli::report::Report;
+use chronik_cli::transfer::cluster::{Cluster, Read};
+use chronik_cli::transfer::work::Work;
 use chronik_client::{BrokerAddress, EARLIEST, LATEST};
 use chronik_model::batch::batches;
 use chronik_model::config::TopicTiering;
@@ -13,13 +17,9 @@ use serde_json::json;
 
 use crate::args::{DrillArgs, RestoreOptions};
 use crate::backup::Backup;
-use crate::cluster::{Cluster, Read};
 use crate::elsewhere::Elsewhere;
-use crate::error::BackupError;
-use crate::report::Report;
 use crate::restore;
 use crate::snapshot::{Partition, Topic};
-use crate::work::Work;
 
 /// Starts a broker in an empty directory. It must delete and compact nothing.
 pub type StartThrowaway = fn(&Path) -> io::Result<Throwaway>;
@@ -45,12 +45,12 @@ pub(crate) fn run(
     backup: &Backup,
     timeout: Duration,
     start: StartThrowaway,
-) -> Result<Report, BackupError> {
+) -> Result<Report, CommandError> {
     let began = Instant::now();
     let snapshot = backup.choose(args.which).map_err(faulty)?;
     let parent = args.work_dir.clone().unwrap_or_else(std::env::temp_dir);
     let cannot_start = |error| {
-        BackupError::Failed(format!(
+        CommandError::Failed(format!(
             "cannot start a broker in {}: {error}. Choose another --work-dir",
             parent.display()
         ))
@@ -113,16 +113,16 @@ pub(crate) fn run(
 }
 
 /// Whatever keeps the drill from its end would keep a restore from it.
-fn faulty(error: BackupError) -> BackupError {
+fn faulty(error: CommandError) -> CommandError {
     match error {
-        BackupError::Usage(_) => error,
-        BackupError::Unfinished { cause, .. } => faulty(*cause),
-        BackupError::Cluster(_)
-        | BackupError::Storage { .. }
-        | BackupError::Damaged { .. }
-        | BackupError::Failed(_)
-        | BackupError::Faulty(_)
-        | BackupError::Output(_) => BackupError::Faulty(format!("the drill has failed: {error}")),
+        CommandError::Usage(_) => error,
+        CommandError::Unfinished { cause, .. } => faulty(*cause),
+        CommandError::Cluster(_)
+        | CommandError::Storage { .. }
+        | CommandError::Damaged { .. }
+        | CommandError::Failed(_)
+        | CommandError::Faulty(_)
+        | CommandError::Output(_) => CommandError::Faulty(format!("the drill has failed: {error}")),
     }
 }
 
@@ -133,9 +133,9 @@ fn compare(
     work: &Work,
     topic: &Topic,
     (index, partition): (i32, &Partition),
-) -> Result<u64, BackupError> {
+) -> Result<u64, CommandError> {
     let (name, directory) = (topic.topic_name(), topic.directory(index));
-    let differs = |what: String| BackupError::Failed(format!("{name} [{index}] {what}"));
+    let differs = |what: String| CommandError::Failed(format!("{name} [{index}] {what}"));
     let extent = (
         cluster.offset((&name, index), EARLIEST)?,
         cluster.offset((&name, index), LATEST)?,

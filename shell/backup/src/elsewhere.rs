@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_cli::CommandError;
+use chronik_cli::report::{Report, topics_by};
+use chronik_cli::transfer::selection::Selection;
 use serde_json::json;
 
-use crate::args::Selection;
 use crate::backup::Backup;
-use crate::error::BackupError;
-use crate::report::{Report, topics_by};
 use crate::snapshot::{Snapshot, Topic};
 
 /// So many snapshots are read for any topic. Further ones are read only for a topic that has data files: one that is
@@ -24,7 +24,7 @@ impl<'a> Elsewhere<'a> {
         backup: &Backup,
         snapshot: &'a Snapshot,
         selection: &Selection,
-    ) -> Result<Self, BackupError> {
+    ) -> Result<Self, CommandError> {
         let unselected = snapshot.unselected.iter().map(String::as_str);
         let mut sought: BTreeSet<_> = unselected.filter(|it| selection.has(it)).collect();
         let mut found: BTreeMap<_, _> = sought.iter().map(|name| (*name, None)).collect();
@@ -46,7 +46,7 @@ impl<'a> Elsewhere<'a> {
                 break;
             }
             let other = match backup.snapshot(number) {
-                Err(BackupError::Damaged { .. }) => continue,
+                Err(CommandError::Damaged { .. }) => continue,
                 other => other?,
             };
             let copied = other.topics.iter().filter_map(|it| sought.take(&*it.name));

@@ -3,18 +3,17 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use chronik_cli::{OutputFormat, Table};
+use chronik_cli::report::{Report, count, size};
+use chronik_cli::transfer::work::Work;
+use chronik_cli::{CommandError, OutputFormat, Table};
 use chronik_model::calendar;
 use serde_json::{Value, json};
 
 use crate::backup::Backup;
 use crate::data_file::{DataFile, snapshot_of};
-use crate::error::BackupError;
-use crate::report::{Report, count, size};
 use crate::snapshot::Snapshot;
-use crate::work::Work;
 
-pub(crate) fn list(backup: &Backup, format: OutputFormat) -> Result<(), BackupError> {
+pub(crate) fn list(backup: &Backup, format: OutputFormat) -> Result<(), CommandError> {
     let columns = [
         "snapshot",
         "time",
@@ -30,7 +29,7 @@ pub(crate) fn list(backup: &Backup, format: OutputFormat) -> Result<(), BackupEr
         let mut row = vec![json!(number)];
         match backup.snapshot(number) {
             Ok(snapshot) => row.extend(cells(&snapshot, format)),
-            Err(error @ BackupError::Damaged { .. }) => {
+            Err(error @ CommandError::Damaged { .. }) => {
                 row.resize(columns.len() - 1, Value::Null);
                 row.push(json!([format!("everything: {error}")]));
             }
@@ -67,7 +66,7 @@ fn cells(snapshot: &Snapshot, format: OutputFormat) -> [Value; 7] {
 type Needed = (DataFile, u64, u64);
 
 /// Reads every snapshot, and every file that one of them needs.
-pub(crate) fn verify(backup: &Backup) -> Result<Report, BackupError> {
+pub(crate) fn verify(backup: &Backup) -> Result<Report, CommandError> {
     let numbers = backup.existing_numbers()?;
     let mut problems = Vec::new();
     let mut needed: BTreeMap<String, Needed> = BTreeMap::new();
@@ -89,7 +88,7 @@ pub(crate) fn verify(backup: &Backup) -> Result<Report, BackupError> {
                         .2 = *number;
                 }
             }
-            Err(error @ BackupError::Damaged { .. }) => problems.push(error.to_string()),
+            Err(error @ CommandError::Damaged { .. }) => problems.push(error.to_string()),
             Err(error) => return Err(error),
         }
     }
@@ -98,7 +97,7 @@ pub(crate) fn verify(backup: &Backup) -> Result<Report, BackupError> {
     let check =
         |(): &mut (), (key, (file, first, last)): &(String, Needed)| match backup.read(key, file) {
             Ok(bytes) => work.spend(bytes.len()).map(|()| None),
-            Err(error @ BackupError::Damaged { .. }) => Ok(Some(format!(
+            Err(error @ CommandError::Damaged { .. }) => Ok(Some(format!(
                 "{error}; snapshots {first} to {last} need it"
             ))),
             Err(error) => Err(error),

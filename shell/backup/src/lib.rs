@@ -2,44 +2,34 @@
 //!
 //! A backup is a set of snapshots. Each names the data files that it needs, and shares them with the others. Creating
 //! one takes Kafka's own requests only, so any Kafka can be the source. `docs/internals/formats/backup.md` has the format.
-//! [`mirror`] says beforehand what such a move will not bring. [`remote`] has the commands of tiered storage.
 //!
 //! **Invariant**: a snapshot is written after every file that it names, and no stored byte is used
 //! before its hash is checked. A restore keeps no state: the leaders say where their logs end.
 
 mod args;
 mod backup;
-mod cluster;
 mod create;
 mod data_file;
 mod digest;
 mod drill;
 mod elsewhere;
-mod error;
 mod inspect;
-pub mod mirror;
 mod prune;
-pub mod remote;
-mod report;
 mod restore;
-mod schema_ids;
 mod snapshot;
-mod work;
 
-use std::io::Write;
 use std::process::ExitCode;
 
-use chronik_cli::GlobalArgs;
+use chronik_cli::transfer::connect;
+use chronik_cli::{CommandError, GlobalArgs, exit_status, tell};
 use chronik_client::system;
-
-pub use args::BackupCommand;
-pub use drill::{StartThrowaway, Throwaway};
 
 use args::CreateArgs;
 use backup::Backup;
-use cluster::Cluster;
 use elsewhere::Elsewhere;
-use error::BackupError;
+
+pub use args::BackupCommand;
+pub use drill::{StartThrowaway, Throwaway};
 
 /// Runs a command. Results go to standard output; progress and one line about a failure go to standard error.
 ///
@@ -49,27 +39,17 @@ pub fn run(command: &BackupCommand, globals: &GlobalArgs, throwaway: StartThrowa
     exit_status(execute(command, globals, throwaway))
 }
 
-fn exit_status(outcome: Result<(), BackupError>) -> ExitCode {
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            tell(&error);
-            ExitCode::from(error.exit_status())
-        }
-    }
-}
-
 fn execute(
     command: &BackupCommand,
     globals: &GlobalArgs,
     throwaway: StartThrowaway,
-) -> Result<(), BackupError> {
+) -> Result<(), CommandError> {
     let backup = Backup::at(command.place(), globals.request_timeout())?;
     let report = match command {
         BackupCommand::Create(args) if args.every.is_some() => {
             return create_in_turns(args, &backup, globals);
         }
-        BackupCommand::Create(args) => create::run(args, &backup, &mut cluster(globals)?)?,
+        BackupCommand::Create(args) => create::run(args, &backup, &mut connect(globals)?)?,
         BackupCommand::List { .. } => return inspect::list(&backup, globals.output),
         BackupCommand::Verify { .. } => inspect::verify(&backup)?,
         BackupCommand::Restore(args) => {
@@ -77,7 +57,7 @@ fn execute(
             let (options, topics) = (&args.options, &args.options.topics);
             let elsewhere = Elsewhere::find(&backup, &snapshot, topics)?;
             let source = (&backup, &snapshot, &elsewhere);
-            let mut report = restore::run(options, source, &mut cluster(globals)?)?;
+            let mut report = restore::run(options, source, &mut connect(globals)?)?;
             elsewhere.report(&snapshot, topics, &mut report);
             report
         }
@@ -94,33 +74,16 @@ fn create_in_turns(
     args: &CreateArgs,
     backup: &Backup,
     globals: &GlobalArgs,
-) -> Result<(), BackupError> {
+) -> Result<(), CommandError> {
     loop {
         let next = system::now() + args.every.unwrap_or_default();
         // The properties are read anew, so that passwords and certificates can be renewed.
-        match create::run(args, backup, &mut cluster(globals)?) {
+        match create::run(args, backup, &mut connect(globals)?) {
             Ok(report) => report.print(globals.output)?,
-            Err(error @ BackupError::Usage(_)) => return Err(error),
+            Err(error @ CommandError::Usage(_)) => return Err(error),
             Err(error) if backup.refuses_keys() => return Err(error),
             Err(error) => tell(&error),
         }
         system::sleep(next.saturating_duration_since(system::now()));
     }
-}
-
-fn cluster(globals: &GlobalArgs) -> Result<Cluster, BackupError> {
-    let login = globals
-        .login
-        .load()
-        .map_err(|error| BackupError::Usage(error.to_string()))?;
-    Ok(Cluster::new(
-        globals.brokers.clone(),
-        login,
-        globals.request_timeout(),
-    ))
-}
-
-/// One line on standard error. Nobody may be reading it; that changes nothing.
-fn tell(line: &dyn std::fmt::Display) {
-    drop(writeln!(system::err(), "{line}"));
 }

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_cli::CommandError;
+use chronik_cli::report::{Report, count, size, topics_by};
+use chronik_cli::transfer::work::Work;
 use serde_json::json;
 
 use crate::args::PruneArgs;
 use crate::backup::Backup;
 use crate::data_file::snapshot_of;
-use crate::error::BackupError;
-use crate::report::{Report, count, size, topics_by};
 use crate::snapshot::Snapshot;
-use crate::work::Work;
 
 /// What goes, and what stays although it is old.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ struct Plan {
     lost: BTreeMap<String, u64>,
 }
 
-pub(crate) fn run(args: &PruneArgs, backup: &Backup) -> Result<Report, BackupError> {
+pub(crate) fn run(args: &PruneArgs, backup: &Backup) -> Result<Report, CommandError> {
     let plan = plan(args, backup)?;
     if !args.dry_run {
         let oldest_spared = plan.spared.values().min();
@@ -51,12 +51,12 @@ pub(crate) fn run(args: &PruneArgs, backup: &Backup) -> Result<Report, BackupErr
     Ok(report(&plan, args.dry_run, backup.keeps_versions()))
 }
 
-fn plan(args: &PruneArgs, backup: &Backup) -> Result<Plan, BackupError> {
+fn plan(args: &PruneArgs, backup: &Backup) -> Result<Plan, CommandError> {
     let numbers = backup.existing_numbers()?;
     let newest = *numbers.last().expect("there is a snapshot");
     let read = |number| {
         backup.snapshot(number).map_err(|error| {
-            BackupError::Failed(format!("{error}. Nothing was removed: nobody knows which files it needs. Remove it by hand to give them up"))
+            CommandError::Failed(format!("{error}. Nothing was removed: nobody knows which files it needs. Remove it by hand to give them up"))
         })
     };
     // A run that is under way writes its files for a later snapshot, and builds on the newest one.

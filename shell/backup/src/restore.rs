@@ -12,17 +12,17 @@ mod settings;
 
 use std::time::Instant;
 
+use chronik_cli::CommandError;
+use chronik_cli::report::{Report, count, size};
+use chronik_cli::transfer::cluster::Cluster;
+use chronik_cli::transfer::work::Work;
 use chronik_model::{PartitionIndex, TopicPartition, calendar};
 use serde_json::json;
 
 use crate::args::RestoreOptions;
 use crate::backup::Backup;
-use crate::cluster::Cluster;
 use crate::elsewhere::Elsewhere;
-use crate::error::BackupError;
-use crate::report::{Report, count, size};
 use crate::snapshot::{Group, Snapshot};
-use crate::work::Work;
 use fill::Filling;
 use plan::Plan;
 
@@ -30,7 +30,7 @@ pub(crate) fn run(
     options: &RestoreOptions,
     (backup, snapshot, elsewhere): (&Backup, &Snapshot, &Elsewhere<'_>),
     cluster: &mut Cluster,
-) -> Result<Report, BackupError> {
+) -> Result<Report, CommandError> {
     let began = Instant::now();
     let plan = Plan::checked(options, (backup, snapshot, elsewhere), cluster)?;
     let mut notes = plan.notes.clone();
@@ -38,7 +38,7 @@ pub(crate) fn run(
     notes.extend(schemas::note(&plan, backup, cluster));
     let work = Work::new(("restored", "partitions"), options.rate);
     carry_out(&plan, backup, cluster, &work, &mut notes).map_err(|cause| {
-        BackupError::Unfinished {
+        CommandError::Unfinished {
             cause: cause.into(),
             snapshot: snapshot.number,
         }
@@ -79,7 +79,7 @@ fn carry_out(
     cluster: &mut Cluster,
     work: &Work,
     notes: &mut Vec<String>,
-) -> Result<(), BackupError> {
+) -> Result<(), CommandError> {
     if plan.topics.is_empty() {
         // A restore that is finished leaves the rules as they are by now, unless it is asked for them.
         if plan.snapshot.topics.is_empty() || plan.options.rules.is_some() {
@@ -91,7 +91,7 @@ fn carry_out(
     notes.extend(schemas::leave_gap(plan, backup, cluster)?);
     let (mut ids, mut fillings) = (Vec::new(), Vec::new());
     for topic in &plan.topics {
-        let gone = || BackupError::Failed(format!("topic {} was deleted", topic.name));
+        let gone = || CommandError::Failed(format!("topic {} was deleted", topic.name));
         let topic_id = cluster.begin(&topic.begin)?.ok_or_else(gone)?.id;
         notes.extend(settings::settle(plan, topic, cluster)?);
         ids.push(topic_id);
@@ -124,14 +124,14 @@ fn carry_out(
 }
 
 /// Commits the offsets that a group lacks, and reads them back. Members may have joined since an earlier run did so.
-fn commit(group: &Group, cluster: &mut Cluster) -> Result<(), BackupError> {
+fn commit(group: &Group, cluster: &mut Cluster) -> Result<(), CommandError> {
     let lacking = plan::lacking(group, cluster)?;
     if lacking.is_empty() {
         return Ok(());
     }
     cluster.commit(&group.name, &lacking)?;
     match plan::lacking(group, cluster)?.first() {
-        Some(it) => Err(BackupError::Failed(format!(
+        Some(it) => Err(CommandError::Failed(format!(
             "group {} has not kept its offset of {} [{}]",
             group.name, it.topic, it.partition
         ))),

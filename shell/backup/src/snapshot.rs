@@ -5,14 +5,13 @@
 
 use std::collections::BTreeMap;
 
-pub(crate) use chronik_mirror::steward::Acl;
-use chronik_model::{Offset, TopicName};
-use chronik_share::state::{DeliveryState, StoredRange};
+use chronik_cli::report::count;
+use chronik_cli::transfer::state::{Acl, Committed, Quota, Settings, SharePartition};
+use chronik_model::TopicName;
 use serde::{Deserialize, Serialize};
 
 use crate::data_file::DataFile;
 use crate::digest::{SHA256_CHARACTERS, sha256_hex};
-use crate::report::count;
 
 /// Newest version of a backup's files. Every later version of Chronik reads it.
 const BACKUP_FORMAT_VERSION: u32 = 2;
@@ -21,9 +20,6 @@ const BACKUP_FORMAT_VERSION: u32 = 2;
 const ENVELOPE: [&str; 3] = ["{\"sha256\":\"", "\",\"snapshot\":", "}\n"];
 /// Characters of a topic's name in the name of its directory, which may have 255.
 const NAME_CHARACTERS: usize = 180;
-
-/// Values by key.
-pub(crate) type Settings = BTreeMap<String, String>;
 
 /// The topics, groups and settings of a cluster at one time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,15 +58,6 @@ pub(crate) struct Snapshot {
     /// What was set on groups of any type, by their names.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) group_settings: BTreeMap<String, Settings>,
-}
-
-/// The quotas of one entity.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Quota {
-    /// Names by entity type; `None` is the default.
-    pub(crate) entity: BTreeMap<String, Option<String>>,
-    /// By key.
-    pub(crate) values: BTreeMap<String, serde_json::Number>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,55 +102,11 @@ pub(crate) struct Group {
     pub(crate) offsets: Vec<Committed>,
 }
 
-/// The offset of a group in one partition.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Committed {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
-    pub(crate) metadata: String,
-}
-
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ShareGroup {
     pub(crate) name: String,
     /// By topic and index.
     pub(crate) partitions: Vec<SharePartition>,
-}
-
-/// Where a share group stands in one partition.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SharePartition {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    /// All offsets below it are finished.
-    pub(crate) start: i64,
-    /// Offsets outside them were never delivered.
-    pub(crate) ranges: Vec<ShareRange>,
-}
-
-/// Offsets in one delivery state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ShareRange {
-    pub(crate) first: i64,
-    /// The offset behind the last one.
-    pub(crate) end: i64,
-    /// With Kafka's numbers.
-    pub(crate) state: i8,
-    pub(crate) deliveries: i16,
-}
-
-impl ShareRange {
-    /// `None` if no state can have it. Its records are then delivered again.
-    pub(crate) fn stored(&self) -> Option<StoredRange> {
-        let is_possible = (0..self.end).contains(&self.first) && self.deliveries >= 0;
-        Some(StoredRange {
-            first: Offset(self.first),
-            end: Offset(self.end),
-            state: DeliveryState::from_code(self.state).filter(|_| is_possible)?,
-            delivery_count: self.deliveries,
-        })
-    }
 }
 
 impl Snapshot {
@@ -323,16 +266,6 @@ impl Topic {
         TopicName::new(&self.name).is_ok()
             && self.id.bytes().all(is_of_id)
             && self.partitions.iter().all(Partition::is_possible)
-    }
-}
-
-impl Quota {
-    /// `client-id <default>, user alice`.
-    pub(crate) fn title(&self) -> String {
-        let parts = self.entity.iter();
-        let parts =
-            parts.map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("<default>")));
-        parts.collect::<Vec<_>>().join(", ")
     }
 }
 

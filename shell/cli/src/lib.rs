@@ -7,11 +7,15 @@ mod cluster;
 mod config;
 mod consume;
 mod doctor;
+mod error;
 mod group;
+pub mod mirror;
 mod output;
 mod produce;
 mod quota;
 mod record_format;
+pub mod remote;
+pub mod report;
 mod run;
 mod schema;
 mod search;
@@ -20,6 +24,7 @@ mod text;
 mod tiers;
 mod time;
 mod topic;
+pub mod transfer;
 mod user;
 
 pub use args::{
@@ -30,7 +35,8 @@ pub use args::{
 pub use cluster::ClusterCommand;
 pub use config::{ChangeArgs, RevertArgs};
 pub use consume::{Acknowledge, ConsumeArgs};
-pub use output::Table;
+pub use error::{CommandError, exit_status};
+pub use output::{Table, tell};
 pub use run::run;
 pub use schema::{EncodeArgs, RegistryArgs, SchemaArgs};
 pub use search::SearchArgs;

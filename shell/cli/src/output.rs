@@ -103,6 +103,11 @@ pub(crate) fn write_json(value: &Value, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "{value:#}")
 }
 
+/// One line on standard error. Nobody may be reading it; that changes nothing.
+pub fn tell(line: &dyn std::fmt::Display) {
+    drop(writeln!(system::err(), "{line}"));
+}
+
 /// One line on standard error. The command goes on, also if nobody reads it.
 pub(crate) fn warn(text: &str) {
     drop(writeln!(system::err(), "warning: {}", plain(text)));

@@ -7,8 +7,8 @@
 use std::path::PathBuf;
 
 use chronik_backup::BackupCommand;
-use chronik_backup::mirror::MirrorCommand;
-use chronik_backup::remote::RemoteCommand;
+use chronik_cli::mirror::MirrorCommand;
+use chronik_cli::remote::RemoteCommand;
 use chronik_cli::{ClientCommand, GlobalArgs};
 use chronik_settings::ServerFlags;
 use clap::error::ErrorKind;

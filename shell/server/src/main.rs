@@ -54,8 +54,8 @@ fn main() -> ExitCode {
         Invocation::Backup(command, globals) => {
             chronik_backup::run(&command, &globals, dev::throwaway::start)
         }
-        Invocation::Mirror(command, globals) => chronik_backup::mirror::run(&command, &globals),
-        Invocation::Remote(command, globals) => chronik_backup::remote::run(&command, &globals),
+        Invocation::Mirror(command, globals) => chronik_cli::mirror::run(&command, &globals),
+        Invocation::Remote(command, globals) => chronik_cli::remote::run(&command, &globals),
         Invocation::Completions(shell) => print(&args::completions(shell)),
         Invocation::Version => print(format!("chronik-server {}\n", args::VERSION_LINE).as_bytes()),
     }

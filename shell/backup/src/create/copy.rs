@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
+use chronik_cli::CommandError;
+use chronik_cli::transfer::cluster::{Cluster, Read};
+use chronik_cli::transfer::work::Work;
 use chronik_client::{Aborted, ClientError, EARLIEST, LATEST, now_ms};
 use chronik_model::batch::batches;
 use chronik_model::config::TopicTiering;
@@ -12,11 +15,8 @@ use super::holes::end_of_hole;
 use super::reuse::{is_compacted, is_outdated};
 use crate::args::CreateArgs;
 use crate::backup::Backup;
-use crate::cluster::{Cluster, Read};
 use crate::data_file::{DataFile, FILE_BYTES, join_from};
-use crate::error::BackupError;
 use crate::snapshot::{Partition, Topic};
-use crate::work::Work;
 
 /// One partition to copy.
 #[derive(Debug)]
@@ -75,10 +75,14 @@ enum Pass {
 }
 
 impl Copier<'_> {
-    pub(super) fn copy(&self, cluster: &mut Cluster, job: &Job<'_>) -> Result<Copied, BackupError> {
+    pub(super) fn copy(
+        &self,
+        cluster: &mut Cluster,
+        job: &Job<'_>,
+    ) -> Result<Copied, CommandError> {
         let why = match &job.extent {
             Ok(extent) => match self.copy_extent(cluster, job, *extent) {
-                Err(BackupError::Cluster(error)) => error.to_string(),
+                Err(CommandError::Cluster(error)) => error.to_string(),
                 copied => return copied,
             },
             Err(why) => why.clone(),
@@ -104,7 +108,7 @@ impl Copier<'_> {
         cluster: &mut Cluster,
         job: &Job<'_>,
         (start, end): (i64, i64),
-    ) -> Result<Copied, BackupError> {
+    ) -> Result<Copied, CommandError> {
         let mut copy = Copy {
             copier: self,
             job,
@@ -155,7 +159,7 @@ const CATCH_UPS: usize = 3;
 
 impl Copy<'_> {
     /// Takes over the files of the snapshot before, unless something speaks against them. Returns what is worth a note.
-    fn reuse(&mut self, cluster: &mut Cluster) -> Result<Option<String>, BackupError> {
+    fn reuse(&mut self, cluster: &mut Cluster) -> Result<Option<String>, CommandError> {
         let Partition { start, end, .. } = self.partition;
         let Some(previous) = self.job.previous.filter(|_| !self.copier.args.full) else {
             return Ok(None);
@@ -196,7 +200,7 @@ impl Copy<'_> {
     }
 
     /// Stores all batches up to the end. Returns a note if the copy must begin anew.
-    fn complete(&mut self, cluster: &mut Cluster) -> Result<Option<String>, BackupError> {
+    fn complete(&mut self, cluster: &mut Cluster) -> Result<Option<String>, CommandError> {
         // Compaction may have removed a record before it was read, for a newer one behind the end. Its key would be lost.
         let catch_ups = if is_compacted(self.job.topic) {
             CATCH_UPS
@@ -220,7 +224,7 @@ impl Copy<'_> {
     }
 
     /// Reads up to the end. It goes by the headers of batches, because compaction leaves some without records.
-    fn pass(&mut self, cluster: &mut Cluster) -> Result<Pass, BackupError> {
+    fn pass(&mut self, cluster: &mut Cluster) -> Result<Pass, CommandError> {
         let may_be_empty = is_compacted(self.job.topic) && !self.copier.keeps_last_batch;
         loop {
             let from = self
@@ -276,7 +280,7 @@ impl Copy<'_> {
         cluster: &mut Cluster,
         (from, bytes): (i64, &[u8]),
         mut aborted: Vec<Aborted>,
-    ) -> Result<Option<Pass>, BackupError> {
+    ) -> Result<Option<Pass>, CommandError> {
         let mut has_advanced = false;
         for batch in batches(bytes) {
             let batch = batch.map_err(|error| self.unreadable(error))?;
@@ -317,7 +321,7 @@ impl Copy<'_> {
     }
 
     /// Stores the open batches, if there are any.
-    fn close_file(&mut self) -> Result<(), BackupError> {
+    fn close_file(&mut self) -> Result<(), CommandError> {
         if self.open.is_empty() {
             return Ok(());
         }
@@ -332,7 +336,7 @@ impl Copy<'_> {
     }
 
     /// A partition with little traffic would gain a file with every snapshot. Returns a note if one of them is damaged.
-    fn join_small_files(&mut self) -> Result<Option<String>, BackupError> {
+    fn join_small_files(&mut self) -> Result<Option<String>, CommandError> {
         // The next snapshot reuses no file that reaches across a hole.
         let is_whole = self.partition.holes.is_empty();
         let Some(from) = join_from(&self.partition.files).filter(|_| is_whole) else {
@@ -341,7 +345,7 @@ impl Copy<'_> {
         for file in self.partition.files.iter().skip(from) {
             match self.copier.backup.read(&file.key(&self.directory), file) {
                 Ok(bytes) => self.open.extend(bytes),
-                Err(error @ BackupError::Damaged { .. }) => {
+                Err(error @ CommandError::Damaged { .. }) => {
                     return Ok(Some(format!("is copied anew: {error}")));
                 }
                 Err(error) => return Err(error),
@@ -351,8 +355,8 @@ impl Copy<'_> {
         self.close_file().map(|()| None)
     }
 
-    fn unreadable(&self, why: impl Display) -> BackupError {
-        BackupError::Cluster(ClientError::cannot("read it", why))
+    fn unreadable(&self, why: impl Display) -> CommandError {
+        CommandError::Cluster(ClientError::cannot("read it", why))
     }
 }
 
@@ -365,8 +369,8 @@ fn lost(from: i64, end: i64) -> String {
 }
 
 /// The error of a run that can not read all of the cluster.
-pub(super) fn without_snapshot(why: &dyn Display) -> BackupError {
-    BackupError::Failed(format!(
+pub(super) fn without_snapshot(why: &dyn Display) -> CommandError {
+    CommandError::Failed(format!(
         "{why}. No snapshot was written; --allow-missing writes one of the rest"
     ))
 }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use chronik_cli::CommandError;
+use chronik_cli::transfer::cluster::{Cluster, Owner};
+use chronik_cli::transfer::state::{Settings, SharePartition};
 use chronik_client::ClientError;
 
 use super::copy::without_snapshot;
-use crate::cluster::{Cluster, Owner};
-use crate::error::BackupError;
-use crate::snapshot::{Group, Settings, ShareGroup, SharePartition, Snapshot};
+use crate::snapshot::{Group, ShareGroup, Snapshot};
 
 /// The groups of a cluster, as they were before the ends of its partitions are read.
 #[derive(Debug, Default)]
@@ -24,7 +25,7 @@ impl Groups {
         cluster: &mut Cluster,
         allow_missing: bool,
         notes: &mut Vec<String>,
-    ) -> Result<Self, BackupError> {
+    ) -> Result<Self, CommandError> {
         let mut all = Self::default();
         let listed = match cluster.all_groups() {
             Ok(listed) => listed,
@@ -55,7 +56,7 @@ impl Groups {
         &mut self,
         cluster: &mut Cluster,
         notes: &mut Vec<String>,
-    ) -> Result<(), BackupError> {
+    ) -> Result<(), CommandError> {
         let names = cluster.groups_with_settings()?;
         let shares = || self.shares.iter().map(|it| it.name.clone()).collect();
         for name in names.unwrap_or_else(shares) {

@@ -1,14 +1,14 @@
 //! Fills one partition. The leader's answers say where its log ends, so any run continues any other.
 
 use bytes::Bytes;
+use chronik_cli::CommandError;
+use chronik_cli::transfer::cluster::Cluster;
+use chronik_cli::transfer::work::Work;
 use chronik_model::batch::{BatchBuilder, BatchSpec, batches};
 use chronik_model::{LeaderEpoch, Offset, TopicName, TopicPartition};
 
 use crate::backup::Backup;
-use crate::cluster::Cluster;
-use crate::error::BackupError;
 use crate::snapshot::Partition;
-use crate::work::Work;
 
 /// Bytes of one request, unless a single batch is larger.
 const APPEND_BYTES: usize = 1 << 20;
@@ -34,7 +34,7 @@ impl Filling<'_> {
         backup: &Backup,
         cluster: &mut Cluster,
         work: &Work,
-    ) -> Result<(), BackupError> {
+    ) -> Result<(), CommandError> {
         let (closed, source) = ((self.name, self.partition), self.source);
         let begin = source
             .files
@@ -67,7 +67,7 @@ impl Filling<'_> {
             setbacks = if reached > end { 0 } else { setbacks + 1 };
             end = reached;
         }
-        Err(BackupError::Failed(format!(
+        Err(CommandError::Failed(format!(
             "{} [{}] ends at offset {end}, and does not come to {}",
             self.name, self.partition.partition.0, source.end
         )))

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use chronik_cli::CommandError::{self, Usage};
+use chronik_cli::transfer::cluster::{Cluster, Listed, Owner};
+use chronik_cli::transfer::state::SharePartition;
 use chronik_client::ClientResult;
 
 use super::plan::Plan;
-use crate::cluster::{Cluster, Listed, Owner};
-use crate::error::BackupError::{self, Usage};
-use crate::snapshot::{ShareGroup, SharePartition};
+use crate::snapshot::ShareGroup;
 
 const CHOOSE: &str = "choose with --groups NAMES or --groups none";
 
@@ -16,7 +17,7 @@ pub(super) fn check(
     plan: &Plan<'_>,
     existing: &BTreeMap<String, Listed>,
     cluster: &mut Cluster,
-) -> Result<(), BackupError> {
+) -> Result<(), CommandError> {
     let mut others = plan.groups.iter().map(|it| &it.name);
     if let Some(name) = others.find(|name| existing.get(*name).is_some_and(|it| it.is_share)) {
         return Err(Usage(format!(
@@ -47,7 +48,7 @@ pub(super) fn check(
 }
 
 /// Sets the state of a share group. Members may have joined since an earlier run did so.
-pub(super) fn restore(group: &ShareGroup, cluster: &mut Cluster) -> Result<(), BackupError> {
+pub(super) fn restore(group: &ShareGroup, cluster: &mut Cluster) -> Result<(), CommandError> {
     match cluster.set_share_state(&group.name, &group.partitions) {
         Err(_) if is_in_place(group, cluster)? => Ok(()),
         result => Ok(result?),

@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use chronik_cli::CommandError::{self, Usage};
+use chronik_cli::report::count;
+use chronik_cli::transfer::cluster::Cluster;
+use chronik_cli::transfer::state::{Committed, Settings, SharePartition};
 use chronik_client::{ClientError, ClientResult};
 use chronik_mirror::document::matches;
 use chronik_model::{LeaderEpoch, TopicName};
@@ -9,12 +13,9 @@ use chronik_protocol::own::restore::{BeginRestore, Origin};
 
 use crate::args::RestoreOptions;
 use crate::backup::Backup;
-use crate::cluster::Cluster;
 use crate::digest::sha256;
 use crate::elsewhere::Elsewhere;
-use crate::error::BackupError::{self, Usage};
-use crate::report::count;
-use crate::snapshot::{Committed, Group, Settings, ShareGroup, SharePartition, Snapshot, Topic};
+use crate::snapshot::{Group, ShareGroup, Snapshot, Topic};
 
 /// The topics and groups of one restore, checked against the cluster.
 #[derive(Debug)]
@@ -46,7 +47,7 @@ impl<'a> Plan<'a> {
         options: &'a RestoreOptions,
         (backup, snapshot, elsewhere): (&Backup, &'a Snapshot, &Elsewhere<'_>),
         cluster: &mut Cluster,
-    ) -> Result<Self, BackupError> {
+    ) -> Result<Self, CommandError> {
         let selected = select(options, snapshot, elsewhere)?;
         let (_, brokers) = cluster.introduce()?;
         if !cluster.can_restore()? {
@@ -77,7 +78,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Whether the cluster has no topics but those of this restore.
-    pub(super) fn is_alone(&self, cluster: &mut Cluster) -> Result<bool, BackupError> {
+    pub(super) fn is_alone(&self, cluster: &mut Cluster) -> Result<bool, CommandError> {
         let is_ours = |it: &chronik_client::Topic| {
             it.internal || self.topics.iter().any(|ours| ours.name == it.name)
         };
@@ -89,7 +90,7 @@ impl<'a> Plan<'a> {
         source: &'a Topic,
         cluster: &mut Cluster,
         brokers: usize,
-    ) -> Result<(), BackupError> {
+    ) -> Result<(), CommandError> {
         let name = self
             .options
             .rename
@@ -151,7 +152,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    fn add_groups(&mut self, cluster: &mut Cluster) -> Result<(), BackupError> {
+    fn add_groups(&mut self, cluster: &mut Cluster) -> Result<(), CommandError> {
         let patterns = &self.options.groups;
         if *patterns == ["none"] || (patterns.is_empty() && self.options.rename.is_some()) {
             return Ok(());
@@ -244,7 +245,7 @@ fn select<'a>(
     options: &RestoreOptions,
     snapshot: &'a Snapshot,
     elsewhere: &Elsewhere<'_>,
-) -> Result<Vec<&'a Topic>, BackupError> {
+) -> Result<Vec<&'a Topic>, CommandError> {
     let names = snapshot.topics.iter().map(|it| it.name.as_str());
     if let Some(pattern) = options.topics.unmatched(names) {
         let mut said = vec![format!(
@@ -272,7 +273,7 @@ fn check_creation(
     begin: &BeginRestore,
     cluster: &mut Cluster,
     brokers: usize,
-) -> Result<(), BackupError> {
+) -> Result<(), CommandError> {
     let (name, replicas) = (&begin.topic, begin.replication_factor);
     if usize::try_from(replicas).is_ok_and(|replicas| replicas > brokers) {
         return Err(Usage(format!(

@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use chronik_cli::CommandError;
+use chronik_cli::report::count;
+use chronik_cli::transfer::cluster::Cluster;
+use chronik_cli::transfer::state::Quota;
+
 use super::plan::Plan;
 use crate::args::Rules;
-use crate::cluster::Cluster;
-use crate::error::BackupError;
-use crate::report::count;
-use crate::snapshot::Quota;
 
 /// ACLs of one request, far below what an entry of the metadata log takes.
 const ACLS_AT_ONCE: usize = 1_000;
 
 /// Adds the rules of the snapshot to those of the cluster. Unasked, that happens only where they can touch no other topic.
 /// Returns notes.
-pub(super) fn restore(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<String>, BackupError> {
+pub(super) fn restore(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<String>, CommandError> {
     let (snapshot, options) = (plan.snapshot, plan.options);
     if options.rules == Some(Rules::None) {
         return Ok(Vec::new());
@@ -46,7 +47,7 @@ pub(super) fn restore(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<Stri
 }
 
 /// A value of the cluster's own stays. A quota that it refuses is a note: no record is at stake.
-fn restore_quotas(quotas: &[Quota], cluster: &mut Cluster) -> Result<Vec<String>, BackupError> {
+fn restore_quotas(quotas: &[Quota], cluster: &mut Cluster) -> Result<Vec<String>, CommandError> {
     if quotas.is_empty() {
         return Ok(Vec::new());
     }

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use chronik_cli::CommandError;
+use chronik_cli::transfer::cluster::Cluster;
+use chronik_cli::transfer::schema_ids::{self, present};
 use chronik_model::schema_ids::{FLOOR_KEY, floor_of};
 use chronik_model::{Offset, TopicName};
 use chronik_protocol::own::registry::DEFAULT_TOPIC;
@@ -9,9 +12,6 @@ use chronik_registry::Image;
 
 use super::plan::{Plan, Planned};
 use crate::backup::Backup;
-use crate::cluster::Cluster;
-use crate::error::BackupError;
-use crate::schema_ids::{self, present};
 use crate::snapshot::Topic;
 
 /// Ids that a note names.
@@ -43,7 +43,7 @@ pub(super) fn leave_gap(
     plan: &Plan<'_>,
     backup: &Backup,
     cluster: &mut Cluster,
-) -> Result<Option<String>, BackupError> {
+) -> Result<Option<String>, CommandError> {
     let ours = cluster.registry_topic();
     let restored = plan.topics.iter().find(|it| it.name.as_str() == ours);
     // Where single topics are restored every night, a gap each time would use the ids up.

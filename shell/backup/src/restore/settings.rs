@@ -1,12 +1,13 @@
 //! Settings at a restore: a topic keeps its records as it did before, whatever the new brokers would do.
 
+use chronik_cli::CommandError;
+use chronik_cli::transfer::cluster::{Cluster, Owner};
+use chronik_cli::transfer::state::Settings;
 use chronik_client::now_ms;
 use chronik_model::schema_ids::FLOOR_KEY;
 
 use super::plan::{Plan, Planned};
-use crate::cluster::{Cluster, Owner};
-use crate::error::BackupError;
-use crate::snapshot::{Settings, Topic};
+use crate::snapshot::Topic;
 
 const RETENTION: &str = "retention.ms";
 /// What retention deletes of a younger snapshot, the old cluster would have deleted as well.
@@ -16,7 +17,7 @@ const FRESH_MS: i64 = 3_600_000;
 pub(super) fn restore_defaults(
     plan: &Plan<'_>,
     cluster: &mut Cluster,
-) -> Result<Vec<String>, BackupError> {
+) -> Result<Vec<String>, CommandError> {
     if plan.options.keeps_defaults || !plan.options.topics.is_everything() {
         return Ok(Vec::new());
     }
@@ -46,7 +47,7 @@ pub(super) fn settle(
     plan: &Plan<'_>,
     topic: &Planned<'_>,
     cluster: &mut Cluster,
-) -> Result<Vec<String>, BackupError> {
+) -> Result<Vec<String>, CommandError> {
     let (name, options) = (&topic.name, plan.options);
     let (own, inherited) = cluster.settings(Owner::Topic(name))?;
     let mut wanted: Settings = topic.begin.configs.iter().cloned().collect();

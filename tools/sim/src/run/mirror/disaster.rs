@@ -2,7 +2,7 @@
 //!
 //! The operator is blocking code that runs the product's commands. Whenever it waits, both clusters and their producers go on.
 //!
-//! `chronik_client::system` and `chronik_backup::remote::simulated` give the commands the
+//! `chronik_client::system` and `chronik_cli::remote::simulated` give the commands the
 //! simulator's clock, random numbers, connections and buckets. So a command must not ask the
 //! operating system for these directly.
 //!
@@ -26,16 +26,17 @@ mod story;
 
 use std::rc::Rc;
 
-use chronik_backup::remote::simulated;
+use chronik_cli::remote::simulated;
 use chronik_client::system;
 
-pub use self::case::Disaster;
 use self::stand::Stand;
 use self::story::Story;
 use crate::checker::Rule;
 use crate::random::Seed;
 use crate::run::{Report, panics};
 use crate::world::Tracer;
+
+pub use self::case::Disaster;
 
 /// Plays a disaster through, and in some seeds another after it. The report's `last` has the commands with their output.
 #[must_use]

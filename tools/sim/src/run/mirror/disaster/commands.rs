@@ -4,8 +4,7 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chronik_backup::{mirror, remote};
-use chronik_cli::{ClientCommand, GlobalArgs, OutputFormat};
+use chronik_cli::{ClientCommand, GlobalArgs, OutputFormat, mirror, remote};
 use chronik_client::{LoginArgs, system};
 use clap::{Command, Subcommand};
 

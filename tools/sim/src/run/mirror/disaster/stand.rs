@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::Buf;
-use chronik_backup::remote::simulated::Buckets;
+use chronik_cli::remote::simulated::Buckets;
 use chronik_client::system::{Simulation, SocketId};
 use chronik_client::{BrokerAddress, Client};
 use chronik_mirror::runtime::Task;

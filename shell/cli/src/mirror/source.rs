@@ -1,0 +1,174 @@
+//! Reads the cluster that is left. Wherever a backup has a question, the same one is asked.
+
+use std::collections::BTreeSet;
+
+use chronik_client::{EARLIEST, LATEST, LogMark};
+use chronik_mirror::check::{Group, Partition, Rules, Sample, Seen, Source, Topic, Unseen};
+use chronik_mirror::steward::INHERITED_KEYS;
+use chronik_model::{TopicId, TopicName};
+
+use super::{seen, source_failure};
+use crate::error::CommandError;
+use crate::transfer::cluster::{Cluster, Owner};
+use crate::transfer::selection::Selection;
+
+/// An offset, or why it is not known.
+type Mark = Result<i64, String>;
+/// The start of a partition, and whether a transaction is open in it; or why that is not known.
+type Extent = Result<(i64, bool), String>;
+
+pub(super) fn read(
+    cluster: &mut Cluster,
+    selection: &Selection,
+    is_by_backup: bool,
+) -> Result<Source, CommandError> {
+    // Asked first, so that a topic that is created meanwhile is not taken for a hidden one.
+    let sizes = seen(cluster.sizes());
+    let mut listed = cluster.topics().map_err(source_failure)?;
+    let names: BTreeSet<_> = listed.iter().map(|it| it.name.to_string()).collect();
+    let with_logs = sizes.iter().flatten().map(|((name, _), _)| name);
+    let chosen = selection.names();
+    let moves = |name: &str| {
+        if is_by_backup {
+            chosen.has(name)
+        } else {
+            chosen.has_topic(name)
+        }
+    };
+    let hidden = with_logs.filter(|it| !names.contains(*it) && !is_internal(it) && moves(it));
+    let hidden_topics: BTreeSet<_> = hidden.cloned().collect();
+    listed.retain(|it| !it.internal && !it.name.is_internal());
+    let all = listed.iter().map(|it| it.name.as_str());
+    if let Some(pattern) = selection.unmatched(all.chain(hidden_topics.iter().map(String::as_str)))
+    {
+        return Err(CommandError::Usage(format!(
+            "the source has no topic {pattern} that its user may describe. See what is there with: topic list"
+        )));
+    }
+    listed.retain(|it| moves(it.name.as_str()));
+    let extents = extents(cluster, &listed);
+    let topics = listed.iter().zip(extents);
+    let mut topics: Vec<_> = topics
+        .map(|(it, extents)| topic(cluster, it, extents))
+        .collect();
+    for (topic, listed) in topics.iter_mut().zip(&listed).filter(|_| !is_by_backup) {
+        try_mirror(cluster, &listed.name, topic);
+    }
+    Ok(Source {
+        groups: groups(cluster, &topics),
+        topics,
+        hidden_topics,
+        sizes,
+        broker: seen(cluster.broker_settings()),
+        defaults: seen(cluster.settings(Owner::AllBrokers)).map(|it| it.0),
+        users: seen(cluster.users()),
+        rules: rules(cluster),
+        transactional_ids: if is_by_backup {
+            Ok(())
+        } else {
+            seen(cluster.try_transactional_ids())
+        },
+        tokens: cluster.tokens(),
+    })
+}
+
+fn is_internal(name: &str) -> bool {
+    name == "__cluster_metadata" || TopicName::new(name).is_ok_and(|it| it.is_internal())
+}
+
+fn extents(cluster: &mut Cluster, topics: &[chronik_client::Topic]) -> Vec<Vec<Extent>> {
+    let starts = cluster.offsets(topics, LogMark::committed(EARLIEST), true);
+    // In this order only an open transaction puts the stable end before the high watermark.
+    let ends = cluster.offsets(topics, LogMark::uncommitted(LATEST), false);
+    let stable_ends = cluster.offsets(topics, LogMark::committed(LATEST), false);
+    let is_open = |marks: (Mark, Mark)| !matches!(marks, (Ok(end), Ok(stable)) if end <= stable);
+    let of_topic = |((starts, ends), stable_ends): ((Vec<Mark>, Vec<_>), Vec<_>)| {
+        let open = ends.into_iter().zip(stable_ends).map(is_open);
+        let extents = starts.into_iter().zip(open);
+        extents
+            .map(|(start, is_open)| start.map(|it| (it, is_open)))
+            .collect()
+    };
+    starts
+        .into_iter()
+        .zip(ends)
+        .zip(stable_ends)
+        .map(of_topic)
+        .collect()
+}
+
+fn topic(cluster: &mut Cluster, topic: &chronik_client::Topic, extents: Vec<Extent>) -> Topic {
+    let settings = seen(cluster.settings(Owner::Topic(&topic.name))).map(|(own, mut all)| {
+        all.retain(|key, _| INHERITED_KEYS.contains(&key.as_str()));
+        all.extend(own);
+        all
+    });
+    let partitions = topic.partitions.iter().zip(extents).map(|(it, extent)| {
+        let named = (&topic.name, it.index.0);
+        let (sample, transactions): (Seen<Sample>, _) = match extent {
+            Ok((start, true)) => (
+                seen(cluster.sample(named, start)),
+                seen(cluster.open_transactions(named)),
+            ),
+            Ok((start, false)) => (seen(cluster.sample(named, start)), Ok(Vec::new())),
+            Err(why) => (
+                Err(Unseen::Failed(why)),
+                Err(Unseen::Failed("they can not be read".to_owned())),
+            ),
+        };
+        Partition {
+            index: it.index.0,
+            sample,
+            transactions,
+        }
+    });
+    // A partition has more replicas while it is moved.
+    let replicas = topic.partitions.iter().map(|it| it.replicas.len()).min();
+    Topic {
+        name: topic.name.to_string(),
+        has_id: topic.id != TopicId::ZERO,
+        fence: Ok(()),
+        replicas: replicas.unwrap_or(1),
+        settings,
+        partitions: partitions.collect(),
+    }
+}
+
+/// Asks what only a mirror needs.
+fn try_mirror(cluster: &mut Cluster, name: &TopicName, topic: &mut Topic) {
+    topic.fence = seen(cluster.try_fence(name));
+    for partition in &mut topic.partitions {
+        let Ok(sample) = &mut partition.sample else {
+            continue;
+        };
+        let Some(first) = sample.first else { continue };
+        match seen(cluster.sample((name, partition.index), first.last_offset().0)) {
+            Ok(again) => sample.compare(&again),
+            Err(why) => partition.sample = Err(why),
+        }
+    }
+}
+
+fn groups(cluster: &mut Cluster, topics: &[Topic]) -> Seen<Vec<Group>> {
+    // Only this list fails if a coordinator is missing.
+    seen(cluster.groups())?;
+    let moved: BTreeSet<_> = topics.iter().map(|it| &it.name).collect();
+    let groups = seen(cluster.group_kinds())?
+        .into_iter()
+        .map(|(name, kind)| {
+            let offsets = seen(cluster.committed(&name));
+            Group {
+                has_offsets: offsets.map(|all| all.iter().any(|it| moved.contains(&it.topic))),
+                name,
+                kind,
+            }
+        });
+    Ok(groups.collect())
+}
+
+fn rules(cluster: &mut Cluster) -> Seen<Rules> {
+    Ok(Rules {
+        acls: seen(cluster.acls())?.or(Err(Unseen::Denied))?.len(),
+        quotas: seen(cluster.quotas())?.or(Err(Unseen::Denied))?.len(),
+    })
+}

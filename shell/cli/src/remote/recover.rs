@@ -1,0 +1,262 @@
+//! `remote recover`: gives a cluster the newest catalog of a bucket. The cluster is new, or a foreign catalog has stopped it.
+//!
+//! Each step may be repeated, and the cluster is stopped until the last. So a run that is broken off is simply run again.
+
+use std::time::Duration;
+
+use chronik_client::{LATEST, LogMark, Retry, plain};
+use chronik_model::tier::{Catalogs, Recovery};
+use chronik_model::{TopicName, calendar};
+use chronik_tier::catalog::Catalog;
+use chronik_tier::name;
+use clap::Args;
+use serde_json::json;
+
+use super::attach::is_tiered;
+use super::bucket::Bucket;
+use super::groups::{self, ByPartition};
+use super::plan::{Plan, check_not_foreign};
+use super::schemas::leave_gap;
+use super::sending::{attach_again, send_records, send_topics};
+use super::{Tiered, holes, nodes, verify};
+use crate::args::GlobalArgs;
+use crate::error::CommandError::{self, Failed, Usage};
+use crate::report::{Report, count, size, topics_by};
+use crate::transfer::cluster::Cluster;
+
+/// Time for the cluster's own first catalog.
+const FENCE_TIME: Duration = Duration::from_secs(120);
+
+/// What a cluster that comes back from its bucket is told.
+const NOT_IN_A_BUCKET: &str = "a bucket has no users, tokens, secret settings, settings of single brokers, mirrors or open transactions: set up again what you had. It has no offsets of share groups: reset them before members start";
+
+/// Arguments of `remote recover`.
+#[derive(Debug, Clone, Args)]
+pub struct RecoverArgs {
+    /// The bucket, which the nodes at --brokers have as chronik.remote.url. Stop the cluster that wrote it first.
+    url: String,
+    /// Replicas of each partition that is created [default: as many as it had].
+    #[arg(long, value_parser = clap::value_parser!(i16).range(1..), value_name = "N")]
+    replicas: Option<i16>,
+    /// Say what would happen, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Replace logs that have other records than the bucket, and go on although objects are damaged or missing.
+    #[arg(long)]
+    accept_data_loss: bool,
+    /// Take the bucket of another cluster, although this one has topics of its own. That stops the other one's uploads.
+    #[arg(long)]
+    take_over: bool,
+}
+
+pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+    let (bucket, mut cluster) = (Bucket::at(&args.url)?, crate::transfer::connect(globals)?);
+    let (id, brokers) = cluster.introduce()?;
+    let (catalog, damaged) = bucket.catalog()?;
+    let tiers = cluster.tiers()?;
+    if owns(&tiers.catalogs, &catalog) {
+        let why = format!(
+            "the cluster owns {} already: there is nothing to recover",
+            bucket.url
+        );
+        return Err(Usage(why));
+    }
+    if !args.take_over {
+        check_not_foreign(&bucket, &catalog, (&mut cluster, &tiers), &id)?;
+    }
+    let mut plan = Plan::make(&bucket, &catalog.contents, &mut cluster, &tiers)?;
+    fit_replicas(&mut plan, args.replicas, brokers)?;
+    let faults = faults(&bucket, &plan, !damaged.is_empty())?;
+    let stored = groups::read(&bucket)?;
+    let losses = Vec::from_iter(faults.iter().chain(&plan.losses).cloned());
+    let mut notes = [&losses[..], &stored.faults].concat();
+    if args.dry_run {
+        return describe(&catalog, &plan, notes, true).print(globals.output);
+    }
+    if let Some(first) = losses.first().filter(|_| !args.accept_data_loss) {
+        return Err(Usage(format!(
+            "records would be lost in {}, such as {}. See all with --dry-run, and go on with --accept-data-loss",
+            count(losses.len(), "place"),
+            plain(first)
+        )));
+    }
+    cluster.recover(Recovery::Begin, "begin the recovery")?;
+    let mut finish = || {
+        send_records(&mut cluster, &catalog)?;
+        notes.extend(leave_gap(&bucket, &catalog, &mut cluster)?);
+        send_topics(&mut cluster, &mut plan)?;
+        notes.extend(attach_again(&mut cluster, &mut plan)?);
+        let ends = ends(&mut cluster, &plan)?;
+        let restored = stored.restore(&mut cluster, &ends, &plan.replaced)?;
+        cluster.recover(last_step(&catalog, &damaged), "end the recovery")?;
+        Ok::<_, CommandError>(restored)
+    };
+    let (groups, left_alone) = finish().map_err(|error| {
+        Failed(format!(
+            "{error}. Uploads stay stopped: run the command again to continue"
+        ))
+    })?;
+    notes.extend(left_alone);
+    let mut report = describe(&catalog, &plan, notes, false);
+    report.summary += &format!(", and the offsets of {}", count(groups, "group"));
+    report.figures["groups"] = json!(groups);
+    await_fence(&bucket, &mut cluster, catalog.number)?;
+    report
+        .notes
+        .extend(nodes::await_admission(&mut cluster, catalog.number)?);
+    report.print(globals.output)
+}
+
+fn owns(catalogs: &Catalogs, catalog: &Catalog) -> bool {
+    !catalogs.is_stopped && catalogs.has_token(catalog.token)
+}
+
+fn fit_replicas(
+    plan: &mut Plan,
+    replicas: Option<i16>,
+    brokers: usize,
+) -> Result<(), CommandError> {
+    let topics = plan.topics.iter_mut().chain(&mut plan.internal);
+    let new = topics.filter(|(_, exists)| !exists).map(|it| &mut it.0);
+    for topic in new.chain(plan.attached.iter_mut().map(|it| &mut it.0)) {
+        topic.replication_factor = replicas.unwrap_or(topic.replication_factor);
+        if usize::try_from(topic.replication_factor).is_ok_and(|it| it > brokers) {
+            return Err(Usage(format!(
+                "topic {} needs {} replicas, and the cluster has {}. Start more, or give --replicas {brokers}",
+                topic.name,
+                topic.replication_factor,
+                count(brokers, "broker")
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The objects of each head are listed. Behind a damaged catalog they are read: the cluster may have deleted by that one.
+fn faults(bucket: &Bucket, plan: &Plan, reads_all: bool) -> Result<Vec<String>, CommandError> {
+    let partitions: Vec<_> = tiered(plan).collect();
+    if reads_all {
+        return Ok(verify::read_all(bucket, &partitions, None, None)?.faults);
+    }
+    holes::lines(
+        bucket,
+        &partitions,
+        &holes::inventories(bucket, &partitions)?,
+    )
+}
+
+fn tiered(plan: &Plan) -> impl Iterator<Item = Tiered> {
+    plan.topics
+        .iter()
+        .flat_map(|(topic, _)| Tiered::all_of(topic))
+}
+
+/// Where each partition ends, as far as is sure. A leader of a tiered one may still wait for the bucket.
+fn ends(cluster: &mut Cluster, plan: &Plan) -> Result<ByPartition<i64>, CommandError> {
+    let mut ends = ByPartition::new();
+    for (topic, exists) in &plan.topics {
+        let name = TopicName::new(&topic.name).expect("a catalog has valid names");
+        // The emptied head of a topic that is tiered no more says nothing of its log.
+        let has_objects = is_tiered(topic);
+        for (index, (_, head)) in (0..).zip(&topic.partitions) {
+            let end = match head.filter(|_| has_objects) {
+                Some(head) => head.end().0,
+                None if *exists => cluster.mark((&name, index), LogMark::uncommitted(LATEST))?,
+                None => 0,
+            };
+            ends.insert((topic.name.clone(), index), end);
+        }
+    }
+    for (topic, _) in &plan.attached {
+        let indexes = (0..).take(topic.partitions.len());
+        ends.extend(indexes.map(|index| ((topic.name.clone(), index), i64::MAX)));
+    }
+    Ok(ends)
+}
+
+fn last_step(catalog: &Catalog, damaged: &[String]) -> Recovery {
+    let newer = damaged.iter().filter_map(|it| name::catalog_number(it));
+    Recovery::Finish {
+        number: catalog.number,
+        token: catalog.token,
+        newest_number: newer.fold(catalog.number, u64::max),
+        deleted: catalog.contents.deleted.0.clone(),
+    }
+}
+
+/// Waits for a catalog of the cluster itself, which shows that its nodes have this bucket.
+pub(super) fn await_fence(
+    bucket: &Bucket,
+    cluster: &mut Cluster,
+    recovered: u64,
+) -> Result<(), CommandError> {
+    let (mut retry, url) = (Retry::within(FENCE_TIME), &bucket.url);
+    loop {
+        let catalogs = cluster.tiers()?.catalogs;
+        if catalogs.published.is_some_and(|it| it.0 > recovered) && !catalogs.is_stopped {
+            return Ok(());
+        }
+        // A broker that has not heard of the last step yet has no such catalog.
+        let is_stopped_anew = catalogs.is_stopped
+            && catalogs.number >= recovered
+            && bucket.catalog()?.0.number > recovered;
+        if is_stopped_anew {
+            return Err(Failed(format!(
+                "another cluster still writes to {url}. Stop it, and run the command again"
+            )));
+        }
+        if !retry.again() {
+            return Err(Failed(format!(
+                "the topics are there, but the cluster has written no catalog to {url} within {FENCE_TIME:?}. Check chronik.remote.url and the keys of its nodes"
+            )));
+        }
+    }
+}
+
+fn describe(catalog: &Catalog, plan: &Plan, more: Vec<String>, is_dry_run: bool) -> Report {
+    let bytes: u64 = tiered(plan).map(|it| it.head.all.bytes).sum();
+    let new = plan.topics.iter().filter(|(_, exists)| !exists);
+    // A topic that has just returned still has its emptied heads.
+    let empty = new.filter(|(topic, _)| Tiered::all_of(topic).all(|it| it.head.all.bytes == 0));
+    let empty: Vec<_> = empty.map(|(topic, _)| topic.name.as_str()).collect();
+    let passed_over = plan.passed_over.iter().map(|it| (it.0.as_str(), it.1));
+    let attached = plan.attached.iter().map(|it| it.0.name.as_str());
+    let passed_over = passed_over.chain(attached.map(|it| (it, "attached as before")));
+    let not_tiered = empty
+        .iter()
+        .map(|it| (*it, "created empty, as the bucket has no records of it"));
+    let notes = topics_by(not_tiered.chain(passed_over)).into_iter();
+    let mut notes: Vec<_> = notes
+        .map(|(why, topics)| format!("{topics}: {why}"))
+        .collect();
+    notes.extend(more);
+    if plan.topics.iter().all(|(_, exists)| !exists) {
+        notes.push(NOT_IN_A_BUCKET.to_owned());
+    }
+    let replaced = plan.replaced.iter();
+    let replaced = Vec::from_iter(replaced.map(|(topic, index)| format!("{topic} [{index}]")));
+    Report {
+        summary: format!(
+            "{} catalog {} of {}: {} with {} in the bucket",
+            if is_dry_run {
+                "Would recover"
+            } else {
+                "Recovered"
+            },
+            catalog.number,
+            calendar::format(catalog.written_ms),
+            count(plan.topics.len(), "topic"),
+            size(bytes)
+        ),
+        figures: json!({
+            "catalog": catalog.number,
+            "written_ms": catalog.written_ms,
+            "topics": plan.topics.len(),
+            "bytes": bytes,
+            "empty_topics": empty,
+            "replaced": replaced,
+        }),
+        notes,
+        fault: None,
+    }
+}

@@ -1,0 +1,68 @@
+//! What a command has done, for people and for programs.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use chronik_client::{plain, system};
+use serde_json::{Value, json};
+
+use crate::args::OutputFormat;
+use crate::error::CommandError;
+
+pub use chronik_mirror::check::size;
+
+/// Most topics that one note names. The JSON has all.
+const NAMED_TOPICS: usize = 20;
+
+/// The outcome of one backup command, as text and as JSON.
+#[derive(Debug)]
+pub struct Report {
+    /// One line for people.
+    pub summary: String,
+    /// The same as a JSON object.
+    pub figures: Value,
+    /// What was left out or changed, one line each.
+    pub notes: Vec<String>,
+    /// Ends the command with status 3, once the report is printed.
+    pub fault: Option<String>,
+}
+
+impl Report {
+    /// Writes it to standard output, and then fails with its fault.
+    pub fn print(mut self, format: OutputFormat) -> Result<(), CommandError> {
+        let mut out = system::out();
+        match format {
+            OutputFormat::Json => {
+                self.figures["notes"] = json!(self.notes);
+                writeln!(out, "{:#}", self.figures)?;
+            }
+            OutputFormat::Table => {
+                writeln!(out, "{}", self.summary)?;
+                for note in &self.notes {
+                    writeln!(out, "  {}", plain(note))?;
+                }
+            }
+        }
+        self.fault.map(CommandError::Faulty).map_or(Ok(()), Err)
+    }
+}
+
+/// For each key, the topics that have it: `topic a`, `topics b, c and 5 more`.
+pub fn topics_by<'a, K: Ord>(topics: impl Iterator<Item = (&'a str, K)>) -> BTreeMap<K, String> {
+    let mut groups: BTreeMap<K, Vec<&str>> = BTreeMap::new();
+    for (name, key) in topics {
+        groups.entry(key).or_default().push(name);
+    }
+    let text = |names: &[&str]| match names.split_at(names.len().min(NAMED_TOPICS)) {
+        ([name], []) => format!("topic {name}"),
+        (named, []) => format!("topics {}", named.join(", ")),
+        (named, more) => format!("topics {} and {} more", named.join(", "), more.len()),
+    };
+    let groups = groups.into_iter();
+    groups.map(|(key, names)| (key, text(&names))).collect()
+}
+
+/// `1 topic`, `2 topics`.
+pub fn count(number: usize, what: &str) -> String {
+    format!("{number} {what}{}", if number == 1 { "" } else { "s" })
+}

@@ -1,0 +1,111 @@
+//! A cluster as backup and restore use it. Each request is repeated while leaders move and nodes restart.
+
+mod groups;
+mod logs;
+mod remote;
+mod restoring;
+mod returning;
+mod rules;
+mod settings;
+mod shares;
+mod survey;
+mod transactions;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_client::{
+    BrokerAddress, Client, ClientError, ClientResult, Login, Retry, Target, Topic,
+};
+use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
+use chronik_protocol::messages::MetadataRequest;
+
+pub use groups::Listed;
+pub use logs::Read;
+pub(crate) use remote::heads_in;
+pub use settings::Owner;
+
+/// Where a cluster keeps its groups.
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// The client of the cluster that is backed up or restored.
+#[derive(Debug)]
+pub struct Cluster {
+    client: Client,
+    bootstrap: Vec<BrokerAddress>,
+    /// The leaders of topics that are being restored.
+    hidden_leaders: BTreeMap<TopicId, Vec<Option<NodeId>>>,
+}
+
+impl Cluster {
+    /// `timeout` is for one request. An operation is repeated for three times as long.
+    pub fn new(bootstrap: Vec<BrokerAddress>, login: Login, timeout: Duration) -> Self {
+        Self {
+            client: Client::for_brokers(bootstrap.clone(), timeout).with_login(login),
+            bootstrap,
+            hidden_leaders: BTreeMap::new(),
+        }
+    }
+
+    /// Makes more clients of the cluster, one for each thread. They also know the brokers that this one was told of.
+    pub fn others(&mut self) -> ClientResult<impl Fn() -> Self + Sync + use<>> {
+        let told = self.patiently(None, |it| it.client.brokers())?;
+        let told = told.into_values().filter(|it| !self.bootstrap.contains(it));
+        let addresses: Vec<_> = self.bootstrap.iter().cloned().chain(told).collect();
+        let (login, timeout) = (self.client.login().clone(), self.client.timeout());
+        Ok(move || Self::new(addresses.clone(), login.clone(), timeout))
+    }
+
+    /// The cluster's id, and how many brokers serve. It is asked once only: a wrong address should fail at once.
+    pub fn introduce(&mut self) -> ClientResult<(String, usize)> {
+        let request = MetadataRequest::default()
+            .with_topics(Some(Vec::new()))
+            .with_allow_auto_topic_creation(false);
+        let answer = self.client.call(Target::Any, &request)?;
+        let id = answer.cluster_id.unwrap_or_default().to_string();
+        Ok((id, answer.brokers.len()))
+    }
+
+    /// Every topic, by name.
+    pub fn topics(&mut self) -> ClientResult<Vec<Topic>> {
+        self.patiently(None, |it| it.client.all_topics())
+    }
+
+    fn retry(&self) -> Retry {
+        Retry::within(3 * self.client.timeout())
+    }
+
+    /// Repeats `attempt` while its error may pass, each time with new leaders of `topic`.
+    fn patiently<T>(
+        &mut self,
+        topic: Option<&TopicName>,
+        mut attempt: impl FnMut(&mut Self) -> ClientResult<T>,
+    ) -> ClientResult<T> {
+        self.retry().run(may_pass, |is_repeat| {
+            if is_repeat {
+                self.hidden_leaders.clear();
+                self.client.forget_controller();
+                topic.inspect(|it| self.client.forget_topic(it));
+            }
+            attempt(self)
+        })
+    }
+}
+
+/// Whether time or new metadata may help. A refusal without a code is about a leader or an answer that is missing.
+fn may_pass(error: &ClientError) -> bool {
+    const UNDECIDED: [ErrorCode; 2] = [
+        ErrorCode::RequestTimedOut,
+        ErrorCode::NotEnoughReplicasAfterAppend,
+    ];
+    if let ClientError::Refused {
+        code: Some(code), ..
+    } = error
+    {
+        return error.is_transient() || UNDECIDED.iter().any(|it| it.code() == *code);
+    }
+    !matches!(
+        error,
+        ClientError::Login { .. } | ClientError::Unsupported { .. } | ClientError::Malformed { .. }
+    )
+}

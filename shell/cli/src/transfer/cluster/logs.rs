@@ -1,0 +1,255 @@
+//! Partitions, read as a `read_committed` consumer reads them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_client::{
+    Aborted, ClientError, ClientResult, Fetched, IfMissing, Isolation, LogMark, Reader, Target,
+    Topic, check, wire_name,
+};
+use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use chronik_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use chronik_protocol::messages::{BrokerId, DeleteRecordsRequest, OffsetForLeaderEpochRequest};
+
+use super::Cluster;
+
+const READER: Reader = Reader {
+    isolation: Isolation::ReadCommitted,
+    // As much as a consumer asks of one partition by default.
+    max_bytes: 1 << 20,
+    wait: Duration::from_millis(500),
+};
+/// Most partitions of one ListOffsets.
+const PARTITIONS_AT_ONCE: usize = 1_000;
+
+/// A partition by the name of its topic.
+pub(crate) type Named<'a> = (&'a TopicName, i32);
+
+/// What a Fetch has found.
+#[derive(Debug)]
+pub enum Read {
+    /// Batches, of which the last may be cut off, and the transactions among them that were aborted.
+    Batches(Bytes, Vec<Aborted>),
+    /// The leader has the offsets, but no batch at or behind them.
+    Nothing,
+    /// The offset is not in the log.
+    OutOfRange,
+}
+
+impl Cluster {
+    /// A mark of every partition of the topics, or why it is not known. If `is_patient`, all share one patience.
+    pub fn offsets(
+        &mut self,
+        topics: &[Topic],
+        mark: LogMark,
+        is_patient: bool,
+    ) -> Vec<Vec<Result<i64, String>>> {
+        let unanswered = |it: &Topic| vec![Err("it has no leader".to_owned()); it.partitions.len()];
+        let mut found: Vec<_> = topics.iter().map(unanswered).collect();
+        let mut retry = self.retry();
+        let mut current = topics.to_vec();
+        loop {
+            for (topic, found) in current.iter().zip(&mut found) {
+                self.ask_offsets(topic, mark, found);
+            }
+            if found.iter().flatten().all(Result::is_ok) || !is_patient || !retry.again() {
+                return found;
+            }
+            // Without an answer the old leaders are tried again.
+            for topic in self.client.all_topics().unwrap_or_default() {
+                if let Ok(at) = current.binary_search_by(|it| it.name.cmp(&topic.name)) {
+                    current[at] = topic;
+                }
+            }
+        }
+    }
+
+    /// Asks once for the offsets that are not known yet.
+    fn ask_offsets(&mut self, topic: &Topic, mark: LogMark, found: &mut [Result<i64, String>]) {
+        let mut by_leader: BTreeMap<NodeId, Vec<PartitionIndex>> = BTreeMap::new();
+        for (partition, _) in topic
+            .partitions
+            .iter()
+            .zip(&*found)
+            .filter(|it| it.1.is_err())
+        {
+            if let Some(leader) = partition.leader {
+                by_leader.entry(leader).or_default().push(partition.index);
+            }
+        }
+        let mut note = |index: i32, result| {
+            if let Some(found) = usize::try_from(index).ok().and_then(|it| found.get_mut(it)) {
+                *found = result;
+            }
+        };
+        for (leader, indexes) in &by_leader {
+            for indexes in indexes.chunks(PARTITIONS_AT_ONCE) {
+                let leader = Target::Broker(*leader);
+                let told = mark.ask(&mut self.client, leader, &topic.name, indexes);
+                if let Err(why) = told.as_ref().map_err(ToString::to_string) {
+                    indexes.iter().for_each(|it| note(it.0, Err(why.clone())));
+                }
+                for (index, offset) in told.into_iter().flatten() {
+                    let offset = offset.and_then(|it| (it.0 >= 0).then_some(it.0).ok_or(0));
+                    let refused = |code| ClientError::refused("read its offsets", code, None);
+                    note(index.0, offset.map_err(|code| refused(code).to_string()));
+                }
+            }
+        }
+    }
+
+    /// The offset for `timestamp` in one partition.
+    pub fn offset(&mut self, named: Named<'_>, timestamp: i64) -> ClientResult<i64> {
+        self.mark(named, LogMark::committed(timestamp))
+    }
+
+    /// The same for any mark.
+    pub fn mark(&mut self, (topic, index): Named<'_>, mark: LogMark) -> ClientResult<i64> {
+        let what = &format!("read the offsets of {topic} [{index}]");
+        let indexes = [PartitionIndex(index)];
+        self.patiently(Some(topic), |it| {
+            let leader = it.leader((topic, index))?;
+            match mark.ask(&mut it.client, leader, topic, &indexes)?.pop() {
+                Some((_, Ok(offset))) => Ok(offset.0),
+                Some((_, Err(code))) => Err(ClientError::refused(what, code, None)),
+                None => Err(ClientError::cannot(what, "its leader leaves it out")),
+            }
+        })
+    }
+
+    /// Reads from an offset that lies below the stable end. An answer without batches is repeated, unless `may_be_empty`
+    /// and the server is not Chronik.
+    pub fn fetch(&mut self, named: Named<'_>, from: i64, may_be_empty: bool) -> ClientResult<Read> {
+        self.read(READER, named, from, may_be_empty)
+    }
+
+    /// Reads from an offset that lies below the high watermark.
+    pub(crate) fn fetch_uncommitted(&mut self, named: Named<'_>, from: i64) -> ClientResult<Read> {
+        let isolation = Isolation::ReadUncommitted;
+        self.read(
+            Reader {
+                isolation,
+                ..READER
+            },
+            named,
+            from,
+            true,
+        )
+    }
+
+    fn read(
+        &mut self,
+        reader: Reader,
+        (topic, index): Named<'_>,
+        from: i64,
+        may_be_empty: bool,
+    ) -> ClientResult<Read> {
+        let what = &format!("read {topic} [{index}] from offset {from}");
+        let from = (PartitionIndex(index), Offset(from));
+        self.patiently(Some(topic), |it| {
+            let leader = it.leader((topic, index))?;
+            match reader.read(&mut it.client, leader, topic, from)? {
+                Some(Fetched::Batches { bytes, aborted, .. }) if !bytes.is_empty() => {
+                    Ok(Read::Batches(bytes, aborted))
+                }
+                // Chronik's logs end with a batch. There the records are on their way from the bucket.
+                Some(Fetched::Batches { stable_end, .. })
+                    if may_be_empty && from.1 < stable_end && !it.can_restore()? =>
+                {
+                    Ok(Read::Nothing)
+                }
+                Some(Fetched::Batches { .. }) => {
+                    Err(ClientError::cannot(what, "its leader sends no records"))
+                }
+                Some(Fetched::OutOfRange) => Ok(Read::OutOfRange),
+                Some(Fetched::Refused(code)) => check(code, None, what).map(|()| Read::Nothing),
+                None => Err(ClientError::cannot(what, "its leader leaves it out")),
+            }
+        })
+    }
+
+    /// Whether the partition still has the history in which a batch of `epoch` ended at `end`.
+    pub fn has_history(
+        &mut self,
+        (topic, index): Named<'_>,
+        (epoch, end): (i32, i64),
+    ) -> ClientResult<bool> {
+        let what = &format!("compare {topic} [{index}] with its backup");
+        let partition = OffsetForLeaderPartition::default()
+            .with_partition(index)
+            .with_current_leader_epoch(-1)
+            .with_leader_epoch(epoch);
+        let wanted = OffsetForLeaderTopic::default()
+            .with_topic(wire_name(topic))
+            .with_partitions(vec![partition]);
+        let request = OffsetForLeaderEpochRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_topics(vec![wanted]);
+        self.patiently(Some(topic), |it| {
+            let leader = it.leader((topic, index))?;
+            let answer = it.client.call(leader, &request)?;
+            let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
+            let found =
+                found.ok_or_else(|| ClientError::cannot(what, "its leader leaves it out"))?;
+            check(found.error_code, None, what)?;
+            Ok(found.leader_epoch == epoch && found.end_offset >= end)
+        })
+    }
+
+    /// Whether the leader has batches for an offset below the stable end. It is false at the first KAFKA_STORAGE_ERROR.
+    pub fn is_readable(&mut self, (topic, index): Named<'_>, at: i64) -> ClientResult<bool> {
+        let what = &format!("read {topic} [{index}] from offset {at}");
+        let from = (PartitionIndex(index), Offset(at));
+        self.patiently(Some(topic), |it| {
+            let leader = it.leader((topic, index))?;
+            match READER.read(&mut it.client, leader, topic, from)? {
+                Some(Fetched::Batches { bytes, .. }) if !bytes.is_empty() => Ok(true),
+                Some(Fetched::Refused(code)) if code == ErrorCode::KafkaStorageError.code() => {
+                    Ok(false)
+                }
+                Some(_) | None => Err(ClientError::cannot(what, "its leader sends no records")),
+            }
+        })
+    }
+
+    /// Raises the log start.
+    pub(crate) fn delete_records(
+        &mut self,
+        (topic, index): Named<'_>,
+        before: Offset,
+    ) -> ClientResult<()> {
+        let what = &format!("delete the records of {topic} [{index}] before offset {before}");
+        let partition = DeleteRecordsPartition::default()
+            .with_partition_index(index)
+            .with_offset(before.0);
+        let wanted = DeleteRecordsTopic::default()
+            .with_name(wire_name(topic))
+            .with_partitions(vec![partition]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![wanted]);
+        self.patiently(Some(topic), |it| {
+            let leader = it.leader((topic, index))?;
+            let answer = it.client.call(leader, &request)?;
+            match answer.topics.iter().flat_map(|it| &it.partitions).next() {
+                Some(found) => check(found.error_code, None, what),
+                None => Err(ClientError::cannot(what, "its leader leaves it out")),
+            }
+        })
+    }
+
+    pub(super) fn leader(&mut self, (topic, index): Named<'_>) -> ClientResult<Target> {
+        let known = self.client.topic(topic, IfMissing::Fail)?;
+        let partition = usize::try_from(index)
+            .ok()
+            .and_then(|it| known.partitions.get(it));
+        let leader = partition.and_then(|it| it.leader).map(Target::Broker);
+        leader.ok_or_else(|| {
+            ClientError::cannot(format!("read {topic} [{index}]"), "it has no leader")
+        })
+    }
+}

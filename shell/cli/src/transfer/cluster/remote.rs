@@ -1,0 +1,76 @@
+//! The commands' side of the API Remote.
+
+use chronik_client::admin::topics::{Log, logs};
+use chronik_client::{ClientError, ClientResult, Target, Topic};
+use chronik_model::TopicPartition;
+use chronik_model::tier::{Attach, Heads, Recovery};
+use chronik_protocol::ApiKey;
+use chronik_protocol::own::OwnRequest;
+use chronik_protocol::own::remote::{Field, RemoteRequest, RemoteResponse};
+
+use super::Cluster;
+use crate::tiers::RemoteNodes;
+
+impl Cluster {
+    /// The catalogs and heads in the metadata of one broker.
+    pub(crate) fn tiers(&mut self) -> ClientResult<RemoteResponse> {
+        self.ask_remote(&RemoteRequest::Describe, "describe tiered storage")
+    }
+
+    /// Takes one step of a recovery. A refusal says "cannot `what`".
+    pub(crate) fn recover(&mut self, step: Recovery, what: &str) -> ClientResult<()> {
+        self.ask_remote(&RemoteRequest::Recover(step), what)
+            .map(drop)
+    }
+
+    /// What each node says of tiered storage.
+    pub(crate) fn remote_nodes(&mut self) -> ClientResult<RemoteNodes> {
+        self.patiently(None, |it| RemoteNodes::ask(&mut it.client))
+    }
+
+    /// Makes an attached topic, unless it is there.
+    pub(crate) fn attach(&mut self, attach: Attach) -> ClientResult<()> {
+        let what = format!("attach topic {}", attach.name);
+        self.ask_remote(&RemoteRequest::Attach(attach), &what)
+            .map(drop)
+    }
+
+    /// Start, end and size of each partition on its leader.
+    pub(crate) fn logs(&mut self, topic: &Topic) -> ClientResult<Vec<Log>> {
+        logs(&mut self.client, topic)
+    }
+
+    pub(super) fn ask_remote(
+        &mut self,
+        request: &RemoteRequest,
+        what: &str,
+    ) -> ClientResult<RemoteResponse> {
+        let body = OwnRequest::<{ ApiKey::Remote.code() }>(request.encode());
+        let answer = self.patiently(None, |it| {
+            let answer = it.client.call(Target::Any, &body)?;
+            let answer = RemoteResponse::decode(&answer.0);
+            let answer = answer.map_err(|error| ClientError::cannot(what, error))?;
+            match &answer.error {
+                Some(refusal) => {
+                    let message = Some(refusal.message.as_str()).filter(|it| !it.is_empty());
+                    Err(ClientError::refused(what, refusal.code.code(), message))
+                }
+                None => Ok(answer),
+            }
+        });
+        match answer {
+            Err(ClientError::Unsupported { address, .. }) => Err(ClientError::Usage(format!(
+                "{address} has no tiered storage of Chronik: check --brokers, and upgrade the cluster if it is old"
+            ))),
+            answer => answer,
+        }
+    }
+}
+
+/// The heads of a partition in an answer of [`Cluster::tiers`].
+pub(crate) fn heads_in(tiers: &RemoteResponse, partition: TopicPartition) -> Option<Heads> {
+    let topic = tiers.topics.iter().find(|it| it.id == partition.topic_id)?;
+    *topic
+        .partitions
+        .get(usize::try_from(partition.partition.0).ok()?)?
+}

@@ -1,0 +1,163 @@
+//! Where share groups stand in their partitions.
+
+use std::collections::BTreeMap;
+
+use chronik_client::{ClientResult, Target, call_coordinator, check, wire_group};
+use chronik_model::{ErrorCode, LeaderEpoch, TopicId};
+use chronik_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use chronik_protocol::messages::read_share_group_state_request::{PartitionData, ReadStateData};
+use chronik_protocol::messages::{
+    self, AlterShareGroupOffsetsRequest, ReadShareGroupStateRequest, StrBytes, topic_id, uuid,
+};
+use chronik_protocol::share::{DescribeShareGroupOffsetsRequest, OffsetsGroup};
+use chronik_share::state::encode_ranges;
+
+use super::Cluster;
+use crate::transfer::state::{SharePartition, ShareRange};
+
+/// The tagged field of a partition in which Chronik takes its ranges.
+const RANGES_TAG: i32 = 10_000;
+/// Most partitions and ranges of one request together, unless a single partition has more.
+const PARTS_AT_ONCE: usize = 2_000;
+
+/// Partitions of a share group by topic id and index.
+pub(crate) type Positions = BTreeMap<(TopicId, i32), SharePartition>;
+
+impl Cluster {
+    /// The start offsets of a share group. That of a partition from which it has never fetched is negative.
+    pub fn share_starts(&mut self, group: &str) -> ClientResult<Positions> {
+        let what = &format!("read the offsets of share group {group}");
+        let groups = vec![OffsetsGroup {
+            group_id: group.to_owned(),
+            topics: None,
+        }];
+        let request = DescribeShareGroupOffsetsRequest { groups };
+        self.patiently(None, |it| {
+            let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
+            let mut found = Positions::new();
+            for described in &answer.groups {
+                let message = described.error_message.as_deref();
+                check(described.error_code, message, what)?;
+            }
+            for topic in answer.groups.iter().flat_map(|it| &it.topics) {
+                for partition in &topic.partitions {
+                    // With a start offset, an error is about the lag only.
+                    if partition.start_offset < 0 {
+                        check(partition.error_code, None, what)?;
+                    }
+                    let position = SharePartition {
+                        topic: topic.topic_name.clone(),
+                        partition: partition.partition_index,
+                        start: partition.start_offset,
+                        ranges: Vec::new(),
+                    };
+                    found.insert((topic.topic_id, position.partition), position);
+                }
+            }
+            Ok(found)
+        })
+    }
+
+    /// Adds what is known of the records behind the start offsets. It fences no leader. The error says why some partitions
+    /// still have their start offsets only.
+    pub fn add_share_ranges(
+        &mut self,
+        group: &str,
+        positions: &mut Positions,
+    ) -> Result<(), &'static str> {
+        let started = positions.iter().filter(|(_, it)| it.start >= 0);
+        let mut unread: Vec<(TopicId, i32)> = started.map(|(key, _)| *key).collect();
+        let mut why = "a coordinator of its state did not answer";
+        // Each node answers for the partitions whose state it keeps.
+        for node in self.client.nodes().unwrap_or_default() {
+            if unread.is_empty() {
+                break;
+            }
+            let request = read_request(group, &unread);
+            let answer = self.client.call(Target::Broker(node), &request);
+            for topic in answer.map(|it| it.results).unwrap_or_default() {
+                for state in topic.partitions {
+                    if state.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+                        why = "this user lacks ClusterAction on the cluster";
+                    }
+                    let key = (topic_id(topic.topic_id), state.partition);
+                    let is_read = state.error_code == 0 && state.start_offset >= 0;
+                    let Some(position) = positions.get_mut(&key).filter(|_| is_read) else {
+                        continue;
+                    };
+                    let ranges = state.state_batches.iter().map(|it| ShareRange {
+                        first: it.first_offset,
+                        end: it.last_offset.saturating_add(1),
+                        state: it.delivery_state,
+                        deliveries: it.delivery_count,
+                    });
+                    (position.start, position.ranges) = (state.start_offset, ranges.collect());
+                    unread.retain(|it| *it != key);
+                }
+            }
+        }
+        unread.is_empty().then_some(()).ok_or(why)
+    }
+
+    /// Sets the state of a share group without members, and makes the group if it is missing.
+    pub fn set_share_state(
+        &mut self,
+        group: &str,
+        mut partitions: &[SharePartition],
+    ) -> ClientResult<()> {
+        let what = &format!("restore share group {group}");
+        while !partitions.is_empty() {
+            let mut parts = 0;
+            let fitting = partitions.iter().take_while(|it| {
+                parts += 1 + it.ranges.len();
+                parts <= PARTS_AT_ONCE
+            });
+            let (some, rest) = partitions.split_at(fitting.count().max(1));
+            partitions = rest;
+            let topics = some.chunk_by(|a, b| a.topic == b.topic).map(altered_topic);
+            let request = AlterShareGroupOffsetsRequest::default()
+                .with_group_id(wire_group(group))
+                .with_topics(topics.collect());
+            self.patiently(None, |it| {
+                let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
+                check(answer.error_code, answer.error_message.as_deref(), what)?;
+                let mut results = answer.responses.iter().flat_map(|it| &it.partitions);
+                results.try_for_each(|it| check(it.error_code, None, what))
+            })?;
+        }
+        Ok(())
+    }
+}
+
+fn read_request(group: &str, partitions: &[(TopicId, i32)]) -> ReadShareGroupStateRequest {
+    let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|of_topic| {
+        let partitions = of_topic.iter().map(|(_, index)| {
+            PartitionData::default()
+                .with_partition(*index)
+                .with_leader_epoch(LeaderEpoch::NONE.0)
+        });
+        ReadStateData::default()
+            .with_topic_id(uuid(of_topic[0].0))
+            .with_partitions(partitions.collect())
+    });
+    ReadShareGroupStateRequest::default()
+        .with_group_id(StrBytes::from_string(group.to_owned()))
+        .with_topics(topics.collect())
+}
+
+fn altered_topic(of_topic: &[SharePartition]) -> AlterShareGroupOffsetsRequestTopic {
+    let partitions = of_topic.iter().map(|it| {
+        let ranges: Vec<_> = it.ranges.iter().filter_map(ShareRange::stored).collect();
+        let tag = (!ranges.is_empty()).then(|| (RANGES_TAG, encode_ranges(&ranges)));
+        AlterShareGroupOffsetsRequestPartition::default()
+            .with_partition_index(it.partition)
+            .with_start_offset(it.start)
+            .with_unknown_tagged_fields(tag.into_iter().collect())
+    });
+    let name = StrBytes::from_string(of_topic[0].topic.clone());
+    AlterShareGroupOffsetsRequestTopic::default()
+        .with_topic_name(messages::TopicName(name))
+        .with_partitions(partitions.collect())
+}
