@@ -76,10 +76,7 @@ impl Registry {
             login.map_err(|why| ClientError::Usage(format!("{}: {why}", path.display())))
         };
         let login = properties.map(read).transpose()?.unwrap_or_default();
-        let configured = login
-            .urls
-            .as_ref()
-            .map(|it| String::from_utf8_lossy(it.expose()));
+        let configured = login.urls().map(|it| String::from_utf8_lossy(it.expose()));
         let outside = urls
             .or(configured.as_deref())
             .map(|it| Outside::new(it, &login, timeout).map(Arc::new));

@@ -57,8 +57,8 @@ impl Outside {
                     "the address of a schema registry begins with http:// or https://".to_owned(),
                 );
             }
-            let http = Http::to(url, || Ok(system_roots()))
-                .and_then(|it| it.kept(login.tls.as_deref(), timeout));
+            let http =
+                Http::to(url, || Ok(system_roots())).and_then(|it| it.kept(login.tls(), timeout));
             Ok(Server {
                 url: without_password(url),
                 http: http.map_err(|why| format!("the address of the schema registry: {why}"))?,

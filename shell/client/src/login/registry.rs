@@ -18,11 +18,11 @@ use super::read_file;
 #[derive(Debug, Default)]
 pub struct RegistryLogin {
     /// `schema.registry.url`. It may have a password.
-    pub urls: Option<Secret>,
+    urls: Option<Secret>,
     /// The value of the header `Authorization`.
     authorization: Option<Secret>,
     /// Of `schema.registry.ssl.*`, if any is set.
-    pub tls: Option<Arc<ClientConfig>>,
+    tls: Option<Arc<ClientConfig>>,
 }
 
 impl RegistryLogin {
@@ -72,6 +72,16 @@ impl RegistryLogin {
                 .transpose()
                 .map_err(|why| format!("the keys {prefix}ssl.*: {why}"))?,
         })
+    }
+
+    /// The addresses that the properties name, with commas between them.
+    pub const fn urls(&self) -> Option<&Secret> {
+        self.urls.as_ref()
+    }
+
+    /// The settings of TLS, unless they are the system's.
+    pub fn tls(&self) -> Option<&ClientConfig> {
+        self.tls.as_deref()
     }
 
     /// The header `Authorization` for `url`. A user in the address comes first.
