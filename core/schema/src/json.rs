@@ -2,12 +2,14 @@
 //! would change it for every crate of the workspace.
 
 mod parser;
+mod raw;
 mod tree;
 
 use std::fmt::{self, Write};
 
 pub(crate) use self::parser::Syntax;
 use self::parser::{Parser, Stop};
+pub use self::raw::{RawJson, RawJsonError, unquoted};
 use self::tree::Tree;
 use crate::error::{PayloadError, shortened};
 use crate::walk::Visitor;

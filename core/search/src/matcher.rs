@@ -6,11 +6,12 @@ use std::ops::{Bound, RangeInclusive};
 
 use chronik_model::PartitionIndex;
 use chronik_schema::MAX_DEPTH;
+use chronik_schema::json::RawJson;
 use regex::bytes::Regex;
 
 use crate::decoding::{Content, Opened, Part};
 use crate::doubt::{Doubts, Obstacles};
-use crate::json::{Json, Leaf};
+use crate::json::{Leaf, any_leaf, json_of_value};
 use crate::number::{compare, without_trailing_zeros};
 use crate::query::{
     Clause, Field, Limit, MAX_CLAUSES, MAX_PHRASE_WORDS, Position, Query, QueryError, Test,
@@ -62,7 +63,7 @@ struct Probe {
 struct Candidate<'a> {
     partition: PartitionIndex,
     opened: &'a Opened<'a>,
-    json: OnceCell<Option<Json<'a>>>,
+    json: OnceCell<Option<RawJson<'a>>>,
     /// Known once it has its answer.
     obstacles: Obstacles,
 }
@@ -269,7 +270,7 @@ impl Probe {
     /// Each leaf of a decoded key counts as a key.
     fn in_key(&self, key: &Content<'_>) -> bool {
         match key.decoded() {
-            Some(json) => json.any_leaf(|_, leaf| self.passes(Leaf::Text(leaf.bytes()))),
+            Some(json) => any_leaf(json, |_, leaf| self.passes(Leaf::Text(leaf.bytes()))),
             None => key.bytes().is_some_and(|it| self.passes(Leaf::Text(it))),
         }
     }
@@ -282,9 +283,9 @@ impl Probe {
         let Some(value) = content.bytes().filter(|it| self.may_pass(it)) else {
             return false;
         };
-        let parse = || content.decoded().or_else(|| Json::of_value(value));
+        let parse = || content.decoded().or_else(|| json_of_value(value));
         match candidate.json.get_or_init(parse) {
-            Some(json) => json.any_leaf(|path, leaf| is_meant(path) && self.passes(leaf)),
+            Some(json) => any_leaf(*json, |path, leaf| is_meant(path) && self.passes(leaf)),
             None => is_meant("") && self.passes(Leaf::Text(value)),
         }
     }
@@ -298,7 +299,7 @@ impl Probe {
         if !content.pick(path, picked) {
             return false;
         }
-        let has_leaf = |text| Json::trusted(text).any_leaf(|_, leaf| self.passes(leaf));
+        let has_leaf = |text| any_leaf(RawJson::trusted(text), |_, leaf| self.passes(leaf));
         let may_pass = self.may_pass(picked) && str::from_utf8(picked).ok().is_none_or(has_leaf);
         picked.clear();
         picked.shrink_to(PICKED_BYTES);

@@ -4,9 +4,10 @@ use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use chronik_http::Response;
+use chronik_schema::json::RawJson;
 use serde_json::Value;
 
-use crate::raw::Raw;
+use crate::raw::compact;
 use crate::refusal::{BAD_REQUEST, Done, Refusal};
 
 /// The media type of v2 for all but records.
@@ -76,18 +77,18 @@ impl Format {
     }
 
     /// The bytes of `data`, without a schema.
-    pub(crate) fn bytes(self, data: Raw<'_>) -> Done<Vec<u8>> {
+    pub(crate) fn bytes(self, data: RawJson<'_>) -> Done<Vec<u8>> {
         let bad = |why| Refusal::new(BAD_REQUEST, why);
         match self {
             Self::Binary => {
-                let bytes = data.text().and_then(|it| BASE64.decode(it).ok());
+                let bytes = data.string().and_then(|it| BASE64.decode(it).ok());
                 bytes.ok_or_else(|| bad("binary data must be a string in base64"))
             }
             Self::String => {
-                let text = data.text().map(String::into_bytes);
+                let text = data.string().map(String::into_bytes);
                 text.ok_or_else(|| bad("data of the type STRING must be a string"))
             }
-            Self::Json | Self::Schema(_) => Ok(data.compact()),
+            Self::Json | Self::Schema(_) => Ok(compact(data)),
         }
     }
 }

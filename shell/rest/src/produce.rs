@@ -6,12 +6,13 @@ use chronik_client::{IfMissing, now_ms};
 use chronik_http::Response;
 use chronik_model::{PartitionIndex, TopicName};
 use chronik_registry_client::Part;
+use chronik_schema::json::RawJson;
 use serde_json::{Value, json};
 
 use crate::Call;
 use crate::format::{Format, V2, answer};
 use crate::lists::check_partition;
-use crate::raw::{Field, Fields, Raw};
+use crate::raw::{Field, Fields};
 use crate::refusal::{Done, FORBIDDEN, NO_KEY_SCHEMA, NO_VALUE_SCHEMA, Refusal, TOO_LARGE};
 use crate::room::REPORT_BYTES;
 use crate::schemas::{Choice, Chosen, Schemas};
@@ -51,7 +52,7 @@ pub(crate) fn records(
     let values = Encoder::new(call, (name, Part::Value), value_text, value_id)?;
     let (mut records, mut bytes, timestamp_ms) = (Vec::new(), 0, now_ms());
     for (at, item) in items.into_iter().enumerate() {
-        let record = item.fields().and_then(|fields| {
+        let record = Fields::of(item).and_then(|fields| {
             let [key, value, own] = fields.exactly(["key", "value", "partition"])?;
             Ok(Record {
                 partition: partition.or(own.int()?.map(PartitionIndex)),
@@ -116,7 +117,7 @@ impl Encoder {
     }
 
     /// A null stays one, in every format.
-    fn encode(&self, data: Option<Raw<'_>>) -> Done<Option<Vec<u8>>> {
+    fn encode(&self, data: Option<RawJson<'_>>) -> Done<Option<Vec<u8>>> {
         let name = self.part.name();
         let encode = |data| match (&self.chosen, self.format) {
             (Some(chosen), _) => chosen.encode(data),

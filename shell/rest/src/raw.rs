@@ -1,18 +1,14 @@
-//! JSON that is read where it lies. No tree is built, so numbers keep their digits and a body takes no memory beyond itself.
+//! The fields of a request, which are read in place. So numbers keep their digits, and a body takes no memory beyond itself.
 
-use serde::de::IgnoredAny;
+use chronik_schema::json::RawJson;
 
 use crate::refusal::{BAD_REQUEST, Done, Refusal, WRONG_FIELD};
 
-/// The text of one value that is known to be JSON, without spaces around it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Raw<'a>(&'a str);
-
 /// The members of an object that are not null. Of two with one name the last counts.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Fields<'a>(Raw<'a>);
+pub(crate) struct Fields<'a>(RawJson<'a>);
 
-/// Finds the end of an object, an array or a string, also over several calls.
+/// Finds the end of an object, an array or a string in a stream, which comes in parts and is not yet validated.
 #[derive(Debug, Default)]
 pub(crate) struct Scanner {
     depth: usize,
@@ -20,72 +16,40 @@ pub(crate) struct Scanner {
     is_escaped: bool,
 }
 
-impl<'a> Raw<'a> {
-    pub(crate) fn parse(bytes: &'a [u8]) -> Result<Self, String> {
-        let text = str::from_utf8(bytes).map_err(|error| error.to_string())?;
-        serde_json::from_str::<IgnoredAny>(text).map_err(|error| error.to_string())?;
-        Ok(Self(text.trim_ascii()))
-    }
+/// The text of a string, or the spelling of anything else. Confluent takes `"1"` for `1`, and `true` for `"true"`.
+pub(crate) fn word(json: RawJson<'_>) -> String {
+    json.string().unwrap_or_else(|| json.as_str().to_owned())
+}
 
-    pub(crate) const fn as_str(self) -> &'a str {
-        self.0
-    }
-
-    /// Of a string.
-    pub(crate) fn text(self) -> Option<String> {
-        serde_json::from_str(self.0).ok()
-    }
-
-    /// Of a string, or the spelling of anything else. Confluent takes `"1"` for `1`, and `true` for `"true"`.
-    pub(crate) fn word(self) -> String {
-        self.text().unwrap_or_else(|| self.0.to_owned())
-    }
-
-    /// The same text without spaces between its parts.
-    pub(crate) fn compact(self) -> Vec<u8> {
-        let (mut scanner, mut bytes) = (Scanner::default(), Vec::with_capacity(self.0.len()));
-        for byte in self.0.as_bytes() {
-            if scanner.is_in_string || !byte.is_ascii_whitespace() {
-                bytes.push(*byte);
-            }
-            scanner.ends_with(*byte);
+/// The same text without spaces between its parts.
+pub(crate) fn compact(json: RawJson<'_>) -> Vec<u8> {
+    let text = json.as_str();
+    let (mut scanner, mut bytes) = (Scanner::default(), Vec::with_capacity(text.len()));
+    for byte in text.bytes() {
+        if scanner.is_in_string || !byte.is_ascii_whitespace() {
+            bytes.push(byte);
         }
-        bytes
+        scanner.ends_with(byte);
     }
+    bytes
+}
 
-    pub(crate) fn fields(self) -> Done<Fields<'a>> {
-        match self.0.starts_with('{') {
-            true => Ok(Fields(self)),
+impl<'a> Fields<'a> {
+    pub(crate) fn of(object: RawJson<'a>) -> Done<Self> {
+        match object.as_str().starts_with('{') {
+            true => Ok(Self(object)),
             false => Err(Refusal::new(WRONG_FIELD, "expected an object")),
         }
     }
 
-    /// The items of an array, or the names and values of an object in turn.
-    fn parts(self) -> impl Iterator<Item = Self> {
-        let mut rest = self.0.get(1..self.0.len() - 1).unwrap_or_default();
-        let is_gap = |it: char| it.is_ascii_whitespace() || it == ',' || it == ':';
-        std::iter::from_fn(move || {
-            rest = rest.trim_start_matches(is_gap);
-            let end = match rest.as_bytes().first()? {
-                b'{' | b'[' | b'"' => Scanner::default().end_in(rest.as_bytes())?,
-                _ => rest.find(is_gap).unwrap_or(rest.len()),
-            };
-            let part;
-            (part, rest) = rest.split_at(end);
-            Some(Self(part))
-        })
-    }
-}
-
-impl<'a> Fields<'a> {
     /// Those of the body of a request. An empty body has none.
     pub(crate) fn of_body(bytes: &'a [u8]) -> Done<Self> {
         if bytes.trim_ascii().is_empty() {
-            return Ok(Self(Raw("{}")));
+            return Ok(Self(RawJson::trusted("{}")));
         }
         let not_json = |why| Refusal::new(BAD_REQUEST, format!("the body is no JSON: {why}"));
-        let body = Raw::parse(bytes).map_err(not_json)?;
-        body.fields().map_err(|it| it.at("the body"))
+        let body = RawJson::parse(bytes).map_err(not_json)?;
+        Self::of(body).map_err(|it| it.at("the body"))
     }
 
     /// Those with these names, in one pass.
@@ -97,10 +61,8 @@ impl<'a> Fields<'a> {
 
     /// Refuses any other member. Data under a wrong name would be dropped, and the caller told that all went well.
     pub(crate) fn only(self, names: &[&str]) -> Done<Self> {
-        let mut parts = self.0.parts();
-        while let (Some(name), Some(value)) = (parts.next(), parts.next()) {
-            let name = name.word();
-            if value.0 != "null" && !names.contains(&name.as_str()) {
+        for (name, value) in self.members() {
+            if value.as_str() != "null" && !names.contains(&name.as_str()) {
                 let why = format!("unknown field {name:.64}: it takes {}", names.join(", "));
                 return Err(Refusal::new(WRONG_FIELD, why));
             }
@@ -113,12 +75,15 @@ impl<'a> Fields<'a> {
         Ok(self.only(&names)?.take(names))
     }
 
+    fn members(self) -> impl Iterator<Item = (String, RawJson<'a>)> {
+        let members = self.0.members();
+        members.filter_map(|(name, value)| Some((word(name?), value)))
+    }
+
     fn fill(self, fields: &mut [Field<'a>]) {
-        let mut parts = self.0.parts();
-        while let (Some(name), Some(value)) = (parts.next(), parts.next()) {
-            let name = name.word();
+        for (name, value) in self.members() {
             if let Some(field) = fields.iter_mut().find(|it| it.name == name) {
-                field.value = Some(value).filter(|it| it.0 != "null");
+                field.value = Some(value).filter(|it| it.as_str() != "null");
             }
         }
     }
@@ -128,19 +93,19 @@ impl<'a> Fields<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Field<'a> {
     pub(crate) name: &'static str,
-    pub(crate) value: Option<Raw<'a>>,
+    pub(crate) value: Option<RawJson<'a>>,
 }
 
 impl<'a> Field<'a> {
     pub(crate) fn text(self) -> Done<Option<String>> {
-        let text = |it: Raw<'_>| it.text().ok_or_else(|| self.must_be("a string"));
+        let text = |it: RawJson<'_>| it.string().ok_or_else(|| self.must_be("a string"));
         self.value.map(text).transpose()
     }
 
     /// A number from 0.
     pub(crate) fn long(self) -> Done<Option<i64>> {
-        let long = |it: Raw<'_>| {
-            let number = it.word().parse().ok().filter(|it| *it >= 0);
+        let long = |it: RawJson<'_>| {
+            let number = word(it).parse().ok().filter(|it| *it >= 0);
             number.ok_or_else(|| self.must_be("a whole number from 0"))
         };
         self.value.map(long).transpose()
@@ -153,14 +118,18 @@ impl<'a> Field<'a> {
     }
 
     /// The items of an array with at most so many. There are none if it is missing.
-    pub(crate) fn items(self, most: usize) -> Done<Vec<Raw<'a>>> {
+    pub(crate) fn items(self, most: usize) -> Done<Vec<RawJson<'a>>> {
         let Some(array) = self.value else {
             return Ok(Vec::new());
         };
-        if !array.0.starts_with('[') {
+        if !array.as_str().starts_with('[') {
             return Err(self.must_be("an array"));
         }
-        let items: Vec<_> = array.parts().take(most + 1).collect();
+        let items: Vec<_> = array
+            .members()
+            .map(|(_, item)| item)
+            .take(most + 1)
+            .collect();
         match items.len() <= most {
             true => Ok(items),
             false => Err(self.must_be(&format!("an array of at most {most} items"))),
@@ -194,24 +163,24 @@ impl Scanner {
 
 #[cfg(test)]
 mod tests {
-    use super::{Fields, Raw, Scanner};
+    use super::{Fields, RawJson, Scanner, compact};
 
     #[test]
     fn fields_keep_their_spelling() {
         let body =
             br#" {"a": 1, "b" : [ 1.50 ,"x]\\", {"c":"\"}"},null] , "\u0061":1e400, "n":null} "#;
         let [a, b, n, z] = Fields::of_body(body).unwrap().take(["a", "b", "n", "z"]);
-        assert_eq!(a.value, Some(Raw("1e400")));
+        assert_eq!(a.value, Some(RawJson::trusted("1e400")));
         let items = ["1.50", r#""x]\\""#, r#"{"c":"\"}"}"#, "null"];
-        assert_eq!(b.items(4).unwrap(), items.map(Raw));
+        assert_eq!(b.items(4).unwrap(), items.map(RawJson::trusted));
         assert!(b.items(3).is_err() && a.items(3).is_err() && a.long().is_err());
         assert_eq!((n.value, z.value), (None, None));
     }
 
     #[test]
     fn only_spaces_outside_of_strings_go() {
-        let raw = Raw::parse(b"{ \"a b\\\" \" :\n[ 1, 2 ] }").unwrap();
-        assert_eq!(raw.compact(), br#"{"a b\" ":[1,2]}"#);
+        let raw = RawJson::parse(b"{ \"a b\\\" \" :\n[ 1, 2 ] }").unwrap();
+        assert_eq!(compact(raw), br#"{"a b\" ":[1,2]}"#);
     }
 
     #[test]

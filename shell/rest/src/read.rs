@@ -14,11 +14,11 @@ use chronik_protocol::messages::fetch_response::PartitionData;
 use chronik_protocol::messages::{BrokerId, FetchRequest};
 use chronik_registry_client::Part;
 use chronik_runtime::sync::lock;
+use chronik_schema::json::RawJson;
 
 use crate::Call;
 use crate::format::{BASE64, Format};
 use crate::lists::{self, check_partition};
-use crate::raw::Raw;
 use crate::refusal::{BAD_REQUEST, Done, FORBIDDEN, KAFKA, OUT_OF_RANGE, RETRIABLE, Refusal};
 use crate::schemas::Schemas;
 
@@ -323,8 +323,9 @@ impl Page {
                 (Some(bytes), Format::Binary | Format::String) => {
                     Ok(format!("\"{}\"", BASE64.encode(bytes)))
                 }
-                (Some(bytes), Format::Json) => (Raw::parse(bytes).map(|it| it.as_str().to_owned()))
-                    .map_err(|why| Refusal::new(KAFKA, format!("it is no JSON: {why}"))),
+                (Some(bytes), Format::Json) => (RawJson::parse(bytes)
+                    .map(|it| it.as_str().to_owned()))
+                .map_err(|why| Refusal::new(KAFKA, format!("it is no JSON: {why}"))),
                 (Some(_), Format::Schema(_)) => (self.schemas)
                     .decode(call.client, (topic, part), record, out)
                     .map(|()| String::new()),

@@ -8,10 +8,10 @@ use chronik_model::TopicName;
 use chronik_model::batch::RecordView;
 use chronik_registry_client::{Definition, Part, Registry, Session, Version, escaped};
 use chronik_schema::framing::{KEY_HEADER, VALUE_HEADER};
+use chronik_schema::json::RawJson;
 use chronik_schema::{Format, Framed, Schema, SchemaId};
 use serde_json::json;
 
-use crate::raw::Raw;
 use crate::refusal::{
     BAD_REQUEST, Done, FORBIDDEN, KAFKA, MISFIT, NO_SCHEMA, RETRIABLE, Refusal, TOO_LARGE,
     WRONG_SCHEMA,
@@ -178,7 +178,7 @@ impl Choice {
 
 impl Chosen {
     /// The framing and the payload for `data`, which is in the format's own JSON.
-    pub(crate) fn encode(&self, data: Raw<'_>) -> Done<Vec<u8>> {
+    pub(crate) fn encode(&self, data: RawJson<'_>) -> Done<Vec<u8>> {
         let (json, format, mut out) = (data.as_str(), self.schema.format(), Vec::new());
         if json.len() > MAX_JSON_BYTES {
             let why = format!("JSON with a schema may have {MAX_JSON_BYTES} bytes");

@@ -6,13 +6,14 @@ use chronik_client::{IfMissing, Topic, now_ms};
 use chronik_http::{Pieces, Response};
 use chronik_model::{PartitionIndex, TopicName, calendar};
 use chronik_registry_client::Part;
+use chronik_schema::json::RawJson;
 use serde_json::{Value, json};
 
 use crate::Call;
 use crate::body::Body;
 use crate::format::{Format, JSON};
 use crate::lists::check_partition;
-use crate::raw::{Field, Fields, Raw, Scanner};
+use crate::raw::{Field, Fields, Scanner};
 use crate::refusal::{BAD_REQUEST, Done, EMPTY_BODY, MISFIT, Refusal, WRONG_FIELD};
 use crate::room::REPORT_BYTES;
 use crate::schemas::{Choice, Schemas, Strategy};
@@ -160,7 +161,7 @@ impl Piece<'_, '_> {
     }
 
     fn data(&mut self, part: Part, field: Field<'_>, about: &mut About) -> Done<Option<Vec<u8>>> {
-        let Some(fields) = field.value.map(Raw::fields).transpose()? else {
+        let Some(fields) = field.value.map(Fields::of).transpose()? else {
             return Ok(None);
         };
         let [kind, data, named @ ..] = fields.exactly([
@@ -244,9 +245,9 @@ impl Piece<'_, '_> {
 
 /// A time of RFC 3339, or milliseconds since 1970.
 pub(crate) fn time_ms(field: Field<'_>) -> Done<Option<i64>> {
-    let parse = |raw: Raw<'_>| {
+    let parse = |raw: RawJson<'_>| {
         let ms = raw
-            .text()
+            .string()
             .map_or_else(|| raw.as_str().parse().ok(), |it| rfc_3339_ms(&it));
         ms.filter(|it| *it >= 0)
             .ok_or_else(|| field.must_be("a time since 1970, such as 2026-03-01T12:30:00Z"))
@@ -264,8 +265,8 @@ fn rfc_3339_ms(text: &str) -> Option<i64> {
     calendar::parse(&format!("{whole}.{fraction:0<3.3}{zone}"))
 }
 
-fn header(item: Raw<'_>) -> Done<(String, Option<Vec<u8>>)> {
-    let [name, value] = item.fields()?.exactly(["name", "value"])?;
+fn header(item: RawJson<'_>) -> Done<(String, Option<Vec<u8>>)> {
+    let [name, value] = Fields::of(item)?.exactly(["name", "value"])?;
     let value = value.value.map(|it| Format::Binary.bytes(it)).transpose()?;
     Ok((name.text()?.ok_or_else(|| name.must_be("given"))?, value))
 }

@@ -7,10 +7,11 @@ use std::cell::OnceCell;
 
 use chronik_model::batch::RecordView;
 use chronik_schema::framing::Body;
+use chronik_schema::json::RawJson;
 use chronik_schema::{Format, Framed, Picker};
 
 use super::{Known, Part};
-use crate::json::{Json, looks_like_json};
+use crate::json::looks_like_json;
 
 /// A record whose key and value are decoded when they are first needed.
 pub(crate) struct Opened<'a> {
@@ -69,10 +70,10 @@ impl<'a> Content<'a> {
 
     /// Its JSON, if it can be decoded.
     #[inline]
-    pub(crate) fn decoded(&self) -> Option<Json<'_>> {
+    pub(crate) fn decoded(&self) -> Option<RawJson<'_>> {
         let (picker, body) = self.coded.as_ref()?;
         let text = self.text.get_or_init(|| decode(picker, body));
-        text.as_deref().map(Json::trusted)
+        text.as_deref().map(RawJson::trusted)
     }
 
     /// See [`chronik_schema::Schema::chosen_records`]. They count as words of the content.
@@ -87,7 +88,7 @@ impl<'a> Content<'a> {
     /// The text of that JSON, or else its bytes. `None` for a null.
     #[inline]
     pub(crate) fn bytes(&self) -> Option<&[u8]> {
-        self.decoded().map(|it| it.text().as_bytes()).or(self.raw)
+        self.decoded().map(|it| it.as_str().as_bytes()).or(self.raw)
     }
 
     /// The same without any work. `None` also if nobody has asked for it to be decoded.

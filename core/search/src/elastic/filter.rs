@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::json::{Json, decoded};
+use chronik_schema::json::{RawJson, unquoted};
+
 use crate::logs::fits;
 use crate::query::{MAX_DEPTH, QueryError};
 
@@ -42,23 +43,23 @@ impl<'a> Filter<'a> {
 
     /// What stays of a body. `None` if that is no JSON.
     pub(super) fn apply(&self, body: &str) -> Option<String> {
-        let json = Json::parse(body.as_bytes())?;
+        let json = RawJson::parse(body.as_bytes()).ok()?;
         let nothing = if body.starts_with('[') { "[]" } else { "{}" };
         let kept = self.kept(json, MAX_DEPTH);
         Some(kept.unwrap_or_else(|| nothing.to_owned()))
     }
 
-    fn kept(&self, json: Json<'_>, levels: usize) -> Option<String> {
-        let (text, is_wanted) = (json.text(), self.wanted.is_none());
+    fn kept(&self, json: RawJson<'_>, levels: usize) -> Option<String> {
+        let (text, is_wanted) = (json.as_str(), self.wanted.is_none());
         let is_decided = (self.wanted.as_ref()).map_or(self.unwanted.is_empty(), Paths::is_empty);
         if is_decided || levels == 0 || !text.starts_with(['{', '[']) {
             return is_wanted.then(|| text.to_owned());
         }
         let mut parts = String::new();
         for (name, value) in json.members() {
-            let kept = match name {
+            let kept = match name.map(RawJson::as_str) {
                 None => self.kept(value, levels - 1),
-                Some(name) => (self.below(&decoded(name)))
+                Some(name) => (self.below(&unquoted(name)))
                     .and_then(|it| it.kept(value, levels - 1))
                     .map(|kept| format!("{name}:{kept}")),
             };

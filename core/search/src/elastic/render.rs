@@ -3,10 +3,11 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_model::calendar;
+use chronik_schema::json::RawJson;
 use serde_json::{Map, Value, json};
 
 use crate::decoding::{Decoded, Part};
-use crate::json::Json;
+use crate::json::json_of_value;
 use crate::walk::{Coverage, Hit};
 
 /// A larger record is only named. As JSON it could take many times its size.
@@ -54,18 +55,20 @@ pub(super) fn hit(hit: &Hit, decoded: &[(Part, Decoded)], has_source: bool) -> S
 
 /// An object behind a frame, or one that was decoded, has its fields beside the whole value.
 fn source(value: Option<&[u8]>, decoded: Option<Result<&str, &String>>) -> String {
-    let text = decoded.and_then(Result::ok).map(Json::trusted);
-    let plain = value.and_then(Json::parse).map(Json::text);
+    let text = decoded.and_then(Result::ok).map(RawJson::trusted);
+    let plain = value
+        .and_then(|it| RawJson::parse(it).ok())
+        .map(RawJson::as_str);
     // With its schema in a header, a small number of Avro can look like one of JSON.
     let is_itself =
-        |it: &&str| it.starts_with(['{', '[']) || text.is_none_or(|text| text.text() == *it);
+        |it: &&str| it.starts_with(['{', '[']) || text.is_none_or(|text| text.as_str() == *it);
     match plain.filter(is_itself) {
         Some(object) if object.starts_with('{') => return object.to_owned(),
         Some(other) => return format!(r#"{{"_value":{other}}}"#),
         None => {}
     }
     let whole = Value::from_iter([named("_value", value)]).to_string();
-    let json = text.or_else(|| Json::of_value(value?)).map(Json::text);
+    let json = text.or_else(|| json_of_value(value?)).map(RawJson::as_str);
     let fields = json.and_then(|it| it.strip_prefix('{'));
     match (whole.strip_suffix('}'), fields, decoded) {
         (Some(open), Some(fields), _) if fields.trim_start() != "}" => format!("{open},{fields}"),

@@ -3,9 +3,11 @@
 //! Every byte of an indexed topic passes through here. So ASCII is split 64 bytes at a time, and only runs with other
 //! characters go through [`words`].
 
+use chronik_schema::json::RawJson;
+
 use crate::decoding::{Fact, Opened};
 use crate::doubt::Obstacles;
-use crate::json::Json;
+use crate::json::{any_leaf, json_of_value};
 use crate::words::{folded, numbers_of_time, words};
 
 /// Bits of a term.
@@ -60,9 +62,9 @@ pub(super) fn of_record(opened: &Opened<'_>, each: &mut impl FnMut(u64)) {
         return;
     };
     // Without an escape, each word of a JSON leaf is a word of the raw bytes too.
-    let parse = || opened.value.decoded().or_else(|| Json::of_value(value));
+    let parse = || opened.value.decoded().or_else(|| json_of_value(value));
     match value.contains(&b'\\').then(parse).flatten() {
-        Some(json) => drop(json.any_leaf(|_path, leaf| {
+        Some(json) => drop(any_leaf(json, |_path, leaf| {
             of_words(leaf.bytes(), each);
             false
         })),
@@ -71,8 +73,8 @@ pub(super) fn of_record(opened: &Opened<'_>, each: &mut impl FnMut(u64)) {
 }
 
 /// Each leaf counts as a key.
-fn of_key_leaves(key: Json<'_>, mut each: &mut dyn FnMut(u64)) {
-    key.any_leaf(|_path, leaf| {
+fn of_key_leaves(key: RawJson<'_>, mut each: &mut dyn FnMut(u64)) {
+    any_leaf(key, |_path, leaf| {
         each(of_whole(leaf.bytes()));
         of_words(leaf.bytes(), &mut each);
         false

@@ -3,12 +3,13 @@
 use chronik_model::batch::{BatchBuilder, BatchSpec, BatchView, Header, OwnedRecord, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{Offset, PartitionIndex};
+use chronik_schema::json::RawJson;
 use proptest::prelude::*;
 use serde_json::Value;
 
 use super::{NOW_MS, parsed};
 use crate::decoding::Opened;
-use crate::json::{Json, Leaf};
+use crate::json::{Leaf, any_leaf};
 use crate::matcher::Matcher;
 use crate::{Cursor, Operator, Order, parse_time};
 
@@ -248,7 +249,7 @@ proptest! {
     fn the_leaves_are_those_of_serde_json(value in json()) {
         for text in [value.to_string(), format!("{value:#}")] {
             let mut seen = Vec::new();
-            Json::parse(text.as_bytes()).unwrap().any_leaf(|path, leaf| {
+            any_leaf(RawJson::parse(text.as_bytes()).unwrap(), |path, leaf| {
                 seen.push((path.to_owned(), match leaf {
                     Leaf::Text(bytes) => String::from_utf8(bytes.to_vec()).unwrap(),
                     Leaf::Number(number) => number.to_owned(),

@@ -7,6 +7,7 @@ use chronik_client::{EARLIEST, IfMissing, LATEST, list_offset_as};
 use chronik_http::Response;
 use chronik_model::{Offset, PartitionIndex};
 use chronik_runtime::sync::lock;
+use chronik_schema::json::RawJson;
 use regex::RegexBuilder;
 use serde_json::{Value, json};
 
@@ -15,7 +16,7 @@ use super::{Instance, Phase, Source, State, keeper, poll};
 use crate::Call;
 use crate::format::{V2, answer};
 use crate::lists::check_partition;
-use crate::raw::{Field, Fields, Raw};
+use crate::raw::{Field, Fields};
 use crate::read::Place;
 use crate::refusal::{Done, Refusal, WRONG_STATE};
 use crate::route::topic_name;
@@ -116,7 +117,7 @@ fn delete(call: &mut Call<'_>, instance: &Instance) {
 
 fn subscribe(call: &mut Call<'_>, instance: &Instance, body: Fields<'_>) -> Done<()> {
     let [topics, pattern] = body.take(["topics", "topic_pattern"]);
-    let name = |it: Raw<'_>| topic_name(&it.text().ok_or_else(|| topics.must_be("names"))?);
+    let name = |it: RawJson<'_>| topic_name(&it.string().ok_or_else(|| topics.must_be("names"))?);
     let names = topics.items(MAX_TOPICS)?.into_iter().map(name);
     let names = names.collect::<Done<Vec<_>>>()?;
     let source = match (pattern.text()?, names.is_empty()) {
@@ -204,7 +205,7 @@ fn switch(
 fn commit(call: &mut Call<'_>, instance: &Instance, list: Field<'_>) -> Done<()> {
     let mut offsets = Offsets::new();
     for item in list.items(MAX_PARTITIONS)? {
-        let [offset, metadata] = item.fields()?.take(["offset", "metadata"]);
+        let [offset, metadata] = Fields::of(item)?.take(["offset", "metadata"]);
         let done = offset.long()?.ok_or_else(|| offset.must_be("given"))?;
         let metadata = metadata.text()?.unwrap_or_default();
         offsets.insert(place(item)?, (Offset(done.saturating_add(1)), metadata));
@@ -237,12 +238,12 @@ fn seek(call: &mut Call<'_>, instance: &Instance, body: Fields<'_>) -> Done<()> 
     let [offsets, times] = body.take(["offsets", "timestamps"]);
     let (mut targets, mut marks) = (Vec::new(), Vec::new());
     for item in offsets.items(MAX_PARTITIONS)? {
-        let [offset] = item.fields()?.take(["offset"]);
+        let [offset] = Fields::of(item)?.take(["offset"]);
         let offset = offset.long()?.ok_or_else(|| offset.must_be("given"))?;
         targets.push((place(item)?, Offset(offset)));
     }
     for item in times.items(MAX_PARTITIONS)? {
-        let [time] = item.fields()?.take(["timestamp"]);
+        let [time] = Fields::of(item)?.take(["timestamp"]);
         marks.push((
             place(item)?,
             time_ms(time)?.ok_or_else(|| time.must_be("given"))?,
@@ -298,8 +299,8 @@ fn places(list: Field<'_>) -> Done<Vec<Place>> {
     Ok(places)
 }
 
-fn place(item: Raw<'_>) -> Done<Place> {
-    let [topic, partition] = item.fields()?.take(["topic", "partition"]);
+fn place(item: RawJson<'_>) -> Done<Place> {
+    let [topic, partition] = Fields::of(item)?.take(["topic", "partition"]);
     let name = topic_name(&topic.text()?.ok_or_else(|| topic.must_be("given"))?)?;
     let index = partition.int()?.ok_or_else(|| partition.must_be("given"))?;
     Ok((name, PartitionIndex(index)))

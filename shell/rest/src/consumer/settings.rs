@@ -5,7 +5,7 @@ use std::time::Duration;
 use chronik_client::{EARLIEST, Isolation, LATEST};
 
 use crate::format::Format;
-use crate::raw::{Field, Fields, Raw};
+use crate::raw::{self, Field, Fields};
 use crate::read::{USUAL_WAIT, isolation};
 use crate::refusal::{Done, RETRIABLE, Refusal, WRONG_SETTING};
 
@@ -62,7 +62,7 @@ impl Settings {
             "consumer.instance.timeout.ms",
         ]);
         let word = |field: Field<'_>, usual: &str| {
-            (field.value.map(Raw::word)).map_or_else(|| usual.to_owned(), |it| it.to_lowercase())
+            (field.value.map(raw::word)).map_or_else(|| usual.to_owned(), |it| it.to_lowercase())
         };
         let time = |field: Field<'_>, usual| {
             let ms = field.long()?.map(i64::cast_unsigned);
