@@ -1,65 +1,66 @@
 //! `backup list` and `backup verify`.
 
 use std::collections::BTreeMap;
-use std::io;
 
 use chronik_cli::report::{Report, count, size};
 use chronik_cli::transfer::work::Work;
-use chronik_cli::{CommandError, OutputFormat, Table};
+use chronik_cli::{CommandError, CommandResult, Output, Table};
 use chronik_model::calendar;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
 use crate::backup::Backup;
 use crate::data_file::{DataFile, snapshot_of};
 use crate::snapshot::Snapshot;
 
-pub(crate) fn list(backup: &Backup, format: OutputFormat) -> Result<(), CommandError> {
-    let columns = [
-        "snapshot",
-        "time",
-        "topics",
-        "partitions",
-        "groups",
-        "bytes",
-        "new_bytes",
-        "leaves_out",
-    ];
-    let mut table = Table::new(columns);
-    for number in backup.existing_numbers()? {
-        let mut row = vec![json!(number)];
-        match backup.snapshot(number) {
-            Ok(snapshot) => row.extend(cells(&snapshot, format)),
-            Err(error @ CommandError::Damaged { .. }) => {
-                row.resize(columns.len() - 1, Value::Null);
-                row.push(json!([format!("everything: {error}")]));
-            }
-            Err(error) => return Err(error),
-        }
-        table.push(row);
-    }
-    Ok(table.write(format, &mut io::stdout().lock())?)
+/// A row of `backup list`. A damaged snapshot has no figures.
+#[derive(Debug, Default, Serialize)]
+struct ListedSnapshot {
+    snapshot: u64,
+    time: Option<String>,
+    topics: Option<usize>,
+    partitions: Option<usize>,
+    groups: Option<usize>,
+    bytes: Option<u64>,
+    new_bytes: Option<u64>,
+    leaves_out: Vec<String>,
 }
 
-fn cells(snapshot: &Snapshot, format: OutputFormat) -> [Value; 7] {
-    let bytes = |bytes| match format {
-        OutputFormat::Table => json!(size(bytes)),
-        OutputFormat::Json => json!(bytes),
-    };
+pub(crate) fn list(backup: &Backup) -> CommandResult {
+    let mut rows = Vec::new();
+    for number in backup.existing_numbers()? {
+        rows.push(match backup.snapshot(number) {
+            Ok(snapshot) => listed(number, &snapshot),
+            Err(error @ CommandError::Damaged { .. }) => ListedSnapshot {
+                snapshot: number,
+                leaves_out: vec![format!("everything: {error}")],
+                ..ListedSnapshot::default()
+            },
+            Err(error) => return Err(error),
+        });
+    }
+    let table = Table::new(&rows)
+        .fields(&["snapshot", "time", "topics", "partitions", "groups"])
+        .column("bytes", |it| it.bytes.map(size))
+        .column("new_bytes", |it| it.new_bytes.map(size))
+        .fields(&["leaves_out"]);
+    Ok(Output::new(&rows, table.lines()))
+}
+
+fn listed(number: u64, snapshot: &Snapshot) -> ListedSnapshot {
     let unselected = Some(snapshot.unselected.len()).filter(|it| *it > 0);
     let unselected = unselected.map(|it| format!("{} not selected", count(it, "topic")));
-    [
-        json!(calendar::format(snapshot.time_ms)),
-        json!(snapshot.topics.len()),
-        json!(snapshot.partitions().count()),
-        json!(snapshot.group_count()),
-        bytes(snapshot.bytes()),
-        bytes(snapshot.new_bytes()),
-        unselected
-            .into_iter()
-            .chain(snapshot.missing())
-            .chain(snapshot.held_back())
-            .collect(),
-    ]
+    let missing = unselected.into_iter().chain(snapshot.missing());
+    ListedSnapshot {
+        snapshot: number,
+        time: Some(calendar::format(snapshot.time_ms)),
+        topics: Some(snapshot.topics.len()),
+        partitions: Some(snapshot.partitions().count()),
+        groups: Some(snapshot.group_count()),
+        bytes: Some(snapshot.bytes()),
+        new_bytes: Some(snapshot.new_bytes()),
+        leaves_out: missing.chain(snapshot.held_back()).collect(),
+    }
 }
 
 /// A data file with the first and the last snapshot that need it.

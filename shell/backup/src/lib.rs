@@ -21,7 +21,7 @@ mod snapshot;
 use std::process::ExitCode;
 
 use chronik_cli::transfer::connect;
-use chronik_cli::{CommandError, GlobalArgs, exit_status, tell};
+use chronik_cli::{CommandError, CommandResult, GlobalArgs, Output, finish, tell};
 use chronik_client::system;
 
 use args::CreateArgs;
@@ -36,21 +36,21 @@ pub use drill::{StartThrowaway, Throwaway};
 /// The status is 0 when all went well, 1 when the command failed, 2 when its arguments do not fit the backup or the
 /// cluster, and 3 when `verify` or `drill` has found the backup faulty.
 pub fn run(command: &BackupCommand, globals: &GlobalArgs, throwaway: StartThrowaway) -> ExitCode {
-    exit_status(execute(command, globals, throwaway))
+    finish(execute(command, globals, throwaway), globals.output)
 }
 
 fn execute(
     command: &BackupCommand,
     globals: &GlobalArgs,
     throwaway: StartThrowaway,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let backup = Backup::at(command.place(), globals.request_timeout())?;
     let report = match command {
         BackupCommand::Create(args) if args.every.is_some() => {
             return create_in_turns(args, &backup, globals);
         }
         BackupCommand::Create(args) => create::run(args, &backup, &mut connect(globals)?)?,
-        BackupCommand::List { .. } => return inspect::list(&backup, globals.output),
+        BackupCommand::List { .. } => return inspect::list(&backup),
         BackupCommand::Verify { .. } => inspect::verify(&backup)?,
         BackupCommand::Restore(args) => {
             let snapshot = backup.choose(args.which)?;
@@ -66,20 +66,16 @@ fn execute(
         }
         BackupCommand::Prune(args) => prune::run(args, &backup)?,
     };
-    report.print(globals.output)
+    Ok(report.into())
 }
 
 /// Goes on until the process is ended. After a run that fails, the next one tries again, unless it would need other keys.
-fn create_in_turns(
-    args: &CreateArgs,
-    backup: &Backup,
-    globals: &GlobalArgs,
-) -> Result<(), CommandError> {
+fn create_in_turns(args: &CreateArgs, backup: &Backup, globals: &GlobalArgs) -> CommandResult {
     loop {
         let next = system::now() + args.every.unwrap_or_default();
         // The properties are read anew, so that passwords and certificates can be renewed.
         match create::run(args, backup, &mut connect(globals)?) {
-            Ok(report) => report.print(globals.output)?,
+            Ok(report) => Output::from(report).print(globals.output)?,
             Err(error @ CommandError::Usage(_)) => return Err(error),
             Err(error) if backup.refuses_keys() => return Err(error),
             Err(error) => tell(&error),

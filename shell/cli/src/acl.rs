@@ -1,14 +1,13 @@
 //! `acl create|list|delete`.
 
-use std::io::Write;
-
 use chronik_client::admin::acls::{self, Acl, Selection};
 use chronik_client::{Client, ClientError, ClientResult};
 use clap::{Args, Subcommand};
 
-use crate::args::OutputFormat;
-use crate::output::Table;
-use crate::terminal;
+use crate::output::Output;
+use crate::report::count;
+use crate::table::Table;
+use crate::terminal::Prompt;
 
 /// What to do with ACLs.
 #[derive(Debug, Clone, Subcommand)]
@@ -44,9 +43,8 @@ pub struct AclDeleteArgs {
 pub(crate) fn run(
     command: &AclCommand,
     client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+    prompt: Option<Prompt<'_>>,
+) -> ClientResult<Output> {
     let shown = match command {
         AclCommand::Create(selection) => acls::create(client, selection)?,
         AclCommand::List(selection) => {
@@ -54,70 +52,48 @@ pub(crate) fn run(
             selection.pattern.get_or_insert("match");
             acls::list(client, &selection)?
         }
-        AclCommand::Delete(args) => return delete(args, client, format, out),
+        AclCommand::Delete(args) => return delete(args, client, prompt),
     };
-    Ok(table(&shown).write(format, out)?)
+    Ok(table(&shown).into())
 }
 
 fn delete(
     args: &AclDeleteArgs,
     client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+    prompt: Option<Prompt<'_>>,
+) -> ClientResult<Output> {
     if args.selection == Selection::default() {
         let why = "say which ACLs to delete, such as --principal User:ann or --topic orders";
         return Err(ClientError::Usage(why.to_owned()));
     }
     let found = acls::list(client, &args.selection)?;
-    let (table, is_text) = (table(&found), format == OutputFormat::Table);
-    let counted = format!(
-        "{} ACL{}",
-        found.len(),
-        if found.len() == 1 { "" } else { "s" }
-    );
+    let (table, counted) = (table(&found), count(found.len(), "ACL"));
     let spelled_out = args.selection.acls().unwrap_or_default();
     let asks = !args.yes
         && found
             .iter()
             .any(|it| spelled_out.binary_search(it).is_err());
+    let mut lines = table.lines();
     if args.dry_run || (found.is_empty() && args.if_exists) {
-        table.write(format, out)?;
-        if is_text {
-            writeln!(out, "\nNothing was changed.")?;
-        }
-        return Ok(());
+        lines.push("\nNothing was changed.".to_owned());
+        return Ok(Output::new(table.to_json(), lines));
     }
     if asks {
-        // A closed pipe must not turn a refusal into a success.
-        let written = table.write(format, out);
-        if !is_text || !terminal::is_typed() {
-            return Err(ClientError::No(format!(
+        let Some(prompt) = prompt else {
+            let refusal = ClientError::No(format!(
                 "nothing was changed: your options leave something open, and find {counted}. Add --yes to delete what is listed"
-            )));
-        }
-        written?;
-        terminal::ask("\nThese ACLs will be deleted.", out)?;
+            ));
+            return Ok(Output::from(table).failing(Some(refusal)));
+        };
+        prompt.ask(&std::mem::take(&mut lines), "\nThese ACLs will be deleted.")?;
     }
     acls::delete(client, &found)?;
-    if !asks {
-        table.write(format, out)?;
-    }
-    if is_text {
-        writeln!(out, "\nDeleted {counted}.")?;
-    }
-    Ok(())
+    lines.push(format!("\nDeleted {counted}."));
+    Ok(Output::new(table.to_json(), lines))
 }
 
-fn table(acls: &[Acl]) -> Table {
-    let columns = [
-        "permission",
-        "principal",
-        "host",
-        "operation",
-        "resource_type",
-        "pattern",
-        "name",
-    ];
-    Table::of(columns, acls)
+fn table(acls: &[Acl]) -> Table<'_, Acl> {
+    Table::new(acls)
+        .fields(&["permission", "principal", "host", "operation"])
+        .fields(&["resource_type", "pattern", "name"])
 }

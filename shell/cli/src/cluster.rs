@@ -5,12 +5,11 @@ mod status;
 mod turn;
 mod upgrade;
 
-use std::io::Write;
-
 use chronik_client::{Client, ClientResult};
 use clap::Subcommand;
 
 use crate::args::GlobalArgs;
+use crate::output::Output;
 
 /// What to do with a cluster.
 #[derive(Debug, Clone, Subcommand)]
@@ -30,12 +29,11 @@ pub(crate) fn run(
     command: &ClusterCommand,
     client: &mut Client,
     globals: &GlobalArgs,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+) -> ClientResult<Output> {
     match command {
-        ClusterCommand::Placement(command) => placement::run(command, client, globals, out),
-        ClusterCommand::Upgrade(args) => upgrade::run(*args, client, globals, out),
-        ClusterCommand::WaitTurn(args) => turn::run(*args, globals, client.login(), out),
-        ClusterCommand::Status(args) => status::run(args, globals, client.login(), out),
+        ClusterCommand::Placement(command) => placement::run(command, client, globals),
+        ClusterCommand::Upgrade(args) => upgrade::run(*args, client),
+        ClusterCommand::WaitTurn(args) => turn::run(*args, globals, client.login()),
+        ClusterCommand::Status(args) => status::run(args, globals, client.login()),
     }
 }

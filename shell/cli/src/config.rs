@@ -1,15 +1,14 @@
 //! `config get|set|delete|history|revert`.
 
-use std::io::Write;
-
 use chronik_client::admin::configs::{self, Alteration};
 use chronik_client::admin::own_topics;
 use chronik_client::{Client, ClientResult};
 use clap::Args;
 
-use crate::args::{ConfigCommand, OutputFormat, ResourceArgs};
-use crate::output::{Table, write_json};
-use crate::terminal;
+use crate::args::{ConfigCommand, ResourceArgs};
+use crate::output::Output;
+use crate::table::Table;
+use crate::terminal::Prompt;
 
 /// How a change is made.
 #[derive(Debug, Clone, Copy, Args)]
@@ -43,9 +42,8 @@ pub struct RevertArgs {
 pub(crate) fn run(
     command: &ConfigCommand,
     client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+    prompt: Option<Prompt<'_>>,
+) -> ClientResult<Output> {
     let alteration = |of: &ResourceArgs, values| Alteration {
         resource: of.resource(),
         values,
@@ -59,8 +57,7 @@ pub(crate) fn run(
         } => {
             let mut entries = configs::entries(client, &resource.resource(), keys)?;
             entries.retain(|entry| !changed || entry.is_changed());
-            Table::of(["key", "value", "source", "read_only", "counts"], &entries)
-                .write(format, out)?;
+            Ok(Table::of(&entries).into())
         }
         ConfigCommand::Set {
             resource,
@@ -74,9 +71,8 @@ pub(crate) fn run(
                 &alteration(resource, values.collect()),
                 *manner,
                 client,
-                format,
-                out,
-            )?;
+                prompt,
+            )
         }
         ConfigCommand::Delete {
             resource,
@@ -88,27 +84,23 @@ pub(crate) fn run(
                 &alteration(resource, values.collect()),
                 *manner,
                 client,
-                format,
-                out,
-            )?;
+                prompt,
+            )
         }
         ConfigCommand::History { resource } => {
             let resource = resource.as_ref().map(ResourceArgs::resource);
-            let columns = ["change", "time", "user", "resource", "key", "old", "new"];
-            Table::of(columns, &configs::history(client, resource.as_ref())?).write(format, out)?;
+            Ok(Table::of(&configs::history(client, resource.as_ref())?).into())
         }
         ConfigCommand::Revert(args) => {
             let reversal = configs::reversal(client, args.change, args.force)?;
-            alter(&reversal, args.manner, client, format, out)?;
+            let output = alter(&reversal, args.manner, client, prompt)?;
             let mut keys = reversal.values.iter().map(|(key, _)| key);
             let may_have_deleted =
                 keys.any(|it| it.contains("retention") || it.ends_with("cleanup.policy"));
-            if format == OutputFormat::Table && !args.manner.dry_run && may_have_deleted {
-                writeln!(out, "What was deleted meanwhile does not come back.")?;
-            }
+            let note = "What was deleted meanwhile does not come back.";
+            Ok(output.note_if(!args.manner.dry_run && may_have_deleted, note))
         }
     }
-    Ok(())
 }
 
 /// Makes the change and says so. A person is asked before one that deletes records.
@@ -116,25 +108,22 @@ fn alter(
     alteration: &Alteration,
     manner: ChangeArgs,
     client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+    prompt: Option<Prompt<'_>>,
+) -> ClientResult<Output> {
     if !manner.internal {
         own_topics::check_expiry(alteration)?;
     }
-    if manner.dry_run || (!manner.yes && format == OutputFormat::Table && terminal::is_typed()) {
+    if manner.dry_run {
         let forecast = alteration.dry_run(client)?;
-        let lines = forecast.lines().join("\n");
-        if manner.dry_run {
-            return Ok(match format {
-                OutputFormat::Table => writeln!(out, "{lines}\nnothing was changed"),
-                OutputFormat::Json => write_json(&forecast.to_json(), out),
-            }?);
-        }
+        let mut lines = forecast.lines();
+        lines.push("nothing was changed".to_owned());
+        return Ok(Output::new(forecast.to_json(), lines));
+    }
+    if let Some(prompt) = prompt.filter(|_| !manner.yes) {
+        let forecast = alteration.dry_run(client)?;
         if forecast.may_lose_records() {
-            writeln!(out, "{lines}")?;
-            terminal::ask("Deleted records do not come back.", out)?;
+            prompt.ask(&forecast.lines(), "Deleted records do not come back.")?;
         }
     }
-    Ok(Table::of(["key", "result"], &alteration.apply(client)?).write(format, out)?)
+    Ok(Table::of(&alteration.apply(client)?).into())
 }

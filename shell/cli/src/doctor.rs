@@ -4,7 +4,6 @@ mod queues;
 mod registry;
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -14,10 +13,9 @@ use chronik_client::{
 };
 use chronik_protocol::messages::MetadataRequest;
 use chronik_status::{ClusterStatus, Finding, Level, examine};
-use serde_json::json;
 
-use crate::args::{GlobalArgs, OutputFormat};
-use crate::output::write_json;
+use crate::args::GlobalArgs;
+use crate::output::Output;
 
 /// Addresses that are tried at the same time.
 const PARALLEL: usize = 32;
@@ -39,36 +37,26 @@ struct Visit {
 
 type Visited = (BrokerAddress, ClientResult<Visit>);
 
-pub(crate) fn run(globals: &GlobalArgs, login: &Login, out: &mut dyn Write) -> ClientResult<()> {
+pub(crate) fn run(globals: &GlobalArgs, login: &Login) -> Output {
     let findings = diagnose(&globals.brokers, login, globals.request_timeout());
     let problems = findings
         .iter()
         .filter(|it| it.level == Level::Problem)
         .count();
-    let written = match globals.output {
-        OutputFormat::Json => write_json(&json!(findings), out),
-        OutputFormat::Table => findings.iter().try_for_each(|it| write(it, out)),
-    };
-    if problems > 0 {
-        return Err(ClientError::No(format!("problems found: {problems}")));
-    }
-    Ok(written?)
+    let failure = (problems > 0).then(|| ClientError::No(format!("problems found: {problems}")));
+    Output::new(&findings, findings.iter().map(text).collect()).failing(failure)
 }
 
-pub(crate) fn write(finding: &Finding, out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn text(finding: &Finding) -> String {
     let level = match finding.level {
         Level::Ok => "ok",
         Level::Warning => "WARNING",
         Level::Problem => "PROBLEM",
     };
-    writeln!(
-        out,
-        "{level:<9}{:<13}{}",
-        finding.check,
-        plain(&finding.message)
-    )?;
+    let mut text = format!("{level:<9}{:<13}{}", finding.check, plain(&finding.message));
     let advice = finding.advice.as_deref().map(plain);
-    advice.map_or(Ok(()), |advice| writeln!(out, "{:>22}{advice}", "-> "))
+    text.extend(advice.map(|advice| format!("\n{:>22}{advice}", "-> ")));
+    text
 }
 
 fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Vec<Finding> {

@@ -5,7 +5,11 @@ use std::process::ExitCode;
 
 use chronik_client::ClientError;
 
-use crate::output::tell;
+use crate::args::OutputFormat;
+use crate::output::{Output, tell};
+
+/// What `mirror`, `remote` and `backup` return.
+pub type CommandResult = Result<Output<CommandError>, CommandError>;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -68,9 +72,9 @@ impl CommandError {
     }
 }
 
-/// The status with which the process ends. A failure is also written to standard error.
-pub fn exit_status(outcome: Result<(), CommandError>) -> ExitCode {
-    match outcome {
+/// Prints a result, or one line about a failure to standard error. Returns the status with which the process ends.
+pub fn finish(result: CommandResult, format: OutputFormat) -> ExitCode {
+    match result.and_then(|it| it.print(format)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tell(&error);

@@ -1,46 +1,27 @@
 //! `group list|describe|reset-offsets|redrive|delete`.
 
-use std::io::{self, Write};
-
 use chronik_client::admin::groups::{self, Group, Position, Redrive};
 use chronik_client::{Client, ClientError, ClientResult, plain};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::args::{GroupCommand, OutputFormat, RedriveArgs};
-use crate::output::{Table, warn, write_json, write_outcomes};
+use crate::args::{GroupCommand, RedriveArgs};
+use crate::output::{Output, of_outcomes, warn};
+use crate::table::Table;
 
 const DRY_RUN: &str = "\nNothing was changed. Add --execute to do it.";
 
 /// Runs a `group` command.
-pub(crate) fn run(
-    command: &GroupCommand,
-    client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+pub(crate) fn run(command: &GroupCommand, client: &mut Client) -> ClientResult<Output> {
     match command {
-        GroupCommand::List { state } => {
-            let groups = groups::list(client, state)?;
-            Table::of(["group", "type", "protocol", "state"], &groups).write(format, out)?;
-        }
+        GroupCommand::List { state } => Ok(Table::of(&groups::list(client, state)?).into()),
         GroupCommand::Describe { groups, records } => {
             let described = groups.iter().map(|it| groups::describe(client, it));
             let described: Vec<_> = described.collect::<Result<_, _>>()?;
             if *records {
                 described.iter().try_for_each(check_records)?;
             }
-            match format {
-                OutputFormat::Json => {
-                    write_json(
-                        &described
-                            .iter()
-                            .map(|it| group_json(it, *records))
-                            .collect(),
-                        out,
-                    )?;
-                }
-                OutputFormat::Table => write_groups(&described, *records, out)?,
-            }
+            let described = described.iter().map(|it| description(it, *records));
+            Ok(Output::list(described.collect()))
         }
         GroupCommand::ResetOffsets(args) => {
             let reset = if args.share {
@@ -49,19 +30,13 @@ pub(crate) fn run(
                 groups::reset
             };
             let moves = reset(client, &args.group, &args.topics, args.to(), args.execute)?;
-            Table::of(["topic", "partition", "committed", "new", "result"], &moves)
-                .write(format, out)?;
-            if !args.execute && format == OutputFormat::Table {
-                writeln!(out, "{DRY_RUN}")?;
-            }
+            Ok(Output::from(Table::of(&moves)).note_if(!args.execute, DRY_RUN))
         }
-        GroupCommand::Redrive(args) => redrive(args, client, format, out)?,
+        GroupCommand::Redrive(args) => redrive(args, client),
         GroupCommand::Delete { groups } => {
-            let outcomes = groups::delete(client, groups)?;
-            write_outcomes(("group", "deleted"), outcomes, None, format, out)?;
+            of_outcomes("group", "deleted", groups::delete(client, groups)?, None)
         }
     }
-    Ok(())
 }
 
 /// A time for people.
@@ -75,12 +50,7 @@ pub(crate) fn age(ms: i64) -> String {
     }
 }
 
-fn redrive(
-    args: &RedriveArgs,
-    client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+fn redrive(args: &RedriveArgs, client: &mut Client) -> ClientResult<Output> {
     let redrive = Redrive {
         group: args.group.clone(),
         from: args.from.clone(),
@@ -89,15 +59,7 @@ fn redrive(
         execute: args.execute,
     };
     let counts = redrive.run(client)?;
-    Table::of(
-        ["topic", "partition", "originals", "copies", "missing"],
-        &counts,
-    )
-    .write(format, out)?;
-    if !args.execute && format == OutputFormat::Table {
-        writeln!(out, "{DRY_RUN}")?;
-    }
-    Ok(())
+    Ok(Output::from(Table::of(&counts)).note_if(!args.execute, DRY_RUN))
 }
 
 /// An empty list of records would say that none is stuck.
@@ -122,135 +84,62 @@ fn check_records(group: &Group) -> ClientResult<()> {
     Ok(())
 }
 
-fn group_json(group: &Group, with_records: bool) -> Value {
-    let mut fields = json!(group);
+fn description(group: &Group, with_records: bool) -> Output {
+    let mut result = json!(group);
+    let mut lines = vec![
+        format!("group     {}", group.group),
+        format!("type      {}", group.r#type),
+        format!("state     {}", group.state),
+    ];
+    if !group.assignor.is_empty() {
+        lines.push(format!("assignor  {}", group.assignor));
+    }
+    lines.push(format!("members   {}", group.members.len()));
+    lines.push(format!("lag       {}", group.lag));
+    let members = |columns| Table::new(&group.members).fields(columns).paragraph();
+    if group.r#type == Group::SHARE {
+        lines.extend(queue_table(&group.partitions).paragraph());
+        lines.extend(members(&["member", "client_id", "host", "partitions"]));
+    } else {
+        let offsets = Table::new(&group.partitions)
+            .fields(&["topic", "partition", "committed", "end", "lag"])
+            .fields(&["member", "client_id", "host"]);
+        lines.extend(offsets.paragraph());
+    }
+    if group.r#type == Group::STREAMS {
+        lines.extend(members(&["member", "process", "host", "active", "standby"]));
+    }
     if with_records {
-        fields["records"] = json!(Vec::from_iter(group.records()));
+        let records = Vec::from_iter(group.records());
+        result["records"] = json!(records);
+        let table = Table::new(&records)
+            .fields(&["topic", "partition", "first", "last", "state", "attempts"])
+            .column("left", |it| it.left_ms.map(age))
+            .fields(&["member", "client_id"]);
+        lines.extend(table.paragraph());
     }
-    fields
+    let failures = Vec::from_iter(group.partitions.iter().filter_map(dead_letter_failure));
+    lines.extend((!failures.is_empty()).then(String::new));
+    lines.extend(failures);
+    Output::new(result, lines)
 }
 
-fn write_groups(groups: &[Group], with_records: bool, out: &mut dyn Write) -> io::Result<()> {
-    for (number, group) in groups.iter().enumerate() {
-        if number > 0 {
-            writeln!(out)?;
-        }
-        writeln!(out, "group     {}", group.group)?;
-        writeln!(out, "type      {}", group.r#type)?;
-        writeln!(out, "state     {}", group.state)?;
-        if !group.assignor.is_empty() {
-            writeln!(out, "assignor  {}", group.assignor)?;
-        }
-        writeln!(out, "members   {}", group.members.len())?;
-        writeln!(out, "lag       {}", group.lag)?;
-        let offsets = || {
-            let columns = [
-                "topic",
-                "partition",
-                "committed",
-                "end",
-                "lag",
-                "member",
-                "client_id",
-                "host",
-            ];
-            Table::of(columns, &group.partitions)
-        };
-        let mut tables = match group.r#type {
-            Group::SHARE => {
-                let columns = ["member", "client_id", "host", "partitions"];
-                vec![
-                    queue_table(&group.partitions),
-                    Table::of(columns, &group.members),
-                ]
-            }
-            Group::STREAMS => {
-                let columns = ["member", "process", "host", "active", "standby"];
-                vec![offsets(), Table::of(columns, &group.members)]
-            }
-            _ => vec![offsets()],
-        };
-        tables.extend(with_records.then(|| records_table(group)));
-        for table in tables.iter().filter(|it| !it.is_empty()) {
-            writeln!(out)?;
-            table.write_text(out)?;
-        }
-        write_troubles(&group.partitions, out)?;
-    }
-    Ok(())
+fn queue_table(partitions: &[Position]) -> Table<'_, Position> {
+    Table::new(partitions)
+        .fields(&["topic", "partition"])
+        .column("start", |it| it.committed)
+        .fields(&["end", "lag"])
+        .column("oldest", |it| {
+            it.unfinished.as_ref()?.oldest_age_ms.map(age)
+        })
+        .fields(&["held", "delayed", "expired"])
 }
 
-fn queue_table(partitions: &[Position]) -> Table {
-    let mut table = Table::new([
-        "topic",
-        "partition",
-        "start",
-        "end",
-        "lag",
-        "oldest",
-        "held",
-        "delayed",
-        "expired",
-    ]);
-    for position in partitions {
-        let known = position.unfinished.as_ref();
-        table.push(vec![
-            json!(position.topic),
-            json!(position.partition),
-            json!(position.committed),
-            json!(position.end),
-            json!(position.lag),
-            json!(known.and_then(|it| it.oldest_age_ms).map(age)),
-            json!(known.map(|it| it.held)),
-            json!(known.map(|it| it.delayed)),
-            json!(known.map(|it| it.expired)),
-        ]);
-    }
-    table
-}
-
-fn records_table(group: &Group) -> Table {
-    let mut table = Table::new([
-        "topic",
-        "partition",
-        "first",
-        "last",
-        "state",
-        "attempts",
-        "left",
-        "member",
-        "client_id",
-    ]);
-    for records in group.records() {
-        table.push(vec![
-            json!(records.topic),
-            json!(records.partition),
-            json!(records.first),
-            json!(records.last),
-            json!(records.state),
-            json!(records.attempts),
-            json!(records.left_ms.map(age)),
-            json!(records.member),
-            json!(records.client_id),
-        ]);
-    }
-    table
-}
-
-fn write_troubles(partitions: &[Position], out: &mut dyn Write) -> io::Result<()> {
-    let mut gap = "\n";
-    for position in partitions {
-        if let Some(known) = &position.unfinished
-            && let Some(why) = &known.dead_letter_error
-        {
-            let (topic, index, count) = (&position.topic, position.partition, known.dead_letters);
-            writeln!(
-                out,
-                "{gap}{topic} [{index}] can not write its dead letters ({count} wait): {}",
-                plain(why)
-            )?;
-            gap = "";
-        }
-    }
-    Ok(())
+fn dead_letter_failure(position: &Position) -> Option<String> {
+    let known = position.unfinished.as_ref()?;
+    let why = plain(known.dead_letter_error.as_ref()?);
+    let (topic, index, count) = (&position.topic, position.partition, known.dead_letters);
+    Some(format!(
+        "{topic} [{index}] can not write its dead letters ({count} wait): {why}"
+    ))
 }

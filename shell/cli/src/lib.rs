@@ -1,5 +1,5 @@
 //! Client commands of `chronik-server`, against any Kafka-compatible cluster. They take arguments, call `chronik-client`,
-//! and print. No state outlives a command.
+//! and return an [`Output`]. No state outlives a command.
 
 mod acl;
 mod args;
@@ -19,6 +19,7 @@ pub mod report;
 mod run;
 mod schema;
 mod search;
+mod table;
 mod terminal;
 mod text;
 mod tiers;
@@ -35,10 +36,11 @@ pub use args::{
 pub use cluster::ClusterCommand;
 pub use config::{ChangeArgs, RevertArgs};
 pub use consume::{Acknowledge, ConsumeArgs};
-pub use error::{CommandError, exit_status};
-pub use output::{Table, tell};
+pub use error::{CommandError, CommandResult, finish};
+pub use output::{Output, tell};
 pub use run::run;
 pub use schema::{EncodeArgs, RegistryArgs, SchemaArgs};
 pub use search::SearchArgs;
+pub use table::Table;
 pub use terminal::password_in;
 pub use tiers::RemoteNodes;

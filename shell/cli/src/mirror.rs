@@ -9,18 +9,18 @@ mod status;
 mod target;
 mod verify;
 
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use chronik_client::{BrokerAddress, ClientError, ClientResult, LoginArgs, now_ms, plain, system};
+use chronik_client::{BrokerAddress, ClientError, ClientResult, LoginArgs, now_ms, plain};
 use chronik_mirror::check::{Finding, Level, Seen, Survey, Unseen, examine};
 use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};
-use serde_json::json;
 
 use crate::args::{GlobalArgs, OutputFormat};
 use crate::error::CommandError::{self, Usage};
+use crate::error::CommandResult;
+use crate::output::Output;
 use crate::transfer::cluster::Cluster;
 use crate::transfer::selection::Selection;
 
@@ -73,7 +73,11 @@ pub struct CheckArgs {
 /// Runs a command. The status is 0 if there are warnings at most, 1 if a cluster can not be reached, 2 if the arguments do
 /// not fit the clusters, and 3 if there is a problem.
 pub fn run(command: &MirrorCommand, globals: &GlobalArgs) -> ExitCode {
-    crate::exit_status(match command {
+    let format = match matches!(command, MirrorCommand::Check(args) if args.json) {
+        true => OutputFormat::Json,
+        false => globals.output,
+    };
+    let result = match command {
         MirrorCommand::Check(args) => check(args, globals),
         MirrorCommand::Create(args) => manage::create(args, globals),
         MirrorCommand::Status(args) => status::run(args, globals),
@@ -85,25 +89,18 @@ pub fn run(command: &MirrorCommand, globals: &GlobalArgs) -> ExitCode {
         MirrorCommand::Reverse(args) => orders::reverse(args, globals),
         MirrorCommand::Unfence(args) => orders::unfence(args, globals),
         MirrorCommand::Delete(args) => manage::delete(args, globals),
-    })
+    };
+    crate::finish(result, format)
 }
 
-fn check(args: &CheckArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+fn check(args: &CheckArgs, globals: &GlobalArgs) -> CommandResult {
     let findings = examine(&survey(args, globals)?);
-    let mut out = system::out();
-    let written = if args.json || globals.output == OutputFormat::Json {
-        writeln!(out, "{:#}", json!(findings))
-    } else {
-        findings.iter().try_for_each(|it| write(it, &mut out))
-    };
-    match findings
+    let problems = findings
         .iter()
         .filter(|it| it.level == Level::Problem)
-        .count()
-    {
-        0 => Ok(written?),
-        problems => Err(CommandError::Faulty(format!("problems found: {problems}"))),
-    }
+        .count();
+    let fault = (problems > 0).then(|| CommandError::Faulty(format!("problems found: {problems}")));
+    Ok(Output::new(&findings, findings.iter().map(text).collect()).failing(fault))
 }
 
 /// The source and this cluster, the id of the source, and the number of brokers here.
@@ -145,20 +142,16 @@ fn survey(args: &CheckArgs, globals: &GlobalArgs) -> Result<Survey, CommandError
     })
 }
 
-fn write(finding: &Finding, out: &mut dyn Write) -> io::Result<()> {
+fn text(finding: &Finding) -> String {
     let level = match finding.level {
         Level::Ok => "ok",
         Level::Warning => "WARNING",
         Level::Problem => "PROBLEM",
     };
-    writeln!(
-        out,
-        "{level:<9}{:<14}{}",
-        finding.check,
-        plain(&finding.message)
-    )?;
-    let advice = finding.advice.as_deref();
-    advice.map_or(Ok(()), |it| writeln!(out, "{:>23}{}", "-> ", plain(it)))
+    let mut text = format!("{level:<9}{:<14}{}", finding.check, plain(&finding.message));
+    let advice = finding.advice.as_deref().map(plain);
+    text.extend(advice.map(|advice| format!("\n{:>23}{advice}", "-> ")));
+    text
 }
 
 /// A failure of one question ends no check.

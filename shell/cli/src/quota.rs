@@ -1,15 +1,13 @@
 //! `quota set|list|delete`.
 
-use std::io::Write;
-
 use chronik_client::admin::quotas::{self, Entity};
 use chronik_client::{Client, ClientResult, KeyValue};
 use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};
-use serde_json::json;
 
-use crate::args::{OutputFormat, parse_non_empty};
-use crate::output::{Table, write_json};
+use crate::args::parse_non_empty;
+use crate::output::Output;
+use crate::table::Table;
 
 /// What to do with quotas.
 #[derive(Debug, Clone, Subcommand)]
@@ -84,12 +82,7 @@ impl EntityArgs {
 }
 
 /// Runs a `quota` command.
-pub(crate) fn run(
-    command: &QuotaCommand,
-    client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+pub(crate) fn run(command: &QuotaCommand, client: &mut Client) -> ClientResult<Output> {
     let shown = match command {
         QuotaCommand::Set { entity, values } => quotas::set(client, &entity.entity(), values)?,
         QuotaCommand::List(wanted) => quotas::list(client, &wanted.entity())?,
@@ -104,20 +97,9 @@ pub(crate) fn run(
             deleted => deleted?,
         },
     };
-    if format == OutputFormat::Json {
-        return Ok(write_json(&json!(shown), out)?);
-    }
-    let mut table = Table::new(["entity", "key", "value"]);
-    for quota in &shown {
-        table.push(vec![
-            json!(quota.entity.to_string()),
-            json!(quota.key),
-            json!(quota.value),
-        ]);
-    }
-    table.write_text(out)?;
-    if matches!(command, QuotaCommand::Delete { .. }) && !shown.is_empty() {
-        writeln!(out, "\nThese quotas were deleted.")?;
-    }
-    Ok(())
+    let table = Table::new(&shown)
+        .column("entity", |it| it.entity.to_string())
+        .fields(&["key", "value"]);
+    let has_deleted = matches!(command, QuotaCommand::Delete { .. }) && !shown.is_empty();
+    Ok(Output::new(&shown, table.lines()).note_if(has_deleted, "\nThese quotas were deleted."))
 }

@@ -58,7 +58,7 @@ struct Tiered {
 /// Runs a command. The status is 0 when all went well, 1 if the cluster or the bucket fails, 2 if the arguments do not fit them,
 /// and 3 if there is a problem.
 pub fn run(command: &RemoteCommand, globals: &GlobalArgs) -> ExitCode {
-    crate::exit_status(match command {
+    let result = match command {
         RemoteCommand::Status(args) => status::run(args, globals),
         RemoteCommand::Verify(args) => verify::run(args, globals),
         RemoteCommand::Claim(args) => claim::run(args, globals),
@@ -66,7 +66,8 @@ pub fn run(command: &RemoteCommand, globals: &GlobalArgs) -> ExitCode {
         RemoteCommand::Attach(args) => attach::run(args, globals),
         RemoteCommand::Return(args) => returning::run(args, globals),
         RemoteCommand::Recover(args) => recover::run(args, globals),
-    })
+    };
+    crate::finish(result, globals.output)
 }
 
 impl Tiered {

@@ -1,20 +1,18 @@
 //! What a command has done, for people and for programs.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 
-use chronik_client::{plain, system};
 use serde_json::{Value, json};
 
-use crate::args::OutputFormat;
 use crate::error::CommandError;
+use crate::output::{Output, prefixed};
 
 pub use chronik_mirror::check::size;
 
 /// Most topics that one note names. The JSON has all.
 const NAMED_TOPICS: usize = 20;
 
-/// The outcome of one backup command, as text and as JSON.
+/// The [`Output`] of a long command, which collects notes while it works.
 #[derive(Debug)]
 pub struct Report {
     /// One line for people.
@@ -27,23 +25,11 @@ pub struct Report {
     pub fault: Option<String>,
 }
 
-impl Report {
-    /// Writes it to standard output, and then fails with its fault.
-    pub fn print(mut self, format: OutputFormat) -> Result<(), CommandError> {
-        let mut out = system::out();
-        match format {
-            OutputFormat::Json => {
-                self.figures["notes"] = json!(self.notes);
-                writeln!(out, "{:#}", self.figures)?;
-            }
-            OutputFormat::Table => {
-                writeln!(out, "{}", self.summary)?;
-                for note in &self.notes {
-                    writeln!(out, "  {}", plain(note))?;
-                }
-            }
-        }
-        self.fault.map(CommandError::Faulty).map_or(Ok(()), Err)
+impl From<Report> for Output<CommandError> {
+    fn from(mut report: Report) -> Self {
+        report.figures["notes"] = json!(report.notes);
+        let lines = [vec![report.summary], prefixed("  ", &report.notes)].concat();
+        Self::new(report.figures, lines).failing(report.fault.map(CommandError::Faulty))
     }
 }
 

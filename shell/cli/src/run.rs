@@ -6,6 +6,8 @@ use std::process::ExitCode;
 use chronik_client::{Client, ClientResult};
 
 use crate::args::{ClientCommand, GlobalArgs};
+use crate::output::Output;
+use crate::terminal::Prompt;
 use crate::{
     acl, cluster, config, consume, doctor, group, produce, quota, schema, search, topic, user,
 };
@@ -42,20 +44,23 @@ pub fn run(
 fn execute(command: &ClientCommand, globals: &GlobalArgs, out: &mut dyn Write) -> ClientResult<()> {
     let mut client = Client::for_brokers(globals.brokers.clone(), globals.request_timeout())
         .with_login(globals.login.load()?);
-    match command {
-        ClientCommand::Topic(command) => topic::run(command, &mut client, globals.output, out),
-        ClientCommand::Config(command) => config::run(command, &mut client, globals.output, out),
-        ClientCommand::User(command) => user::run(command, &mut client, globals.output, out),
-        ClientCommand::Acl(command) => acl::run(command, &mut client, globals.output, out),
-        ClientCommand::Quota(command) => quota::run(command, &mut client, globals.output, out),
-        ClientCommand::Cluster(command) => cluster::run(command, &mut client, globals, out),
-        ClientCommand::Doctor => doctor::run(globals, client.login(), out),
-        ClientCommand::Group(command) => group::run(command, &mut client, globals.output, out),
+    let (client, format) = (&mut client, globals.output);
+    let streamed = |()| Output::streamed();
+    let output = match command {
+        ClientCommand::Topic(command) => topic::run(command, client),
+        ClientCommand::Config(command) => config::run(command, client, Prompt::new(format, out)),
+        ClientCommand::User(command) => user::run(command, client),
+        ClientCommand::Acl(command) => acl::run(command, client, Prompt::new(format, out)),
+        ClientCommand::Quota(command) => quota::run(command, client),
+        ClientCommand::Cluster(command) => cluster::run(command, client, globals),
+        ClientCommand::Doctor => Ok(doctor::run(globals, client.login())),
+        ClientCommand::Group(command) => group::run(command, client),
         ClientCommand::Produce(args) => {
-            produce::run(args, &mut client, io::stdin().lock(), globals, out)
+            produce::run(args, client, io::stdin().lock(), globals, out).map(streamed)
         }
-        ClientCommand::Schema(args) => schema::run(args, &mut client, globals, out),
-        ClientCommand::Search(args) => search::run(args, &mut client, globals, out),
-        ClientCommand::Consume(args) => consume::run(args, &mut client, globals, out),
-    }
+        ClientCommand::Schema(args) => schema::run(args, client, globals, out),
+        ClientCommand::Search(args) => search::run(args, client, globals, out).map(streamed),
+        ClientCommand::Consume(args) => consume::run(args, client, globals, out).map(streamed),
+    };
+    output?.write(format, out)
 }

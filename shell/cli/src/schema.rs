@@ -2,19 +2,19 @@
 
 mod args;
 mod copy;
-mod diff;
 mod encoder;
 mod file;
 
 use std::io::Write;
 
 use chronik_client::{Client, ClientError, ClientResult, plain};
-use chronik_registry_client::{Session, Setting, Version};
+use chronik_registry_client::{Session, Setting, Version, VersionSummary};
 use chronik_schema::SchemaId;
 use serde_json::json;
 
-use crate::args::{GlobalArgs, OutputFormat};
-use crate::output::{Table, warn, write_json};
+use crate::args::GlobalArgs;
+use crate::output::{Output, prefixed, warn};
+use crate::table::Table;
 use args::{FileArgs, SchemaCommand};
 
 pub use args::{RegistryArgs, SchemaArgs};
@@ -23,11 +23,9 @@ pub(crate) use encoder::Encoder;
 
 const NAME_THE_TYPE: &str = "Add --type avro, protobuf or json";
 
-/// One command with its registry and its output.
+/// One command with its registry.
 struct Run<'a> {
     session: Session<'a>,
-    format: OutputFormat,
-    out: &'a mut dyn Write,
 }
 
 /// Runs a `schema` command.
@@ -36,12 +34,10 @@ pub(crate) fn run(
     client: &mut Client,
     globals: &GlobalArgs,
     out: &mut dyn Write,
-) -> ClientResult<()> {
+) -> ClientResult<Output> {
     let registry = args.registry.open(globals)?;
     let mut run = Run {
         session: registry.through(client),
-        format: globals.output,
-        out,
     };
     match &args.command {
         SchemaCommand::Create(args) => run.create(args),
@@ -57,7 +53,7 @@ pub(crate) fn run(
             subject,
             version,
             permanent,
-        } => run.delete(subject, *version, *permanent),
+        } => Ok(Table::of(&[run.session.delete(subject, *version, *permanent)?]).into()),
         SchemaCommand::Config {
             subject,
             set,
@@ -84,30 +80,29 @@ pub(crate) fn run(
                 *force,
             )
         }
-        SchemaCommand::Export => run.export(),
+        SchemaCommand::Export => run.export(out),
         SchemaCommand::Import(args) => run.import(args, globals.request_timeout()),
     }
 }
 
 impl Run<'_> {
-    fn create(&mut self, args: &FileArgs) -> ClientResult<()> {
+    fn create(&mut self, args: &FileArgs) -> ClientResult<Output> {
         let definition = file::read(&args.file, args.language, &args.references, NAME_THE_TYPE)?;
         let created = (self.session).create(&args.subject, &definition, args.normalize)?;
-        self.write_versions(&[created.version], false)?;
         created.warnings.iter().for_each(|it| warn(it));
-        Ok(())
+        Ok(summaries(&[created.version], false))
     }
 
-    fn list(&mut self, subject: Option<&str>, deleted: bool) -> ClientResult<()> {
+    fn list(&mut self, subject: Option<&str>, deleted: bool) -> ClientResult<Output> {
         if let Some(subject) = subject {
             let versions = self.session.versions(subject, deleted)?;
-            return self.write_versions(&versions, deleted);
+            return Ok(summaries(&versions, deleted));
         }
         let mut versions = Vec::new();
         for subject in self.session.subjects(deleted)? {
             versions.extend(self.session.newest(&subject, deleted)?);
         }
-        self.write_versions(&versions, deleted)
+        Ok(summaries(&versions, deleted))
     }
 
     fn get(
@@ -115,8 +110,8 @@ impl Run<'_> {
         subject: &str,
         number: Option<i32>,
         id: Option<SchemaId>,
-    ) -> ClientResult<()> {
-        let (whole, definition) = match id {
+    ) -> ClientResult<Output> {
+        match id {
             Some(id) => {
                 let unknown = || {
                     ClientError::cannot(
@@ -125,64 +120,50 @@ impl Run<'_> {
                     )
                 };
                 let (definition, _) = self.session.definition(id, subject)?.ok_or_else(unknown)?;
-                (json!(definition), definition)
+                Ok(Output::new(&definition, definition.lines()))
             }
             None => {
                 let version = self.session.version(subject, number)?;
-                (json!(version), version.definition)
+                Ok(Output::new(&version, version.definition.lines()))
             }
-        };
-        match self.format {
-            OutputFormat::Json => write_json(&whole, self.out)?,
-            OutputFormat::Table => definition
-                .lines()
-                .iter()
-                .try_for_each(|it| writeln!(self.out, "{it}"))?,
         }
-        Ok(())
     }
 
-    fn check(&mut self, args: &FileArgs) -> ClientResult<()> {
+    fn check(&mut self, args: &FileArgs) -> ClientResult<Output> {
         let (subject, shown) = (&args.subject, plain(&args.subject));
         let definition = file::read(&args.file, args.language, &args.references, NAME_THE_TYPE)?;
         let verdict = self.session.check(subject, &definition, args.normalize)?;
-        if self.format == OutputFormat::Json {
-            write_json(&json!(verdict), self.out)?;
-        } else {
-            verdict
-                .reasons
-                .iter()
-                .try_for_each(|it| writeln!(self.out, "{}", plain(it)))?;
-            verdict
-                .warnings
-                .iter()
-                .try_for_each(|it| writeln!(self.out, "warning: {}", plain(it)))?;
-            match verdict.latest {
-                _ if !verdict.compatible => {}
-                Some(latest) => writeln!(
-                    self.out,
-                    "The schema can follow version {latest} of {shown}"
-                )?,
-                None => writeln!(self.out, "The schema can be the first version of {shown}")?,
-            }
+        let mut lines = prefixed("", &verdict.reasons);
+        lines.extend(prefixed("warning: ", &verdict.warnings));
+        if !verdict.compatible {
+            let no = format!("The schema can not be the next version of {shown}");
+            return Ok(Output::new(verdict, lines).failing(Some(ClientError::No(no))));
         }
-        match verdict.compatible {
-            true => Ok(()),
-            false => Err(ClientError::No(format!(
-                "The schema can not be the next version of {shown}"
-            ))),
-        }
+        lines.push(match verdict.latest {
+            Some(latest) => format!("The schema can follow version {latest} of {shown}"),
+            None => format!("The schema can be the first version of {shown}"),
+        });
+        Ok(Output::new(verdict, lines))
     }
 
-    fn delete(&mut self, subject: &str, version: Option<i32>, permanent: bool) -> ClientResult<()> {
-        let versions = self.session.delete(subject, version, permanent)?;
-        let mut table = Table::new(["subject", "versions", "result"]);
-        table.push(vec![
-            json!(subject),
-            versions,
-            json!(if permanent { "deleted" } else { "soft-deleted" }),
-        ]);
-        Ok(table.write(self.format, self.out)?)
+    fn diff(&mut self, subject: &str, old: Option<i32>, new: Option<i32>) -> ClientResult<Output> {
+        let found = self.session.difference(subject, old, new)?;
+        let (old, new) = (found.old, found.new);
+        let mut lines = vec![format!("--- version {old}"), format!("+++ version {new}")];
+        lines.extend_from_slice(&found.lines);
+        lines.push(String::new());
+        for (name, reader, writer, reasons) in [
+            ("backward", new, old, &found.backward),
+            ("forward", old, new, &found.forward),
+        ] {
+            let can = if reasons.is_empty() { "can" } else { "can not" };
+            lines.push(format!(
+                "{name}: version {reader} {can} read the records of version {writer}"
+            ));
+            lines.extend(prefixed("  ", reasons));
+        }
+        lines.extend(prefixed("warning: ", &found.warnings));
+        Ok(Output::new(found, lines))
     }
 
     /// Changes a setting if that is asked for, and shows what holds.
@@ -193,31 +174,23 @@ impl Run<'_> {
         value: Option<&str>,
         reset: bool,
         force: bool,
-    ) -> ClientResult<()> {
+    ) -> ClientResult<Output> {
         let scope = subject.unwrap_or_default();
         if value.is_some() || reset {
             self.session.set(setting, scope, value, force)?;
         }
         let (value, source) = self.session.setting(setting, scope)?;
-        let mut table = Table::new(["subject", setting.name(), "source"]);
-        table.push(vec![json!(subject), value, json!(source)]);
-        Ok(table.write(self.format, self.out)?)
+        let row = json!({ "subject": subject, setting.name(): value, "source": source });
+        Ok(Table::new(&[row])
+            .fields(&["subject", setting.name(), "source"])
+            .into())
     }
+}
 
-    fn write_versions(&mut self, versions: &[Version], deleted: bool) -> ClientResult<()> {
-        let columns = ["subject", "version", "id", "type", "deleted"];
-        let count = columns.len() - usize::from(!deleted);
-        let mut table = Table::new(&columns[..count]);
-        for it in versions {
-            let row = [
-                json!(it.subject),
-                json!(it.version),
-                json!(it.id),
-                json!(it.definition.type_name()),
-                json!(it.deleted),
-            ];
-            table.push(row[..count].to_vec());
-        }
-        Ok(table.write(self.format, self.out)?)
-    }
+fn summaries(versions: &[Version], with_deleted: bool) -> Output {
+    let rows = Vec::from_iter(versions.iter().map(VersionSummary::from));
+    Output::from(match with_deleted {
+        true => Table::of(&rows),
+        false => Table::new(&rows).fields(&["subject", "version", "id", "type"]),
+    })
 }

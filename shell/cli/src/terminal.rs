@@ -7,6 +7,8 @@ use std::path::Path;
 use chronik_client::{ClientError, ClientResult};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
+use crate::args::OutputFormat;
+
 /// Longer than any answer.
 const MAX_ANSWER_BYTES: u64 = 256;
 const MAX_PASSWORD_BYTES: u64 = 4096;
@@ -14,7 +16,7 @@ const MAX_PASSWORD_BYTES: u64 = 4096;
 /// Whether a person has typed this command. A script that runs on a terminal hands that terminal on to its commands, so the
 /// terminal alone does not tell. But only an interactive shell gives each command a process group of its own, and stays the
 /// leader of the session. Under `ssh -t` or `docker exec -t` the command leads the session itself.
-pub(crate) fn is_typed() -> bool {
+fn is_typed() -> bool {
     // In a PID namespace, a group or session that began outside of it has the id 0. rustix panics on that.
     #[expect(unsafe_code, reason = "system calls without a sound wrapper")]
     // SAFETY: the calls take no memory.
@@ -26,19 +28,29 @@ pub(crate) fn is_typed() -> bool {
         && session != process
 }
 
-/// Shows the warning and waits for a yes.
-///
-/// # Errors
-/// [`ClientError::No`] for any other answer.
-pub(crate) fn ask(warning: &str, out: &mut dyn Write) -> ClientResult<()> {
-    write!(out, "{warning} Go on? [y/N] ")?;
-    out.flush()?;
-    let mut answer = String::new();
-    let mut input = io::stdin().lock().take(MAX_ANSWER_BYTES);
-    input.read_line(&mut answer).map_err(ClientError::Input)?;
-    match answer.trim().to_ascii_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(ClientError::No("nothing was changed".to_owned())),
+/// The way to ask a person before a change.
+pub(crate) struct Prompt<'a>(&'a mut dyn Write);
+
+impl<'a> Prompt<'a> {
+    /// `None` for a script, which is never asked.
+    pub(crate) fn new(format: OutputFormat, out: &'a mut dyn Write) -> Option<Self> {
+        (format == OutputFormat::Table && is_typed()).then_some(Self(out))
+    }
+
+    /// Shows the warning and waits for a yes.
+    ///
+    /// # Errors
+    /// [`ClientError::No`] for any other answer.
+    pub(crate) fn ask(self, lines: &[String], warning: &str) -> ClientResult<()> {
+        write!(self.0, "{}\n{warning} Go on? [y/N] ", lines.join("\n"))?;
+        self.0.flush()?;
+        let mut answer = String::new();
+        let mut input = io::stdin().lock().take(MAX_ANSWER_BYTES);
+        input.read_line(&mut answer).map_err(ClientError::Input)?;
+        match answer.trim().to_ascii_lowercase().as_str() {
+            "y" | "yes" => Ok(()),
+            _ => Err(ClientError::No("nothing was changed".to_owned())),
+        }
     }
 }
 

@@ -1,27 +1,11 @@
 //! What the nodes say of tiered storage, for `remote status`.
 
-use std::io::{self, Write};
-
 use chronik_client::{Client, ClientResult, name_transactions};
 use chronik_mirror::check::size;
 use chronik_status::{Finding, Level, Node, RemoteStatus, examine_remote, span};
 use serde::Serialize;
-use serde_json::{Value, json};
 
-use crate::output::Table;
-
-const COLUMNS: [&str; 10] = [
-    "node",
-    "leads",
-    "local_bytes",
-    "waiting_bytes",
-    "lag",
-    "full_in",
-    "puts",
-    "gets",
-    "others",
-    "failed",
-];
+use crate::table::Table;
 
 /// The nodes' reports, and the findings of `doctor` about them. Its fields are keys of the command's JSON.
 #[derive(Debug, Default, Serialize)]
@@ -69,42 +53,31 @@ impl RemoteNodes {
         self.nodes.iter().map(|it| (it.node, &it.status))
     }
 
-    /// Writes a table of the nodes and the findings, each behind an empty line. A cluster without a bucket has neither.
-    ///
-    /// # Errors
-    /// Those of `out`.
-    pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+    /// A table of the nodes and the findings, each behind an empty line. A cluster without a bucket has neither.
+    pub(crate) fn lines(&self) -> Vec<String> {
         if self.nodes.is_empty() {
-            return Ok(());
+            return Vec::new();
         }
-        let mut table = Table::new(COLUMNS);
-        self.nodes.iter().for_each(|it| table.push(it.row()));
-        writeln!(out)?;
-        table.write_text(out)?;
+        let mut lines = Table::new(&self.nodes)
+            .column("node", |it| it.node)
+            .column("leads", |it| it.status.partitions)
+            .column("local_bytes", |it| size(it.status.local_bytes))
+            .column("waiting_bytes", |it| size(it.status.waiting_bytes))
+            .column("lag", |it| span(it.status.lag_ms))
+            .column("full_in", |it| it.status.full_in_ms.map(span))
+            .column("puts", |it| it.status.requests.puts)
+            .column("gets", |it| it.status.requests.gets)
+            .column("others", |it| {
+                let requests = it.status.requests;
+                requests.lists.saturating_add(requests.deletes)
+            })
+            .column("failed", |it| it.status.requests.failed)
+            .paragraph();
         for node in &self.not_answered {
-            writeln!(out, "Node {node} has not answered")?;
+            lines.push(format!("Node {node} has not answered"));
         }
-        if !self.findings.is_empty() {
-            writeln!(out)?;
-        }
-        (self.findings.iter()).try_for_each(|it| crate::doctor::write(it, out))
-    }
-}
-
-impl RemoteNode {
-    fn row(&self) -> Vec<Value> {
-        let (status, requests) = (&self.status, self.status.requests);
-        vec![
-            json!(self.node),
-            json!(status.partitions),
-            json!(size(status.local_bytes)),
-            json!(size(status.waiting_bytes)),
-            json!(span(status.lag_ms)),
-            json!(status.full_in_ms.map(span)),
-            json!(requests.puts),
-            json!(requests.gets),
-            json!(requests.lists.saturating_add(requests.deletes)),
-            json!(requests.failed),
-        ]
+        lines.extend((!self.findings.is_empty()).then(String::new));
+        lines.extend(self.findings.iter().map(crate::doctor::text));
+        lines
     }
 }

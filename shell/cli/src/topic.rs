@@ -1,39 +1,35 @@
 //! `topic create|list|describe|delete`.
 
-use std::io::Write;
+use std::collections::BTreeMap;
 
 use chronik_client::admin::configs::{self, ConfigEntry, ConfigResource};
 use chronik_client::admin::own_topics;
+use chronik_client::admin::partitions::PartitionSummary;
 use chronik_client::admin::topics::{self, Log};
 use chronik_client::{Client, ClientResult, IfMissing, Topic, plain};
-use chronik_model::{ErrorCode, NodeId, TopicName};
+use chronik_model::{ErrorCode, TopicName};
 use chronik_protocol::own::registry::DEFAULT_TOPIC;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::args::{OutputFormat, TopicCommand};
-use crate::output::{Table, object, write_json, write_outcomes};
+use crate::args::TopicCommand;
+use crate::output::{Output, of_outcomes};
+use crate::table::Table;
 
 /// Runs a `topic` command.
-pub(crate) fn run(
-    command: &TopicCommand,
-    client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+pub(crate) fn run(command: &TopicCommand, client: &mut Client) -> ClientResult<Output> {
     match command {
         TopicCommand::Create(args) => {
             let outcomes = topics::create(client, &args.topics, &args.new)?;
             let excuse = (ErrorCode::TopicAlreadyExists, "exists already");
-            write_outcomes(
-                ("topic", "created"),
+            of_outcomes(
+                "topic",
+                "created",
                 outcomes,
                 args.if_not_exists.then_some(excuse),
-                format,
-                out,
             )
         }
-        TopicCommand::List { internal } => list(*internal, client, format, out),
-        TopicCommand::Describe { topics } => describe(topics, client, format, out),
+        TopicCommand::List { internal } => list(*internal, client),
+        TopicCommand::Describe { topics } => describe(topics, client),
         TopicCommand::Delete(args) => {
             if !args.internal {
                 args.topics
@@ -42,35 +38,24 @@ pub(crate) fn run(
             }
             let outcomes = topics::delete(client, &args.topics)?;
             let excuse = (ErrorCode::UnknownTopicOrPartition, "was not there");
-            write_outcomes(
-                ("topic", "deleted"),
+            of_outcomes(
+                "topic",
+                "deleted",
                 outcomes,
                 args.if_exists.then_some(excuse),
-                format,
-                out,
             )
         }
     }
 }
 
-fn list(
-    internal: bool,
-    client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
-    let mut table = Table::new(["topic", "partitions", "replicas"]);
-    for topic in client.all_topics()? {
-        if internal || !is_internal(&topic) {
-            let partitions = topic.partitions.len();
-            table.push(vec![
-                json!(topic.name.as_str()),
-                json!(partitions),
-                replicas(&topic),
-            ]);
-        }
-    }
-    Ok(table.write(format, out)?)
+fn list(internal: bool, client: &mut Client) -> ClientResult<Output> {
+    let mut topics = client.all_topics()?;
+    topics.retain(|it| internal || !is_internal(it));
+    let table = Table::new(&topics)
+        .column("topic", |it| it.name.as_str())
+        .column("partitions", |it| it.partitions.len())
+        .column("replicas", replicas);
+    Ok(table.into())
 }
 
 /// Brokers do not call the registry's topic internal, as mirrors and backups would leave it out. To ask them for another name of
@@ -79,12 +64,7 @@ fn is_internal(topic: &Topic) -> bool {
     topic.internal || topic.name.as_str() == DEFAULT_TOPIC
 }
 
-fn describe(
-    names: &[TopicName],
-    client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+fn describe(names: &[TopicName], client: &mut Client) -> ClientResult<Output> {
     let mut described = Vec::with_capacity(names.len());
     for name in names {
         let topic = client.topic(name, IfMissing::Fail)?;
@@ -98,105 +78,51 @@ fn describe(
                 log.bucket_bytes = Some(bytes);
             }
         }
-        described.push((topic, entries, logs));
+        described.push(description(&topic, &entries, &logs));
     }
-    match format {
-        OutputFormat::Json => {
-            let topics = described
-                .iter()
-                .map(|(topic, entries, logs)| topic_json(topic, entries, logs));
-            write_json(&Value::Array(topics.collect()), out)?;
-        }
-        OutputFormat::Table => {
-            for (number, (topic, entries, logs)) in described.iter().enumerate() {
-                if number > 0 {
-                    writeln!(out)?;
-                }
-                write_topic(topic, entries, logs, out)?;
-            }
-        }
-    }
-    Ok(())
+    Ok(Output::list(described))
 }
 
-fn write_topic(
-    topic: &Topic,
-    entries: &[ConfigEntry],
-    logs: &[Log],
-    out: &mut dyn Write,
-) -> ClientResult<()> {
-    writeln!(out, "topic       {}", topic.name)?;
-    writeln!(out, "id          {}", topic.id)?;
-    writeln!(out, "partitions  {}", topic.partitions.len())?;
-    writeln!(out, "replicas    {}", replicas(topic))?;
+fn description(topic: &Topic, entries: &[ConfigEntry], logs: &[Log]) -> Output {
+    let partitions = topic.partitions.iter().zip(logs);
+    let partitions =
+        Vec::from_iter(partitions.map(|(it, log)| PartitionSummary::new(it, log.start, log.end)));
+    let mut table =
+        Table::of(&partitions).cells("bytes", logs.iter().map(|it| json!(it.bytes)).collect());
+    if logs.iter().any(|it| it.bucket_bytes.is_some()) {
+        table = table.cells(
+            "bucket_bytes",
+            logs.iter().map(|it| json!(it.bucket_bytes)).collect(),
+        );
+    }
+    let mut lines = vec![
+        format!("topic       {}", topic.name),
+        format!("id          {}", topic.id),
+        format!("partitions  {}", topic.partitions.len()),
+        format!("replicas    {}", replicas(topic)),
+    ];
+    let mut config = BTreeMap::new();
     for entry in entries {
         let value = plain(entry.value.as_deref().unwrap_or_default());
-        writeln!(out, "config      {}={value}", entry.key)?;
+        lines.push(format!("config      {}={value}", entry.key));
+        config.insert(
+            &entry.key,
+            entry.value.as_ref().filter(|_| !entry.sensitive),
+        );
     }
-    writeln!(out)?;
-    Ok(partition_table(topic, logs).write_text(out)?)
-}
-
-fn topic_json(topic: &Topic, entries: &[ConfigEntry], logs: &[Log]) -> Value {
-    let config = entries
-        .iter()
-        .map(|entry| {
-            (
-                entry.key.clone(),
-                json!(entry.value.as_ref().filter(|_| !entry.sensitive)),
-            )
-        })
-        .collect();
-    object([
-        ("topic", json!(topic.name.as_str())),
-        ("id", json!(topic.id.to_string())),
-        ("internal", json!(is_internal(topic))),
-        ("replicas", replicas(topic)),
-        ("config", Value::Object(config)),
-        ("partitions", partition_table(topic, logs).to_json()),
-    ])
-}
-
-fn partition_table(topic: &Topic, logs: &[Log]) -> Table {
-    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
-    let mut columns = vec![
-        "partition",
-        "leader",
-        "leader_epoch",
-        "replicas",
-        "isr",
-        "offline",
-        "start",
-        "end",
-        "bytes",
-    ];
-    let is_tiered = logs.iter().any(|it| it.bucket_bytes.is_some());
-    columns.extend(is_tiered.then_some("bucket_bytes"));
-    let mut table = Table::new(columns);
-    for (partition, log) in topic.partitions.iter().zip(logs) {
-        let mut row = vec![
-            json!(partition.index.0),
-            json!(partition.leader.map(|node| node.0)),
-            json!(partition.leader_epoch.0),
-            json!(ids(&partition.replicas)),
-            json!(ids(&partition.isr)),
-            json!(ids(&partition.offline)),
-            json!(log.start),
-            json!(log.end),
-            json!(log.bytes),
-        ];
-        row.extend(is_tiered.then(|| json!(log.bucket_bytes)));
-        table.push(row);
-    }
-    table
+    lines.extend(table.paragraph());
+    let result = json!({
+        "topic": topic.name.as_str(),
+        "id": topic.id.to_string(),
+        "internal": is_internal(topic),
+        "replicas": replicas(topic),
+        "config": config,
+        "partitions": table.to_json(),
+    });
+    Output::new(result, lines)
 }
 
 /// Replicas of the first partition, which has as many as the others but during reassignments.
-fn replicas(topic: &Topic) -> Value {
-    json!(
-        topic
-            .partitions
-            .first()
-            .map_or(0, |partition| partition.replicas.len())
-    )
+fn replicas(topic: &Topic) -> usize {
+    topic.partitions.first().map_or(0, |it| it.replicas.len())
 }

@@ -2,7 +2,6 @@
 
 mod import;
 
-use std::io::Write;
 use std::path::PathBuf;
 
 use chronik_client::admin::users::{self, Salting};
@@ -10,8 +9,9 @@ use chronik_client::{Client, ClientResult};
 use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};
 
-use crate::args::{OutputFormat, parse_non_empty};
-use crate::output::{Table, write_outcomes};
+use crate::args::parse_non_empty;
+use crate::output::{Output, of_outcomes};
+use crate::table::Table;
 use crate::terminal;
 
 /// What to do with the users of SCRAM.
@@ -57,12 +57,7 @@ pub struct PasswordArgs {
 }
 
 /// Runs a `user` command.
-pub(crate) fn run(
-    command: &UserCommand,
-    client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+pub(crate) fn run(command: &UserCommand, client: &mut Client) -> ClientResult<Output> {
     let (done, outcomes, excuse) = match command {
         UserCommand::Create {
             args,
@@ -78,11 +73,8 @@ pub(crate) fn run(
             let outcome = users::set_password(client, &args.user, &password, &args.salting);
             ("password set", vec![(args.user.clone(), outcome)], None)
         }
-        UserCommand::Import(args) => return import::run(args, client, format, out),
-        UserCommand::List => {
-            let table = Table::of(["user", "mechanism", "iterations"], &users::list(client)?);
-            return Ok(table.write(format, out)?);
-        }
+        UserCommand::Import(args) => return import::run(args, client),
+        UserCommand::List => return Ok(Table::of(&users::list(client)?).into()),
         UserCommand::Delete { users, if_exists } => {
             let outcomes = users
                 .iter()
@@ -91,5 +83,5 @@ pub(crate) fn run(
             ("deleted", outcomes.collect(), excuse)
         }
     };
-    write_outcomes(("user", done), outcomes, excuse, format, out)
+    of_outcomes("user", done, outcomes, excuse)
 }

@@ -5,6 +5,7 @@ pub mod clients;
 pub mod configs;
 pub mod groups;
 pub mod own_topics;
+pub mod partitions;
 pub mod quotas;
 pub mod topics;
 pub mod users;

@@ -18,6 +18,7 @@ mod output;
 mod partitioner;
 mod reader;
 mod retry;
+pub mod shape;
 mod share;
 mod socket;
 mod status;

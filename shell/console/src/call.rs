@@ -4,14 +4,14 @@ use std::borrow::Cow;
 use std::fmt::Display;
 
 use chronik_client::admin::Outcomes;
+use chronik_client::shape::Field;
+use chronik_client::shape::Shape::{Integer, Text};
 use chronik_client::{Client, ClientError, IfMissing, KeyValue, Topic, parse_topic};
 use chronik_http::{Need, Problem, Visit};
 use chronik_model::{ErrorCode, TopicName};
 use serde_json::{Map, Value, json};
 
 use crate::Console;
-use crate::shape::Field;
-use crate::shape::Shape::{Integer, Text};
 
 /// Items of a page unless the caller asks for another number, and the most that it gets.
 const PAGE_ITEMS: (usize, usize) = (50, 200);

@@ -3,6 +3,7 @@
 use std::slice::from_ref;
 use std::time::Duration;
 
+use chronik_client::shape::Shape;
 use chronik_http::{
     Access, GET_OR_HEAD, Need, Problem, Request, Response, Route as Row, Visit, decoded,
 };
@@ -11,7 +12,7 @@ use serde_json::{Map, Value};
 use crate::call::{Call, Input};
 use crate::message::{json, ok};
 use crate::routes::{Handler, ROUTES, Route};
-use crate::shape::{Shape, check_fields};
+use crate::shape::{self, check_fields};
 use crate::{Console, docs, openapi};
 
 /// How long the cluster has for one request. To create thousands of partitions takes longest.
@@ -96,7 +97,7 @@ impl Admitted {
         }
         (input
             .iter()
-            .try_for_each(|(name, it)| Shape::Text.check(name, it)))
+            .try_for_each(|(name, it)| shape::check(Shape::Text, name, it)))
         .map_err(|why| Problem::new(400, why))?;
         input.append(&mut parameters(route, head.query)?);
         Ok(Self {
@@ -155,7 +156,7 @@ fn parameters(route: &Route, query: &str) -> Result<Map<String, Value>, Problem>
     {
         let (name, text) = pair.split_once('=').unwrap_or((pair, "true"));
         let field = fields.iter().find(|it| it.name == name);
-        let value = field.map(|it| it.shape.parse(decoded(text)));
+        let value = field.map(|it| shape::parse(it.shape, decoded(text)));
         // "null" is no way to say yes or no.
         let value = value.filter(|it| !it.is_null());
         given.insert(name.to_owned(), value.unwrap_or_else(|| text.into()));

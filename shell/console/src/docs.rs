@@ -1,8 +1,10 @@
 //! The table of routes as a page for people. It has no text from outside.
 
+use chronik_client::shape::{Field, flattened};
+
 use crate::openapi::{ABOUT, PROBLEM};
 use crate::routes::{ROUTES, Route};
-use crate::shape::Field;
+use crate::shape::type_name;
 
 pub(crate) fn page() -> String {
     let link = |it: &Route| format!("<li><a href=\"#{}\">{}</a>", it.id, title(it));
@@ -27,7 +29,7 @@ fn section(route: &Route) -> String {
     let tables = [
         table("Query", &route.query.concat()),
         table("Body", route.body),
-        table("Answer", &route.answer.concat()),
+        table("Answer", &flattened(route.answer)),
     ];
     format!(
         "<section class=\"card\" id=\"{}\"><h2>{}</h2><p>{} <span class=\"dim\">{}</span></p>{}</section>",
@@ -55,7 +57,7 @@ fn rows(prefix: &str, fields: &[Field]) -> String {
         let optional = if field.is_required { "" } else { ", optional" };
         format!(
             "<tr><th scope=\"row\"><code>{name}</code><td class=\"dim\">{}{optional}<td>{}</tr>{}",
-            field.shape.name(),
+            type_name(field.shape),
             escaped(field.about),
             rows(&format!("{name}."), &field.shape.fields()),
         )

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use chronik_client::shape::Shape::{Integer, Text};
+use chronik_client::shape::{Field, flattened};
 use serde_json::{Value, json};
 
 use crate::call::merged;
 use crate::routes::{ROUTES, Route};
-use crate::shape::Shape::{Integer, Text};
-use crate::shape::{Field, object_schema};
+use crate::shape::{object_schema, schema};
 
 pub(crate) const ABOUT: &str = "Any node answers for its whole cluster. A caller has the permissions and quotas that it has as a Kafka client.";
 pub(crate) const PROBLEM: &[Field] = fields! {
@@ -43,10 +44,10 @@ pub(crate) fn document() -> Value {
 
 fn operation(route: &Route) -> Value {
     let in_path = route.names().map(
-        |name| json!({ "name": name, "in": "path", "required": true, "schema": Text.schema() }),
+        |name| json!({ "name": name, "in": "path", "required": true, "schema": schema(Text) }),
     );
     let in_query = route.query.concat().into_iter().map(|it| {
-        json!({ "name": it.name, "in": "query", "required": it.is_required, "description": it.about, "schema": it.shape.schema() })
+        json!({ "name": it.name, "in": "query", "required": it.is_required, "description": it.about, "schema": schema(it.shape) })
     });
     let content =
         |fields: &[Field]| json!({ "application/json": { "schema": object_schema(fields) } });
@@ -60,7 +61,7 @@ fn operation(route: &Route) -> Value {
         "description": route.access(),
         "parameters": in_path.chain(in_query).collect::<Vec<_>>(),
         "responses": {
-            "200": { "description": "Done.", "content": content(&route.answer.concat()) },
+            "200": { "description": "Done.", "content": content(&flattened(route.answer)) },
             "default": failure,
         },
     });

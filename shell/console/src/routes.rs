@@ -1,5 +1,7 @@
 //! The one table of the API.
 
+use chronik_client::shape::Field;
+use chronik_client::shape::Shape::Flag;
 use chronik_http::{Need, Problem};
 use serde_json::Value;
 
@@ -7,8 +9,6 @@ use crate::api::{
     acls, clients, cluster, groups, quotas, records, settings, subjects, topics, users,
 };
 use crate::call::Call;
-use crate::shape::Field;
-use crate::shape::Shape::Flag;
 
 pub(crate) const ROUTES: &[Route] = &[
     cluster::SESSION,

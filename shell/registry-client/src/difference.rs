@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write};
 
-use chronik_client::{ClientError, ClientResult, plain, plain_json};
+use chronik_client::{ClientError, ClientResult, described, plain, plain_json};
 use chronik_schema::json::Json;
 use chronik_schema::{Direction, Finding, Policy};
 use serde::Serialize;
@@ -17,21 +17,23 @@ const MAX_EDITS: usize = 1_000;
 /// JSON stays as it is stored if indenting takes it beyond this. Deep nesting makes it a hundred times as long.
 const MAX_INDENTED_BYTES: usize = 4 << 20;
 
-/// What has changed from one version to another.
-#[derive(Debug, Serialize)]
-pub struct Difference {
-    /// The number of the one.
-    pub old: i32,
-    /// The number of the other.
-    pub new: i32,
-    /// Each behind `-`, `+` or a space. `...` stands for lines that are far from any change.
-    pub lines: Vec<String>,
-    /// Why the new one can not read records of the old one.
-    pub backward: Vec<String>,
-    /// Why the old one can not read records of the new one.
-    pub forward: Vec<String>,
-    /// What passes, and yet changes the meaning of old values.
-    pub warnings: Vec<String>,
+described! {
+    /// What has changed from one version to another.
+    #[derive(Debug, Serialize)]
+    pub struct Difference {
+        /// Changes that count as compatible, and yet give old values another meaning.
+        pub warnings: Vec<String>,
+        /// One version.
+        pub old: i32,
+        /// The other.
+        pub new: i32,
+        /// Each behind -, + or a space. Three dots stand for lines that are far from any change.
+        pub lines: Vec<String>,
+        /// Why the new version can not read records of the old.
+        pub backward: Vec<String>,
+        /// Why the old version can not read records of the new.
+        pub forward: Vec<String>,
+    }
 }
 
 struct Indented(String);

@@ -25,7 +25,7 @@ pub use decoder::{Decode, Decoder};
 pub use difference::Difference;
 pub use encoder::{Encoder, Wanted, parse_id};
 pub use outside::Outside;
-pub use subjects::{Created, Setting, Verdict};
+pub use subjects::{Created, DeletedVersions, Setting, Verdict, VersionSummary};
 pub use versions::{
     Definition, Reference, Version, context_of, parse_version, parse_version_or_latest,
 };

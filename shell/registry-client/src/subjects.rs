@@ -1,6 +1,7 @@
 //! What the commands and the console do to a subject: check, create, delete, and its settings.
 
-use chronik_client::ClientResult;
+use chronik_client::shape::Shape;
+use chronik_client::{ClientResult, described};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -9,17 +10,19 @@ use super::{Definition, Session, Version, escaped};
 /// The codes with which a registry says that a subject or version is soft-deleted already.
 const SOFT_DELETED: [i64; 2] = [40_404, 40_406];
 
-/// Whether a schema could be the next version of a subject.
-#[derive(Debug, Serialize)]
-pub struct Verdict {
-    /// Whether it could.
-    pub compatible: bool,
-    /// Why not.
-    pub reasons: Vec<String>,
-    /// What passes, and yet changes the meaning of old values.
-    pub warnings: Vec<String>,
-    /// The version that it would follow.
-    pub latest: Option<i32>,
+described! {
+    /// Whether a schema could be the next version of a subject.
+    #[derive(Debug, Serialize)]
+    pub struct Verdict {
+        /// Changes that count as compatible, and yet give old values another meaning.
+        pub warnings: Vec<String>,
+        /// Whether it could.
+        pub compatible: bool,
+        /// Why not.
+        pub reasons: Vec<String>,
+        /// The version that it would follow.
+        pub latest: Option<i32>,
+    }
 }
 
 /// A schema that is a version now.
@@ -41,6 +44,48 @@ pub enum Setting {
     Compatibility,
     /// Such as `READONLY`.
     Mode,
+}
+
+described! {
+    /// A version without its schema.
+    #[derive(Debug, Serialize)]
+    pub struct VersionSummary {
+        /// Its subject, with the context.
+        pub subject: String,
+        /// Its number.
+        pub version: i32,
+        /// Of its schema.
+        pub id: i32,
+        /// AVRO, PROTOBUF or JSON.
+        pub r#type: String,
+        /// Whether it is soft-deleted.
+        pub deleted: bool,
+    }
+}
+
+impl From<&Version> for VersionSummary {
+    fn from(it: &Version) -> Self {
+        Self {
+            subject: it.subject.clone(),
+            version: it.version,
+            id: it.id,
+            r#type: it.definition.type_name().to_owned(),
+            deleted: it.deleted,
+        }
+    }
+}
+
+described! {
+    /// What a deletion has taken.
+    #[derive(Debug, Serialize)]
+    pub struct DeletedVersions {
+        /// Its name.
+        pub subject: String,
+        /// Those that were deleted.
+        pub versions: Value as Shape::List(&Shape::Integer),
+        /// What was done.
+        pub result: &'static str as Shape::Word(&["soft-deleted", "deleted"]),
+    }
 }
 
 impl Session<'_> {
@@ -98,7 +143,7 @@ impl Session<'_> {
         subject: &str,
         version: Option<i32>,
         permanent: bool,
-    ) -> ClientResult<Value> {
+    ) -> ClientResult<DeletedVersions> {
         let (path, what) = match (escaped(subject), version) {
             (path, Some(number)) => (
                 format!("/subjects/{path}/versions/{number}"),
@@ -115,7 +160,11 @@ impl Session<'_> {
             answer = self.call("DELETE", &format!("{path}?permanent=true"), None, &what)?;
         }
         let deleted: Value = answer.json()?;
-        Ok(version.map_or(deleted, |it| json!([it])))
+        Ok(DeletedVersions {
+            subject: subject.to_owned(),
+            versions: version.map_or(deleted, |it| json!([it])),
+            result: if permanent { "deleted" } else { "soft-deleted" },
+        })
     }
 
     /// The value that holds in a scope, and where it is set: `subject` or `default`.

@@ -11,23 +11,23 @@ mod progress;
 #[cfg(test)]
 mod tests;
 
-use std::io::Write;
 use std::time::{Duration, Instant};
 
 use chronik_client::{Client, ClientError, ClientResult};
 use chronik_mirror::check::size;
 use chronik_model::NodeId;
 use chronik_model::tier::Head;
-use serde_json::json;
 
 use crate::args::GlobalArgs;
-use crate::output::Table;
+use crate::output::Output;
+use crate::table::Table;
 use admin::{Admin, Election};
-pub(super) use args::PlacementCommand;
 use args::{Costs, Pace};
 use layout::{Layout, Place, Placed, name_nodes, name_places};
 use plan::{Evacuation, Moves};
 use progress::Progress;
+
+pub(super) use args::PlacementCommand;
 
 /// Leaders change in this many steps at most, so that clients do not lose all their leaders at once.
 const ELECTION_STEPS: usize = 20;
@@ -37,14 +37,13 @@ pub(super) fn run(
     command: &PlacementCommand,
     client: &mut Client,
     globals: &GlobalArgs,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+) -> ClientResult<Output> {
     let mut work = Work {
         admin: Admin::connect(client)?,
         progress: Progress::default(),
         patience: globals.timeout,
     };
-    let table = match command {
+    match command {
         PlacementCommand::Add { nodes, pace } => work.add(&nodes.ids, *pace),
         PlacementCommand::Balance { pace } => work.balance(*pace),
         PlacementCommand::Cordon { nodes } => work.cordon(&nodes.ids, true),
@@ -56,8 +55,7 @@ pub(super) fn run(
             "a node does not replace itself. To replace its disk, start it with an empty data directory".to_owned(),
         )),
         PlacementCommand::Replace { old, new, costs, pace } => work.remove(&[*old], Some(*new), *costs, *pace),
-    };
-    Ok(table?.write(globals.output, out)?)
+    }
 }
 
 /// One command. Each ends with the table of the nodes, or after a dry run with that of the moves.
@@ -69,13 +67,13 @@ struct Work<'a> {
 }
 
 impl Work<'_> {
-    fn cordon(&mut self, nodes: &[NodeId], is_cordoned: bool) -> ClientResult<Table> {
+    fn cordon(&mut self, nodes: &[NodeId], is_cordoned: bool) -> ClientResult<Output> {
         self.admin.layout()?.check_members(nodes)?;
         self.admin.set_cordon(nodes, is_cordoned)?;
         self.nodes()
     }
 
-    fn add(&mut self, nodes: &[NodeId], pace: Pace) -> ClientResult<Table> {
+    fn add(&mut self, nodes: &[NodeId], pace: Pace) -> ClientResult<Output> {
         self.welcome(nodes, pace)?;
         self.balance(pace)
     }
@@ -113,7 +111,7 @@ impl Work<'_> {
         }
     }
 
-    fn balance(&mut self, pace: Pace) -> ClientResult<Table> {
+    fn balance(&mut self, pace: Pace) -> ClientResult<Output> {
         let layout = self.admin.layout()?;
         let mut moves = plan::balance(&layout);
         if pace.dry_run {
@@ -131,7 +129,7 @@ impl Work<'_> {
         self.nodes()
     }
 
-    fn demote(&mut self, nodes: &[NodeId], pace: Pace) -> ClientResult<Table> {
+    fn demote(&mut self, nodes: &[NodeId], pace: Pace) -> ClientResult<Output> {
         let layout = self.admin.layout()?;
         layout.check_members(nodes)?;
         let moves = plan::demote(&layout, nodes).map_err(|stuck| {
@@ -157,7 +155,7 @@ impl Work<'_> {
         heir: Option<NodeId>,
         costs: Costs,
         pace: Pace,
-    ) -> ClientResult<Table> {
+    ) -> ClientResult<Output> {
         let layout = self.admin.layout()?;
         // An earlier run may have removed some of them.
         let (members, others): (Vec<NodeId>, Vec<NodeId>) =
@@ -205,7 +203,7 @@ impl Work<'_> {
         heir: Option<NodeId>,
         costs: Costs,
         pace: Pace,
-    ) -> ClientResult<Table> {
+    ) -> ClientResult<Output> {
         self.admin.avoid(nodes);
         let layout = self.admin.layout()?;
         layout.check_members(nodes)?;
@@ -277,26 +275,19 @@ impl Work<'_> {
         Ok(())
     }
 
-    fn nodes(&mut self) -> ClientResult<Table> {
+    fn nodes(&mut self) -> ClientResult<Output> {
         let layout = self.admin.layout()?;
-        let mut table = Table::new(["node", "rack", "live", "cordoned", "replicas", "leaders"]);
-        for (id, node) in &layout.nodes {
-            let partitions = layout.partitions.values();
-            let replicas = partitions
-                .clone()
-                .filter(|it| it.replicas.contains(id))
-                .count();
-            let leaders = partitions.filter(|it| it.leader == Some(*id)).count();
-            table.push(vec![
-                json!(id.0),
-                json!(node.rack),
-                json!(node.is_live),
-                json!(node.is_cordoned),
-                json!(replicas),
-                json!(leaders),
-            ]);
-        }
-        Ok(table)
+        let (nodes, partitions) = (Vec::from_iter(&layout.nodes), || layout.partitions.values());
+        let replicas = |id| partitions().filter(|it| it.replicas.contains(id)).count();
+        let leaders = |id| partitions().filter(|it| it.leader == Some(id)).count();
+        let table = Table::new(&nodes)
+            .column("node", |(id, _)| id.0)
+            .column("rack", |(_, node)| &node.rack)
+            .column("live", |(_, node)| node.is_live)
+            .column("cordoned", |(_, node)| node.is_cordoned)
+            .column("replicas", |(id, _)| replicas(id))
+            .column("leaders", |(id, _)| leaders(**id));
+        Ok(table.into())
     }
 }
 
@@ -374,17 +365,14 @@ fn cannot_empty(nodes: &[NodeId], why: String, next: &'static str) -> ClientErro
     ClientError::cannot(format!("move the replicas off {}", name_nodes(nodes)), why).advising(next)
 }
 
-fn preview(layout: &Layout, moves: &Moves) -> Table {
-    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
-    let mut table = Table::new(["topic", "partition", "replicas", "target"]);
-    for (place, target) in moves {
-        let replicas = &layout.partitions[place].replicas;
-        table.push(vec![
-            json!(place.topic),
-            json!(place.index),
-            ids(replicas),
-            ids(target),
-        ]);
-    }
-    table
+fn preview(layout: &Layout, moves: &Moves) -> Output {
+    let ids = |nodes: &[NodeId]| Vec::from_iter(nodes.iter().map(|node| node.0));
+    Table::new(&Vec::from_iter(moves))
+        .column("topic", |(place, _)| &place.topic)
+        .column("partition", |(place, _)| place.index)
+        .column("replicas", |(place, _)| {
+            ids(&layout.partitions[*place].replicas)
+        })
+        .column("target", |(_, target)| ids(target))
+        .into()
 }

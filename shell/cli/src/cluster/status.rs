@@ -10,10 +10,9 @@ use chronik_client::{
 };
 use chronik_status::{ClusterStatus, Question, Reason, Verdict};
 use clap::Args;
-use serde_json::json;
 
-use crate::args::{GlobalArgs, OutputFormat};
-use crate::output::write_json;
+use crate::args::GlobalArgs;
+use crate::output::Output;
 
 /// The time between two questions of a wait.
 pub(super) const POLL: Duration = Duration::from_millis(200);
@@ -40,12 +39,7 @@ pub struct StatusArgs {
     pub elections: usize,
 }
 
-pub(crate) fn run(
-    args: &StatusArgs,
-    globals: &GlobalArgs,
-    login: &Login,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+pub(crate) fn run(args: &StatusArgs, globals: &GlobalArgs, login: &Login) -> ClientResult<Output> {
     let mut nodes = Nodes {
         addresses: globals.brokers.clone(),
         login: login.clone(),
@@ -54,22 +48,14 @@ pub(crate) fn run(
     let healed = args.healed.map(Question::Healed);
     let Some(question) = args.safe_to_stop.map(Question::SafeToStop).or(healed) else {
         let status = nodes.status()?;
-        return Ok(match globals.output {
-            OutputFormat::Table => text::write(&status, args.elections, out),
-            OutputFormat::Json => write_json(&json!(status), out),
-        }?);
+        return Ok(Output::new(&status, text::lines(&status, args.elections)));
     };
     let verdict = decide(&mut nodes, question, args)?;
-    let written = match globals.output {
-        OutputFormat::Json => write_json(&json!(verdict), out),
-        OutputFormat::Table if verdict.ok => writeln!(out, "{}", sentence(question, &verdict)),
-        OutputFormat::Table => Ok(()),
-    };
-    // A closed pipe must not turn a "no" into a success.
-    if !verdict.ok {
-        return Err(ClientError::No(sentence(question, &verdict)));
-    }
-    Ok(written?)
+    let sentence = sentence(question, &verdict);
+    Ok(match verdict.ok {
+        true => Output::new(verdict, vec![sentence]),
+        false => Output::new(verdict, Vec::new()).failing(Some(ClientError::No(sentence))),
+    })
 }
 
 /// Asks until the answer is yes, or the wait is over. Meanwhile standard error says what blocks.

@@ -1,6 +1,5 @@
 //! `cluster wait-turn`: waits until a node may stop, and takes the turn that only one node has at a time.
 
-use std::io::Write;
 use std::time::{Duration, Instant};
 
 use chronik_client::{
@@ -14,8 +13,8 @@ use clap::Args;
 use serde_json::json;
 
 use super::status::{POLL, Progress, no_status};
-use crate::args::{GlobalArgs, OutputFormat};
-use crate::output::write_json;
+use crate::args::GlobalArgs;
+use crate::output::Output;
 
 /// Longer than the turn of another node can last.
 const DEFAULT_WAIT: Duration = Duration::from_secs(15 * 60);
@@ -41,12 +40,7 @@ pub struct TurnArgs {
     pub release: bool,
 }
 
-pub(crate) fn run(
-    args: TurnArgs,
-    globals: &GlobalArgs,
-    login: &Login,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+pub(crate) fn run(args: TurnArgs, globals: &GlobalArgs, login: &Login) -> ClientResult<Output> {
     let mut nodes = Nodes {
         addresses: &globals.brokers,
         login,
@@ -57,10 +51,11 @@ pub(crate) fn run(
         true => release(&mut nodes, globals.request_timeout())?,
         false => wait(&mut nodes, args, globals.timeout.unwrap_or(DEFAULT_WAIT))?,
     };
-    Ok(match globals.output {
-        OutputFormat::Table => writeln!(out, "node {} {words}", args.node),
-        OutputFormat::Json => write_json(&json!({ "node": args.node, "reason": reason }), out),
-    }?)
+    let result = json!({ "node": args.node, "reason": reason });
+    Ok(Output::new(
+        result,
+        vec![format!("node {} {words}", args.node)],
+    ))
 }
 
 /// Why the command has succeeded: a word for programs, and the end of a sentence about the node.

@@ -1,7 +1,5 @@
 //! `cluster upgrade`: shows the versions of the nodes, and raises `chronik.version`.
 
-use std::io::Write;
-
 use chronik_client::{Client, ClientError, ClientResult, Connection, Retry, Target, check, plain};
 use chronik_model::{Level, NodeId};
 use chronik_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -10,8 +8,7 @@ use chronik_status::ClusterStatus;
 use clap::Args;
 use serde_json::json;
 
-use crate::args::{GlobalArgs, OutputFormat};
-use crate::output::write_json;
+use crate::output::Output;
 
 /// Arguments of `cluster upgrade`.
 #[derive(Debug, Clone, Copy, Args)]
@@ -24,12 +21,7 @@ pub struct UpgradeArgs {
     pub dry_run: bool,
 }
 
-pub(crate) fn run(
-    args: UpgradeArgs,
-    client: &mut Client,
-    globals: &GlobalArgs,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+pub(crate) fn run(args: UpgradeArgs, client: &mut Client) -> ClientResult<Output> {
     let (node, status, before) = survey(client)?;
     let builds = status.builds();
     let newest = builds
@@ -40,23 +32,22 @@ pub(crate) fn run(
         raise(client, node, Level(newest), args.dry_run)?;
     }
     let is_raised = args.finalize && !args.dry_run && newest > before;
-    if globals.output == OutputFormat::Json {
-        let report = json!({
-            "level": if is_raised { newest } else { before },
-            "newest_level": newest,
-            "raised": is_raised,
-            "builds": builds,
-            "dormant_settings": status.dormant_settings,
-        });
-        return Ok(write_json(&report, out)?);
-    }
-    writeln!(out, "{}.", plain(&status.versions().unwrap_or_default()))?;
+    let result = json!({
+        "level": if is_raised { newest } else { before },
+        "newest_level": newest,
+        "raised": is_raised,
+        "builds": builds,
+        "dormant_settings": status.dormant_settings,
+    });
+    let mut lines = vec![format!(
+        "{}.",
+        plain(&status.versions().unwrap_or_default())
+    )];
     for setting in &status.dormant_settings {
-        writeln!(
-            out,
+        lines.push(format!(
             "The stored setting {} takes effect at feature version {newest}.",
             plain(setting)
-        )?;
+        ));
     }
     let outcome = if newest == before {
         "That is the newest feature version that these nodes know.".to_owned()
@@ -69,7 +60,8 @@ pub(crate) fn run(
             "Every node can still go back. When all know feature version {newest}, finish with `cluster upgrade --finalize`."
         )
     };
-    Ok(writeln!(out, "{outcome}")?)
+    lines.push(outcome);
+    Ok(Output::new(result, lines))
 }
 
 /// The first node that runs the newest version, its status, and the level. An earlier version knows no settings of the next

@@ -1,11 +1,10 @@
 //! `mirror create`, `pause`, `resume` and `delete`.
 
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chronik_client::{BrokerAddress, Login, Target, now_ms, parse_rate, system};
+use chronik_client::{BrokerAddress, Login, Target, now_ms, parse_rate};
 use chronik_mirror::aside;
 use chronik_mirror::decision::Remedy;
 use chronik_mirror::document::{Document, Names, Source, matches};
@@ -20,8 +19,10 @@ use serde_json::json;
 use super::admin::{Admin, document_of};
 use super::groups::wait_until_held;
 use super::status::Status;
-use crate::args::{GlobalArgs, OutputFormat};
+use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Faulty, Usage};
+use crate::error::CommandResult;
+use crate::output::Output;
 use crate::transfer::cluster::Cluster;
 use crate::transfer::selection::{Selection, parse_age};
 
@@ -90,7 +91,7 @@ pub struct NameArgs {
     name: String,
 }
 
-pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> CommandResult {
     let (mut admin, name) = (Admin::new(globals)?, &args.name);
     let bootstrap: Vec<_> = args.from.iter().map(ToString::to_string).collect();
     let config = args.from_config.as_deref();
@@ -150,17 +151,16 @@ pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> Result<(), Comm
     }
     let chosen = names.filter(|it| document.topics.has_topic(it) && !it.ends_with(aside::SUFFIX));
     let chosen = chosen.collect();
-    first_look((&mut admin, &mut there), args, &document, &chosen, globals)
+    first_look((&mut admin, &mut there), args, &document, &chosen)
 }
 
-/// Prints the status of a new mirror, once it copies the `chosen` topics and holds their groups.
+/// The status of a new mirror, once it copies the `chosen` topics and holds their groups.
 fn first_look(
     (admin, there): (&mut Admin, &mut Cluster),
     CreateArgs { name, .. }: &CreateArgs,
     document: &Document,
     chosen: &BTreeSet<&str>,
-    globals: &GlobalArgs,
-) -> Result<(), CommandError> {
+) -> CommandResult {
     let mut status = Status::until(admin, name, FIRST_LOOK, |it| it.has_begun(chosen.len()))?;
     let trouble = status.trouble(chosen.len());
     if trouble.is_none() {
@@ -171,33 +171,28 @@ fn first_look(
         }
         status = Status::until(admin, name, Duration::ZERO, |_| true)?;
     }
-    status.print(false, globals.output)?;
-    match trouble {
-        Some(why) => Err(Faulty(format!(
+    let fault = |why| {
+        Faulty(format!(
             "mirror {name} is created and keeps trying, but {why}"
-        ))),
-        None => Ok(()),
-    }
+        ))
+    };
+    Ok(Output::new(status.json(), status.lines(false)).failing(trouble.map(fault)))
 }
 
-pub(super) fn pause(
-    NameArgs { name }: &NameArgs,
-    globals: &GlobalArgs,
-) -> Result<(), CommandError> {
+pub(super) fn pause(NameArgs { name }: &NameArgs, globals: &GlobalArgs) -> CommandResult {
     Admin::new(globals)?.change(name, |document| {
         refuse_during_order(name, document)?;
         document.is_paused = true;
         Ok(())
     })?;
-    say(
-        globals,
+    Ok(done(
         name,
         "paused",
         &format!(". Go on with: mirror resume {name}"),
-    )
+    ))
 }
 
-pub(super) fn resume(args: &ResumeArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn resume(args: &ResumeArgs, globals: &GlobalArgs) -> CommandResult {
     let mut admin = Admin::new(globals)?;
     let (remedy, patterns, fate) = match args.discard.is_empty() {
         true => (Remedy::SetAside, &args.set_aside, "quarantined"),
@@ -221,7 +216,7 @@ pub(super) fn resume(args: &ResumeArgs, globals: &GlobalArgs) -> Result<(), Comm
             topics.join(", ")
         ),
     };
-    say(globals, &args.name, "resumed", &more)
+    Ok(done(&args.name, "resumed", &more))
 }
 
 /// The topics with these patterns that wait for a decision. Each pattern must have one.
@@ -249,10 +244,7 @@ fn undecided(
     }
 }
 
-pub(super) fn delete(
-    NameArgs { name }: &NameArgs,
-    globals: &GlobalArgs,
-) -> Result<(), CommandError> {
+pub(super) fn delete(NameArgs { name }: &NameArgs, globals: &GlobalArgs) -> CommandResult {
     let mut admin = Admin::new(globals)?;
     let all = admin.describe()?;
     let unreadable = all
@@ -293,7 +285,7 @@ pub(super) fn delete(
             ". Topics that were not promoted: {count}. They stay readable and take no records: delete them, or create the mirror again to go on"
         ),
     };
-    say(globals, name, "deleted", &more)
+    Ok(done(name, "deleted", &more))
 }
 
 /// A promotion that is left half done would keep its fence at the source.
@@ -306,12 +298,9 @@ fn refuse_during_order(name: &str, document: &Document) -> Result<(), CommandErr
     }
 }
 
-fn say(globals: &GlobalArgs, name: &str, result: &str, more: &str) -> Result<(), CommandError> {
-    let mut out = system::out();
-    Ok(match globals.output {
-        OutputFormat::Json => writeln!(out, "{:#}", json!({"mirror": name, "result": result})),
-        OutputFormat::Table => writeln!(out, "mirror {name} is {result}{more}"),
-    }?)
+fn done(name: &str, result: &str, more: &str) -> Output<CommandError> {
+    let line = format!("mirror {name} is {result}{more}");
+    Output::new(json!({"mirror": name, "result": result}), vec![line])
 }
 
 /// Whether a topic holds a copy that a new mirror could go on with.

@@ -1,7 +1,6 @@
 //! `mirror promote`, `failover`, `reverse` and `unfence`. The first three leave an order in the mirror's document, and watch the
 //! brokers carry it out.
 
-use std::io::Write;
 use std::time::Duration;
 
 use chronik_client::{BrokerAddress, Target, now_ms, parse_duration, plain, system};
@@ -12,8 +11,10 @@ use clap::{ArgGroup, Args};
 use serde_json::json;
 
 use super::admin::Admin;
-use crate::args::{GlobalArgs, OutputFormat};
+use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Failed, Usage};
+use crate::error::CommandResult;
+use crate::output::{Output, prefixed};
 use crate::transfer::schema_ids::leave_gap_behind_copy;
 
 /// Arguments of `mirror promote`.
@@ -101,7 +102,7 @@ struct WayArgs {
     to_config: Option<String>,
 }
 
-pub(super) fn promote(args: &PromoteArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn promote(args: &PromoteArgs, globals: &GlobalArgs) -> CommandResult {
     let (mut admin, name) = (Admin::new(globals)?, &args.order.name);
     if args.abort {
         let id = admin.change(name, |it| it.steward.abort().map_err(Failed))?;
@@ -111,7 +112,7 @@ pub(super) fn promote(args: &PromoteArgs, globals: &GlobalArgs) -> Result<(), Co
         outcome
             .lines
             .extend(is_undone.then(|| "The command is aborted.".to_owned()));
-        return report(name, "promote --abort", &outcome, globals.output);
+        return Ok(report(name, "promote --abort", &outcome));
     }
     let promotion = Promotion {
         patterns: args.topic.clone(),
@@ -123,15 +124,10 @@ pub(super) fn promote(args: &PromoteArgs, globals: &GlobalArgs) -> Result<(), Co
             .then(|| args.way.source(&mut admin))
             .transpose()?,
     };
-    give(
-        &mut admin,
-        &args.order,
-        Kind::Promote(promotion),
-        globals.output,
-    )
+    give(&mut admin, &args.order, Kind::Promote(promotion))
 }
 
-pub(super) fn failover(args: &FailoverArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn failover(args: &FailoverArgs, globals: &GlobalArgs) -> CommandResult {
     let kind = Kind::Failover { skip: args.skip };
     let (mut admin, name, command) = (Admin::new(globals)?, &args.order.name, kind.name());
     // A mistyped name changes nothing.
@@ -139,19 +135,19 @@ pub(super) fn failover(args: &FailoverArgs, globals: &GlobalArgs) -> Result<(), 
     let gap = leave_gap_behind_copy(&mut crate::transfer::connect(globals)?)?;
     let mut outcome = carry_out(&mut admin, &args.order, kind)?;
     outcome.lines.extend(gap);
-    report(name, command, &outcome, globals.output)
+    Ok(report(name, command, &outcome))
 }
 
-pub(super) fn reverse(args: &ReverseArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn reverse(args: &ReverseArgs, globals: &GlobalArgs) -> CommandResult {
     let mut admin = Admin::new(globals)?;
     let kind = match args.finish {
         true => Kind::HandBack,
         false => Kind::Reverse(args.way.source(&mut admin)?),
     };
-    give(&mut admin, &args.order, kind, globals.output)
+    give(&mut admin, &args.order, kind)
 }
 
-pub(super) fn unfence(args: &UnfenceArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn unfence(args: &UnfenceArgs, globals: &GlobalArgs) -> CommandResult {
     let mut admin = Admin::new(globals)?;
     let mut fenced = admin.describe()?.topics;
     fenced.retain(|it| it.is_fenced && args.topic.iter().any(|pattern| matches(pattern, &it.name)));
@@ -171,13 +167,11 @@ pub(super) fn unfence(args: &UnfenceArgs, globals: &GlobalArgs) -> Result<(), Co
         ..MirrorChange::default()
     });
     admin.ask(Target::Any, &request, "lift the fences")?;
-    let (names, mut out) = (fenced.iter().map(|it| it.name.as_str()), system::out());
-    Ok(match globals.output {
-        OutputFormat::Json => writeln!(out, "{:#}", json!({"topics": names.collect::<Vec<_>>()})),
-        OutputFormat::Table => names
-            .into_iter()
-            .try_for_each(|it| writeln!(out, "topic {it} takes records again")),
-    }?)
+    let names = Vec::from_iter(fenced.iter().map(|it| &it.name));
+    let lines = names
+        .iter()
+        .map(|it| format!("topic {it} takes records again"));
+    Ok(Output::new(json!({ "topics": names }), lines.collect()))
 }
 
 impl WayArgs {
@@ -194,14 +188,9 @@ impl WayArgs {
     }
 }
 
-fn give(
-    admin: &mut Admin,
-    args: &OrderArgs,
-    kind: Kind,
-    format: OutputFormat,
-) -> Result<(), CommandError> {
+fn give(admin: &mut Admin, args: &OrderArgs, kind: Kind) -> CommandResult {
     let command = kind.name();
-    report(&args.name, command, &carry_out(admin, args, kind)?, format)
+    Ok(report(&args.name, command, &carry_out(admin, args, kind)?))
 }
 
 fn carry_out(admin: &mut Admin, args: &OrderArgs, kind: Kind) -> Result<Outcome, CommandError> {
@@ -257,27 +246,10 @@ fn await_outcome(
     }
 }
 
-fn report(
-    name: &str,
-    command: &str,
-    outcome: &Outcome,
-    format: OutputFormat,
-) -> Result<(), CommandError> {
-    let mut out = system::out();
-    match format {
-        OutputFormat::Json => {
-            let all = json!({"mirror": name, "failure": outcome.failure, "report": outcome.lines});
-            writeln!(out, "{all:#}")
-        }
-        OutputFormat::Table => {
-            (outcome.lines.iter()).try_for_each(|it| writeln!(out, "{}", plain(it)))
-        }
-    }?;
+fn report(name: &str, command: &str, outcome: &Outcome) -> Output<CommandError> {
+    let result = json!({"mirror": name, "failure": outcome.failure, "report": outcome.lines});
     let failed = |why: &String| Failed(format!("mirror {command} has failed: {}", plain(why)));
-    outcome
-        .failure
-        .as_ref()
-        .map_or(Ok(()), |why| Err(failed(why)))
+    Output::new(result, prefixed("", &outcome.lines)).failing(outcome.failure.as_ref().map(failed))
 }
 
 fn parse_config_name(text: &str) -> Result<String, String> {

@@ -1,7 +1,6 @@
 //! `mirror status`: the documents from any broker, and each partition from its leader.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
 use std::time::Duration;
 
 use chronik_client::{Target, parse_duration, plain, system};
@@ -16,9 +15,11 @@ use serde_json::{Value, json};
 
 use super::admin::Admin;
 use super::groups::Groups;
-use crate::args::{GlobalArgs, OutputFormat};
+use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Faulty};
-use crate::output::Table;
+use crate::error::CommandResult;
+use crate::output::{Output, prefixed};
+use crate::table::Table;
 
 /// Arguments of `mirror status`.
 #[derive(Debug, Clone, Args)]
@@ -58,7 +59,7 @@ struct Partition {
     progress: Progress,
 }
 
-pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> CommandResult {
     let mut admin = Admin::new(globals)?;
     if let Some(name) = &args.name {
         let (mut first_ms, mut is_there) = (BTreeMap::new(), false);
@@ -66,32 +67,17 @@ pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> Result<(), Command
             is_there = it.has_passed(&mut first_ms);
             is_there
         })?;
-        status.print(args.partitions, globals.output)?;
-        return match args.wait.is_some() && !is_there {
-            true => Err(Faulty(format!("mirror {name} has not caught up"))),
-            false => Ok(()),
-        };
+        let is_late = args.wait.is_some() && !is_there;
+        let fault = is_late.then(|| Faulty(format!("mirror {name} has not caught up")));
+        return Ok(Output::new(status.json(), status.lines(args.partitions)).failing(fault));
     }
     let mirrors = admin.describe()?.mirrors;
     let all = mirrors.iter().map(|it| Status::read(&mut admin, &it.name));
     let all = all.collect::<Result<Vec<_>, _>>()?;
-    let mut out = system::out();
-    if globals.output == OutputFormat::Json {
-        return Ok(writeln!(
-            out,
-            "{:#}",
-            Value::from_iter(all.iter().map(Status::json))
-        )?);
-    }
-    if all.is_empty() {
-        writeln!(
-            out,
-            "there is no mirror. Create one with: mirror create NAME --from HOST:PORT"
-        )?;
-    }
-    Ok(all
-        .iter()
-        .try_for_each(|it| it.write(args.partitions, &mut out))?)
+    let result = Value::from_iter(all.iter().map(Status::json));
+    let lines = all.iter().flat_map(|it| it.lines(args.partitions));
+    let none = "there is no mirror. Create one with: mirror create NAME --from HOST:PORT";
+    Ok(Output::new(result, lines.collect()).note_if(all.is_empty(), none))
 }
 
 impl Status {
@@ -216,60 +202,24 @@ impl Status {
             .flat_map(|it| &it.partitions)
     }
 
-    pub(super) fn print(&self, partitions: bool, format: OutputFormat) -> io::Result<()> {
-        let mut out = system::out();
-        match format {
-            OutputFormat::Json => writeln!(out, "{:#}", self.json()),
-            OutputFormat::Table => self.write(partitions, &mut out),
-        }
-    }
-
-    fn write(&self, partitions: bool, out: &mut dyn Write) -> io::Result<()> {
-        let (source, mut line) = (&self.document.source, format!("mirror {}", self.name));
-        line += &format!(
-            " from {} (cluster {})",
-            source.bootstrap.join(","),
-            source.cluster_id
-        );
-        line += &self
-            .document
-            .rate_bytes
-            .map_or_else(String::new, |it| format!(", at most {it} bytes/s"));
-        line += if self.document.is_paused {
-            ", paused"
-        } else {
-            ""
-        };
-        line += if self.topics.is_empty() {
-            ": no topics"
-        } else {
-            ""
-        };
-        writeln!(out, "{}", plain(&line))?;
+    pub(super) fn lines(&self, partitions: bool) -> Vec<String> {
+        let (name, source, rate) = (&self.name, &self.document.source, self.document.rate_bytes);
+        let from = source.bootstrap.join(",");
+        let mut title = format!("mirror {name} from {from} (cluster {})", source.cluster_id);
+        title.extend(rate.map(|it| format!(", at most {it} bytes/s")));
+        title.extend(self.document.is_paused.then_some(", paused"));
+        title.extend(self.topics.is_empty().then_some(": no topics"));
+        let mut lines = vec![plain(&title).into_owned()];
         if !self.topics.is_empty() {
-            self.table(partitions).write(OutputFormat::Table, out)?;
+            let topics = self.topics.iter();
+            let (columns, rows): (&[_], Vec<_>) = match partitions {
+                true => (&PARTITION_COLUMNS, topics.flat_map(Topic::rows).collect()),
+                false => (&TOPIC_COLUMNS, topics.map(Topic::json).collect()),
+            };
+            lines.extend(Table::new(&rows).fields(columns).lines());
         }
-        self.notes()
-            .iter()
-            .try_for_each(|it| writeln!(out, "{}", plain(it)))
-    }
-
-    fn table(&self, partitions: bool) -> Table {
-        let (columns, rows): (&[&'static str], Vec<_>) = match partitions {
-            true => (
-                &PARTITION_COLUMNS,
-                self.topics.iter().flat_map(Topic::rows).collect(),
-            ),
-            false => (
-                &TOPIC_COLUMNS,
-                self.topics.iter().map(Topic::json).collect(),
-            ),
-        };
-        let mut table = Table::new(columns);
-        for row in rows {
-            table.push(columns.iter().map(|it| row[it].clone()).collect());
-        }
-        table
+        lines.extend(prefixed("", &self.notes()));
+        lines
     }
 
     /// What is in the way, once for all partitions that have the same reason; what was lost; and what the steward says.
@@ -315,7 +265,7 @@ impl Status {
         ))
     }
 
-    fn json(&self) -> Value {
+    pub(super) fn json(&self) -> Value {
         let topic = |it: &Topic| {
             let mut row = it.json();
             row["partitions"] = it.rows().collect();

@@ -21,6 +21,8 @@ use super::admin::Admin;
 use super::source_failure;
 use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Usage};
+use crate::error::CommandResult;
+use crate::output::Output;
 use crate::report::{Report, count, size};
 use crate::transfer::cluster::{Cluster, Owner, Read};
 use crate::transfer::selection::Selection;
@@ -68,25 +70,21 @@ struct Plan {
 /// By partition, the offset up to which an earlier pass has compared it.
 type Verified = BTreeMap<(TopicId, i32), i64>;
 
-pub(super) fn run(args: &VerifyArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn run(args: &VerifyArgs, globals: &GlobalArgs) -> CommandResult {
     let mut verified = Verified::new();
     loop {
         let began = system::now();
-        let printed = pass(args, globals, &mut verified).and_then(|it| it.print(globals.output));
-        match (printed, args.every) {
-            (Ok(()), Some(_)) => {}
-            (Err(error), Some(_))
-                if error.exit_status() == 1 && !matches!(error, CommandError::Output(_)) =>
-            {
+        let result = pass(args, globals, &mut verified).map(Output::from);
+        let Some(every) = args.every else {
+            return result;
+        };
+        match result.and_then(|it| it.print(globals.output)) {
+            Err(error) if error.exit_status() == 1 && !matches!(error, CommandError::Output(_)) => {
                 crate::tell(&error)
             }
-            (result, _) => return result,
+            printed => printed?,
         }
-        system::sleep(
-            args.every
-                .unwrap_or_default()
-                .saturating_sub(system::since(began)),
-        );
+        system::sleep(every.saturating_sub(system::since(began)));
     }
 }
 

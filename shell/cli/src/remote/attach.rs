@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::bucket::Bucket;
 use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Failed, Usage};
+use crate::error::CommandResult;
 use crate::report::{Report, count, size};
 use crate::transfer::cluster::Cluster;
 
@@ -45,7 +46,7 @@ pub struct AttachArgs {
     replicas: Option<i16>,
 }
 
-pub(super) fn run(args: &AttachArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn run(args: &AttachArgs, globals: &GlobalArgs) -> CommandResult {
     let (bucket, mut cluster) = (Bucket::at(&args.url)?, crate::transfer::connect(globals)?);
     cluster.introduce()?;
     let (topics, wanted) = (bucket.catalog()?.0.contents.topics.0, &args.topic);
@@ -72,13 +73,13 @@ pub(super) fn run(args: &AttachArgs, globals: &GlobalArgs) -> Result<(), Command
     cluster.attach(request(name, source, topic, args.replicas.unwrap_or(-1)))?;
     let patience = 3 * globals.request_timeout();
     let attached = await_heads(&mut cluster, name, topic.partitions.len(), patience)?;
-    Report {
+    let report = Report {
         summary: line(&attached),
         figures: figures(&attached),
         notes: Vec::new(),
         fault: None,
-    }
-    .print(globals.output)
+    };
+    Ok(report.into())
 }
 
 pub(super) fn is_tiered(topic: &CatalogTopic) -> bool {

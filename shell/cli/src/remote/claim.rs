@@ -24,6 +24,7 @@ use super::recover::await_fence;
 use super::{Tiered, holes, nodes, returning};
 use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Failed, Usage};
+use crate::error::CommandResult;
 use crate::report::{Report, count, size};
 use crate::transfer::cluster::Cluster;
 
@@ -45,7 +46,7 @@ pub struct ClaimArgs {
     accept_data_loss: bool,
 }
 
-pub(super) fn run(args: &ClaimArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn run(args: &ClaimArgs, globals: &GlobalArgs) -> CommandResult {
     let (bucket, mut cluster) = (Bucket::at(&args.url)?, crate::transfer::connect(globals)?);
     let ((id, _), url) = (cluster.introduce()?, &bucket.url);
     nodes::check_address(&bucket, &mut cluster)?;
@@ -89,7 +90,7 @@ pub(super) fn run(args: &ClaimArgs, globals: &GlobalArgs) -> Result<(), CommandE
             .notes
             .extend(nodes::await_admission(&mut cluster, number)?);
     }
-    report.print(globals.output)
+    Ok(report.into())
 }
 
 /// Refuses a bucket that has an owner. The result is a line about a catalog that may be that of a copy.

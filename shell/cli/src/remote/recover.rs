@@ -21,6 +21,7 @@ use super::sending::{attach_again, send_records, send_topics};
 use super::{Tiered, holes, nodes, verify};
 use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Failed, Usage};
+use crate::error::CommandResult;
 use crate::report::{Report, count, size, topics_by};
 use crate::transfer::cluster::Cluster;
 
@@ -49,7 +50,7 @@ pub struct RecoverArgs {
     take_over: bool,
 }
 
-pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> CommandResult {
     let (bucket, mut cluster) = (Bucket::at(&args.url)?, crate::transfer::connect(globals)?);
     let (id, brokers) = cluster.introduce()?;
     let (catalog, damaged) = bucket.catalog()?;
@@ -71,7 +72,7 @@ pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> Result<(), Comman
     let losses = Vec::from_iter(faults.iter().chain(&plan.losses).cloned());
     let mut notes = [&losses[..], &stored.faults].concat();
     if args.dry_run {
-        return describe(&catalog, &plan, notes, true).print(globals.output);
+        return Ok(describe(&catalog, &plan, notes, true).into());
     }
     if let Some(first) = losses.first().filter(|_| !args.accept_data_loss) {
         return Err(Usage(format!(
@@ -104,7 +105,7 @@ pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> Result<(), Comman
     report
         .notes
         .extend(nodes::await_admission(&mut cluster, catalog.number)?);
-    report.print(globals.output)
+    Ok(report.into())
 }
 
 fn owns(catalogs: &Catalogs, catalog: &Catalog) -> bool {

@@ -16,6 +16,7 @@ use serde_json::json;
 use super::LOCAL_START;
 use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Failed, Faulty, Usage};
+use crate::error::CommandResult;
 use crate::report::{Report, count, size};
 use crate::transfer::cluster::Cluster;
 
@@ -48,7 +49,7 @@ pub(super) struct Progress {
     obstacles: Vec<String>,
 }
 
-pub(super) fn run(args: &ReturnArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn run(args: &ReturnArgs, globals: &GlobalArgs) -> CommandResult {
     let (name, mut cluster) = (&args.topic, crate::transfer::connect(globals)?);
     cluster.introduce()?;
     let (topic, tiered) = look(&mut cluster, name)?;
@@ -82,7 +83,7 @@ pub(super) fn run(args: &ReturnArgs, globals: &GlobalArgs) -> Result<(), Command
         notes: Vec::new(),
         fault: None,
     };
-    report.print(globals.output)
+    Ok(report.into())
 }
 
 /// How much of a topic its leaders do not have on their disks, in words. One that does not answer counts as having nothing.

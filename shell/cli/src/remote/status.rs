@@ -1,9 +1,7 @@
 //! `remote status`: the heads of the metadata beside what the leaders have on their disks, and the nodes' reports. It does not ask the bucket.
 
-use std::io::Write;
-
 use chronik_client::admin::topics::Log;
-use chronik_client::{LogMark, Topic, system};
+use chronik_client::{LogMark, Topic};
 use chronik_model::calendar;
 use chronik_model::tier::Heads;
 use chronik_protocol::own::remote::{RemoteResponse, TieredTopic};
@@ -13,32 +11,13 @@ use serde_json::{Value, json};
 
 use super::returning::Progress;
 use super::{LOCAL_START, attach};
-use crate::args::{GlobalArgs, OutputFormat};
-use crate::error::CommandError;
-use crate::output::Table;
+use crate::args::GlobalArgs;
+use crate::error::{CommandError, CommandResult};
+use crate::output::Output;
 use crate::report::{count, size};
+use crate::table::Table;
 use crate::transfer::cluster::Cluster;
 use crate::transfer::selection::Selection;
-
-const TOPIC_COLUMNS: [&str; 5] = [
-    "topic",
-    "bucket_bytes",
-    "local_bytes",
-    "waiting",
-    "uploaded",
-];
-const PARTITION_COLUMNS: [&str; 10] = [
-    "topic",
-    "partition",
-    "start",
-    "local_start",
-    "bucket_end",
-    "end",
-    "bucket_bytes",
-    "local_bytes",
-    "waiting",
-    "uploaded",
-];
 
 /// Arguments of `remote status`.
 #[derive(Debug, Clone, Args)]
@@ -81,7 +60,7 @@ struct TopicStatus {
     partitions: Vec<PartitionStatus>,
 }
 
-pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> CommandResult {
     let mut cluster = crate::transfer::connect(globals)?;
     cluster.introduce()?;
     let (tiers, known) = (cluster.tiers()?, cluster.topics()?);
@@ -101,35 +80,28 @@ pub(super) fn run(args: &StatusArgs, globals: &GlobalArgs) -> Result<(), Command
     let (topics, notes): (Vec<_>, _) = (topics.collect(), notes(&tiers, &known));
     let nodes = cluster.remote_nodes()?;
     let is_stopped = tiers.catalogs.is_stopped || nodes.reports().any(|it| it.1.needs_operator());
-    let mut out = system::out();
-    if globals.output == OutputFormat::Json {
-        let mut all = json!({
-            "catalog": tiers.catalogs.published.map(|it| it.0),
-            "stopped": tiers.catalogs.is_stopped,
-            "deleted_topics": tiers.deleted.len(),
-            "topics": topics,
-            "attached": Vec::from_iter(attached().map(attach::figures)),
-            "notes": notes,
-        });
-        if let (Some(all), Value::Object(nodes)) = (all.as_object_mut(), json!(nodes)) {
-            all.extend(nodes);
-        }
-        writeln!(out, "{all:#}")?;
-    } else {
-        if !topics.is_empty() {
-            table(&topics, args.partitions).write(globals.output, &mut out)?;
-        }
-        attached().try_for_each(|it| writeln!(out, "{}", attach::line(it)))?;
-        notes.iter().try_for_each(|it| writeln!(out, "{it}"))?;
-        if !tiers.topics.is_empty() || is_stopped {
-            nodes.write(&mut out)?;
-        }
+    let mut result = json!({
+        "catalog": tiers.catalogs.published.map(|it| it.0),
+        "stopped": tiers.catalogs.is_stopped,
+        "deleted_topics": tiers.deleted.len(),
+        "topics": topics,
+        "attached": Vec::from_iter(attached().map(attach::figures)),
+        "notes": notes,
+    });
+    if let (Some(all), Value::Object(nodes)) = (result.as_object_mut(), json!(nodes)) {
+        all.extend(nodes);
     }
-    if is_stopped {
-        let line = "uploads are stopped: the findings say why, and what to do";
-        return Err(CommandError::Faulty(line.to_owned()));
+    let mut lines = Vec::new();
+    if !topics.is_empty() {
+        lines.extend(table(&topics, args.partitions));
     }
-    Ok(())
+    lines.extend(attached().map(attach::line).chain(notes));
+    if !tiers.topics.is_empty() || is_stopped {
+        lines.extend(nodes.lines());
+    }
+    let stopped = "uploads are stopped: the findings say why, and what to do";
+    let failure = is_stopped.then(|| CommandError::Faulty(stopped.to_owned()));
+    Ok(Output::new(result, lines).failing(failure))
 }
 
 impl TopicStatus {
@@ -183,30 +155,27 @@ impl PartitionStatus {
     }
 }
 
-fn table(topics: &[TopicStatus], has_partitions: bool) -> Table {
-    let columns: &[&str] = match has_partitions {
-        true => &PARTITION_COLUMNS,
-        false => &TOPIC_COLUMNS,
-    };
-    let mut table = Table::new(columns);
+fn table(topics: &[TopicStatus], has_partitions: bool) -> Vec<String> {
+    let (mut names, mut rows) = (Vec::new(), Vec::new());
     for topic in topics {
-        let rows = match has_partitions {
-            true => topic.partitions.iter().map(|it| json!(it)).collect(),
-            false => vec![json!(topic.amounts)],
-        };
-        for row in rows {
-            let cell = |name: &&str| -> Value {
-                match *name {
-                    "topic" => json!(topic.topic),
-                    "uploaded" => json!(row["uploaded_ms"].as_i64().map(calendar::format)),
-                    "bucket_bytes" | "local_bytes" => json!(row[name].as_u64().map(size)),
-                    _ => row[name].clone(),
-                }
-            };
-            table.push(columns.iter().map(cell).collect());
+        match has_partitions {
+            true => rows.extend(topic.partitions.iter().map(|it| json!(it))),
+            false => rows.push(json!(topic.amounts)),
         }
+        names.resize(rows.len(), json!(topic.topic));
+    }
+    let mut table = Table::new(&rows).cells("topic", names);
+    if has_partitions {
+        table = table.fields(&["partition", "start", "local_start", "bucket_end", "end"]);
     }
     table
+        .column("bucket_bytes", |it| it["bucket_bytes"].as_u64().map(size))
+        .column("local_bytes", |it| it["local_bytes"].as_u64().map(size))
+        .fields(&["waiting"])
+        .column("uploaded", |it| {
+            it["uploaded_ms"].as_i64().map(calendar::format)
+        })
+        .lines()
 }
 
 fn notes(tiers: &RemoteResponse, known: &[Topic]) -> Vec<String> {

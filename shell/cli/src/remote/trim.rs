@@ -12,6 +12,7 @@ use super::bucket::Bucket;
 use super::{LOCAL_START, Tiered, nodes, verify};
 use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Usage};
+use crate::error::CommandResult;
 use crate::report::{Report, count};
 use crate::transfer::cluster::{Cluster, Owner};
 use crate::transfer::selection::Selection;
@@ -30,7 +31,7 @@ pub struct TrimArgs {
     accept_data_loss: bool,
 }
 
-pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> CommandResult {
     let bucket = Bucket::at(&args.url)?;
     let mut cluster = verify::owner(&bucket, &bucket.catalog()?.0, globals)?;
     nodes::check_address(&bucket, &mut cluster)?;
@@ -81,7 +82,7 @@ pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> Result<(), CommandEr
         notes: lines,
         fault: (!to_return.is_empty()).then(|| format!("{} still lacks objects", bucket.url)),
     };
-    report.print(globals.output)
+    Ok(report.into())
 }
 
 /// From where on the leader reads its own disk, so that no record is lost with an object.

@@ -18,7 +18,7 @@ use serde_json::json;
 use super::bucket::Bucket;
 use super::{LOCAL_START, Tiered, groups, holes};
 use crate::args::GlobalArgs;
-use crate::error::CommandError;
+use crate::error::{CommandError, CommandResult};
 use crate::report::{Report, count, size};
 use crate::transfer::cluster::{Cluster, Read, heads_in};
 use crate::transfer::selection::Selection;
@@ -63,7 +63,7 @@ struct Reading {
     work: Arc<Work>,
 }
 
-pub(super) fn run(args: &VerifyArgs, globals: &GlobalArgs) -> Result<(), CommandError> {
+pub(super) fn run(args: &VerifyArgs, globals: &GlobalArgs) -> CommandResult {
     let bucket = Bucket::at(&args.url)?;
     let (catalog, damaged) = bucket.catalog()?;
     let all = catalog.contents.topics.0.iter().flat_map(Tiered::all_of);
@@ -123,7 +123,7 @@ pub(super) fn run(args: &VerifyArgs, globals: &GlobalArgs) -> Result<(), Command
             )
         }),
     };
-    report.print(globals.output)
+    Ok(report.into())
 }
 
 /// Reads all objects of the partitions, and compares them with `cluster`. `rate` is in bytes per second.

@@ -4,7 +4,7 @@
 //! is there already, so it can be run again after any failure.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use serde_json::{Map, Value, json};
 
 use super::args::ImportArgs;
 use super::{Run, file};
-use crate::output::{Table, warn};
+use crate::output::{Output, warn};
+use crate::table::Table;
 use crate::text;
 
 /// A schema of the largest size, with an escape for every byte, fits in a line of an export.
@@ -41,14 +42,14 @@ enum Line {
 }
 
 impl Run<'_> {
-    pub(super) fn export(&mut self) -> ClientResult<()> {
-        let lines = read_registry(&mut self.session)?;
-        Ok(lines
-            .iter()
-            .try_for_each(|it| writeln!(self.out, "{}", json!(it)))?)
+    pub(super) fn export(&mut self, out: &mut dyn Write) -> ClientResult<Output> {
+        for line in read_registry(&mut self.session)? {
+            writeln!(out, "{}", json!(line))?;
+        }
+        Ok(Output::streamed())
     }
 
-    pub(super) fn import(&mut self, args: &ImportArgs, timeout: Duration) -> ClientResult<()> {
+    pub(super) fn import(&mut self, args: &ImportArgs, timeout: Duration) -> ClientResult<Output> {
         let lines = if args.source.contains("://") {
             let source =
                 Registry::open(Some(&args.source), args.source_config.as_deref(), timeout)?;
@@ -87,13 +88,11 @@ impl Run<'_> {
             (self.session).set(Setting::Mode, &scope, mode.map(String::as_str), false)
         });
         copied.and(closed)?;
-        let mut table = Table::new(["subjects", "versions", "result"]);
-        table.push(vec![
-            json!(subjects.len()),
-            json!(versions.len()),
-            json!("imported"),
-        ]);
-        Ok(table.write(self.format, self.out)?)
+        let row =
+            json!({ "subjects": subjects.len(), "versions": versions.len(), "result": "imported" });
+        Ok(Table::new(&[row])
+            .fields(&["subjects", "versions", "result"])
+            .into())
     }
 
     /// Sets a mode for the time of the import, and notes the one to return to.

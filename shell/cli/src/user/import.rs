@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::path::PathBuf;
 
 use chronik_client::admin::users::{self, Keys};
@@ -11,10 +11,9 @@ use chronik_mirror::dump::{Dump, MAX_LINE_BYTES, Users};
 use chronik_model::ErrorCode;
 use clap::Args;
 use encoding_rs::{UTF_8, UTF_16BE, UTF_16LE};
-use serde_json::json;
 
-use crate::args::OutputFormat;
-use crate::output::Table;
+use crate::output::{Output, partly_done, tell};
+use crate::table::Table;
 
 /// Most names in a refusal.
 const NAMED_USERS: usize = 10;
@@ -35,18 +34,13 @@ pub struct ImportArgs {
     overwrite: bool,
 }
 
-pub(super) fn run(
-    args: &ImportArgs,
-    client: &mut Client,
-    format: OutputFormat,
-    out: &mut dyn Write,
-) -> ClientResult<()> {
+pub(super) fn run(args: &ImportArgs, client: &mut Client) -> ClientResult<Output> {
     let Users { credentials, doubt } = args.read()?;
     let is_empty = credentials
         .is_empty()
         .then_some("The dump has no users of SCRAM.");
     for note in doubt.into_iter().chain(is_empty) {
-        drop(writeln!(io::stderr(), "{note}"));
+        tell(&note);
     }
     users::check_import(client)?;
     let present: BTreeSet<_> = users::list(client)?.into_iter().map(|it| it.user).collect();
@@ -58,13 +52,10 @@ pub(super) fn run(
                 .collect(),
         )?;
     }
-    let (mut table, mut failures) = (Table::new(["user", "mechanisms", "result"]), Vec::new());
+    let (mut rows, mut failures) = (Vec::new(), Vec::new());
     for (user, keys) in &credentials {
         match args.import(client, (user, keys), present.contains(user)) {
-            Ok(result) => {
-                let mechanisms = users::mechanisms_of(keys);
-                table.push(vec![json!(user), json!(mechanisms), json!(result)]);
-            }
+            Ok(result) => rows.push((user, keys, result)),
             Err(error) if is_of_one_user(&error) => failures.push(error),
             Err(error) => {
                 failures.push(error);
@@ -72,15 +63,14 @@ pub(super) fn run(
             }
         }
     }
-    if failures.is_empty() || !table.is_empty() {
-        table.write(format, out)?;
-    }
+    let table = Table::new(&rows)
+        .column("user", |(user, ..)| user)
+        .column("mechanisms", |(_, keys, _)| users::mechanisms_of(keys))
+        .column("result", |(.., result)| result);
     let last = failures.pop();
     // Each user that stays behind is named.
-    failures
-        .iter()
-        .for_each(|it| drop(writeln!(io::stderr(), "{it}")));
-    last.map_or(Ok(()), Err)
+    failures.iter().for_each(|it| tell(it));
+    partly_done(table, last)
 }
 
 impl ImportArgs {

@@ -13,40 +13,43 @@ use serde::Serialize;
 
 use super::configs::{ConfigResource, resource_type};
 use crate::client::{Client, Target};
+use crate::described;
 use crate::error::{ClientError, ClientResult, check};
 
 /// A node answers from memory. One that takes longer is left out.
 const PATIENCE: Duration = Duration::from_secs(3);
 const WHAT: &str = "list the clients";
 
-/// One producer, consumer or admin client.
-#[derive(Debug, Serialize)]
-pub struct KnownClient {
-    /// Its client instance id.
-    pub instance: String,
-    /// Its `client.id`.
-    pub client_id: String,
-    /// The name of its library.
-    pub software: String,
-    /// The version of that library.
-    pub version: String,
-    /// As `User:name`.
-    pub principal: String,
-    /// Its address.
-    pub host: String,
-    /// The node that it reports to.
-    pub node: i32,
-    /// Whether it is still connected there.
-    pub connected: bool,
-    /// Time since its last push.
-    pub pushed_ago_ms: Option<i64>,
-    /// Its mean time for a request to the slowest node.
-    pub latency_ms: Option<f64>,
-    /// Records, logins and rebalances that have failed since its start.
-    pub errors: Option<f64>,
-    /// Its series with their values, if it alone was asked for.
-    #[serde(skip)]
-    pub series: Vec<(String, f64)>,
+described! {
+    /// One producer, consumer or admin client.
+    #[derive(Debug, Serialize)]
+    pub struct KnownClient {
+        /// Its client instance id.
+        pub instance: String,
+        /// Its client.id.
+        pub client_id: String,
+        /// The name of its library.
+        pub software: String,
+        /// The version of that library.
+        pub version: String,
+        /// As User:name.
+        pub principal: String,
+        /// Its address.
+        pub host: String,
+        /// The node that it reports to.
+        pub node: i32,
+        /// Whether it is still connected there.
+        pub connected: bool,
+        /// The time since its last push.
+        pub pushed_ago_ms: Option<i64>,
+        /// Its mean time for a request to the slowest node.
+        pub latency_ms: Option<f64>,
+        /// Records, authentications and rebalances that failed since its start.
+        pub errors: Option<f64>,
+        /// Its series with their values, if it alone was asked for.
+        #[serde(skip)]
+        pub series: Vec<(String, f64)>,
+    }
 }
 
 /// All clients or one instance, by `client.id`, and the nodes that have not answered.

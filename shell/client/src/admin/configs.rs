@@ -19,8 +19,10 @@ use chronik_status::config::{Answer, CONFIG_TAG, Question};
 use serde::Serialize;
 
 use crate::client::{Client, Target};
+use crate::described;
 use crate::error::{ClientError, ClientResult, check};
 use crate::retry::Retry;
+
 pub use dry_run::Forecast;
 pub use history::{HistoryEntry, history, reversal};
 
@@ -50,31 +52,36 @@ pub struct Alteration {
     pub reverts: Option<u64>,
 }
 
-/// What was done to one key.
-#[derive(Debug, Serialize)]
-pub struct Altered {
-    /// Its name.
-    pub key: String,
-    /// `set` or `at default`.
-    pub result: &'static str,
+described! {
+    /// What was done to one key.
+    #[derive(Debug, Serialize)]
+    pub struct Altered {
+        /// Its name.
+        pub key: String,
+        /// What was done.
+        pub result: &'static str,
+    }
 }
 
-/// One key of a resource.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ConfigEntry {
-    /// Its name.
-    pub key: String,
-    /// `(hidden)` for a sensitive value, and `None` for an unset one.
-    pub value: Option<String>,
-    /// Where it is set, for people.
-    pub source: &'static str,
-    /// Whether the broker keeps the value to itself.
-    #[serde(skip)]
-    pub sensitive: bool,
-    /// Whether it can not be changed.
-    pub read_only: bool,
-    /// When a change counts; `None` where the broker does not say.
-    pub counts: Option<String>,
+described! {
+    /// One key of a resource.
+    #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+    pub struct ConfigEntry {
+        /// Its name.
+        pub key: String,
+        // `(hidden)` for a sensitive value, and `None` for an unset one.
+        /// What is in effect now.
+        pub value: Option<String>,
+        /// Where that is set.
+        pub source: &'static str,
+        /// Whether the broker keeps the value to itself.
+        #[serde(skip)]
+        pub sensitive: bool,
+        /// Whether it can not be changed.
+        pub read_only: bool,
+        /// When a change takes effect.
+        pub counts: Option<String>,
+    }
 }
 
 impl ConfigEntry {

@@ -15,24 +15,28 @@ use serde::Serialize;
 use super::{Outcomes, outcome, text};
 use crate::client::{Client, Target};
 use crate::coordinator::{call_coordinator, wire_group};
+use crate::described;
 use crate::error::{ClientError, ClientResult, check};
+
 pub use describe::{Group, GroupMember, Position, describe};
 pub use redrive::{Redrive, Redriven};
 pub use reset::{Move, ResetTo, TopicSelection, reset, reset_shared};
 pub use shared::{Records, Unfinished, has_started};
 pub use streams::Tasks;
 
-/// A group in a list. Older brokers do not tell type and state.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct ListedGroup {
-    /// Its id.
-    pub group: String,
-    /// `classic`, `consumer`, `share` or `streams`.
-    pub r#type: Option<String>,
-    /// What its members speak, such as `consumer` or `connect`.
-    pub protocol: Option<String>,
-    /// As Kafka's tools write it.
-    pub state: Option<String>,
+described! {
+    /// A group in a list. Older brokers do not tell type and state.
+    #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+    pub struct ListedGroup {
+        /// Its id.
+        pub group: String,
+        /// classic, consumer, share or streams.
+        pub r#type: Option<String>,
+        /// What its members speak, such as consumer or connect.
+        pub protocol: Option<String>,
+        /// As Kafka's tools write it.
+        pub state: Option<String>,
+    }
 }
 
 /// The groups in these states, or without any all, by id.

@@ -14,22 +14,26 @@ use serde_json::Number;
 use super::{not_found, settle, text};
 use crate::args::{KeyValue, parse_rate};
 use crate::client::Client;
+use crate::described;
 use crate::error::{ClientError, ClientResult};
 use crate::output::plain;
+use crate::shape::Shape;
 
 /// Whose quota: a name for `user`, for `client-id`, for both, or for `ip`. `None` is the default of its type.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Entity(pub BTreeMap<String, Option<String>>);
 
-/// One limit of one entity.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Quota {
-    /// Whose.
-    pub entity: Entity,
-    /// Such as `producer_byte_rate`.
-    pub key: String,
-    /// Per second and broker.
-    pub value: Number,
+described! {
+    /// One limit of one entity.
+    #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+    pub struct Quota {
+        /// A name for user, for client-id, for both, or for ip. Null is the default.
+        pub entity: Entity as Shape::Table(&Shape::OrNull(&Shape::Text)),
+        /// Such as producer_byte_rate.
+        pub key: String,
+        /// Per second and broker.
+        pub value: Number,
+    }
 }
 
 /// The quotas of the entities that have all parts of `wanted`, by entity and key.

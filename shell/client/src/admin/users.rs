@@ -22,8 +22,10 @@ use serde::Serialize;
 use super::words::{Word, Words};
 use super::{not_found, settle, text};
 use crate::client::Client;
+use crate::described;
 use crate::error::{ClientError, ClientResult};
 use crate::output::plain;
+
 pub use import::{Keys, check_import, check_keys, import, mechanisms_of};
 
 /// Kafka's `ScramMechanism`.
@@ -35,15 +37,17 @@ pub const MECHANISMS: Words = Words {
     ],
 };
 
-/// One way for a user to log in.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct Credential {
-    /// The name, without `User:`.
-    pub user: String,
-    /// One of [`MECHANISMS`].
-    pub mechanism: Word,
-    /// Rounds of PBKDF2.
-    pub iterations: u32,
+described! {
+    /// One way for a user to log in.
+    #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+    pub struct Credential {
+        /// The name, without `User:`.
+        pub user: String,
+        /// One of [`MECHANISMS`].
+        pub mechanism: Word,
+        /// Rounds of PBKDF2.
+        pub iterations: u32,
+    }
 }
 
 /// How a password is stored.

@@ -3,13 +3,13 @@
 use chronik_client::admin::acls::{
     self, Acl, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCE_TYPES, Selection,
 };
+use chronik_client::shape::Shape::{Flag, List, Object, Text, Word};
+use chronik_client::shape::{Field, Shape};
 use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Command, Input, PAGE, PAGING, merged};
 use crate::routes::Route;
-use crate::shape::Shape::{Flag, List, Object, Text, Word};
-use crate::shape::{Field, Shape};
 
 const PATTERN: Shape = Word(&["literal", "prefixed"]);
 const ACL: &[Field] = fields! {

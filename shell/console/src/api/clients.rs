@@ -1,6 +1,8 @@
 //! Clients and the metrics that they push (KIP-714).
 
 use chronik_client::admin::clients::{self, KnownClient};
+use chronik_client::shape::Shape::{List, Number, Object, Text};
+use chronik_client::shape::{Described, Field};
 use chronik_http::{Need, Problem};
 use chronik_model::ids::base_url_decode_16;
 use serde_json::{Value, json};
@@ -8,22 +10,7 @@ use serde_json::{Value, json};
 use super::figures::SILENT;
 use crate::call::{Call, PAGE, PAGING, merged};
 use crate::routes::Route;
-use crate::shape::Field;
-use crate::shape::Shape::{Flag, Integer, List, Number, Object, Text};
 
-const CLIENT: &[Field] = fields! {
-    has "instance": Text, "Its client instance id.";
-    has "client_id": Text, "Its client.id.";
-    has "software": Text, "The name of its library.";
-    has "version": Text, "The version of that library.";
-    has "principal": Text, "As User:name.";
-    has "host": Text, "Its address.";
-    has "node": Integer, "The node that it reports to.";
-    has "connected": Flag, "Whether it is still connected there.";
-    may "pushed_ago_ms": Integer, "The time since its last push.";
-    may "latency_ms": Number, "Its mean time for a request to the slowest node.";
-    may "errors": Number, "Records, authentications and rebalances that failed since its start.";
-};
 const SERIES: &[Field] = fields! {
     has "name": Text, "As in /metrics, with its labels.";
     has "value": Number, "In the last push.";
@@ -46,7 +33,7 @@ pub(crate) const LIST: Route = Route {
         PAGE,
         SILENT,
         fields! {
-            has "items": List(&Object(&[CLIENT])), "The clients.";
+            has "items": List(&KnownClient::SHAPE), "The clients.";
             may "subscriptions": List(&Text), "The names of the subscriptions. Null without DescribeConfigs on the cluster.";
         },
     ],
@@ -67,7 +54,7 @@ pub(crate) const DESCRIBE: Route = Route {
     ],
     body: &[],
     answer: &[
-        CLIENT,
+        KnownClient::FIELDS,
         PAGE,
         fields! {
             has "items": List(&Object(&[SERIES])), "Its series, by name.";

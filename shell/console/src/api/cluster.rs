@@ -1,5 +1,7 @@
 //! The caller, and the cluster as a whole.
 
+use chronik_client::shape::Field;
+use chronik_client::shape::Shape::{Any, Flag, Integer, List, Number, Object, Text};
 use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
@@ -7,8 +9,6 @@ use super::figures::{Figures, HOUR, SILENT, TRAFFIC_NOW};
 use crate::activity::{Reading, STEP_MS, Subject};
 use crate::call::{Call, merged};
 use crate::routes::Route;
-use crate::shape::Field;
-use crate::shape::Shape::{Any, Flag, Integer, List, Number, Object, Text};
 
 /// Growth over fewer steps says nothing about days.
 const FEWEST_STEPS: usize = 6;

@@ -1,10 +1,9 @@
 //! Keys and values that name a schema, as JSON.
 
+use chronik_client::shape::Field;
+use chronik_client::shape::Shape::{Any, Integer, Object, Text};
 use chronik_search::{Decoded, Hit, Logs, Part, Walk};
 use serde_json::{Map, Value};
-
-use crate::shape::Field;
-use crate::shape::Shape::{Any, Integer, Object, Text};
 
 /// A key or value stays bytes if its JSON is longer.
 const DECODED_BYTES: usize = 256 << 10;

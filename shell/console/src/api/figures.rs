@@ -1,13 +1,13 @@
 //! Readings of the nodes as the API gives them.
 
 use chronik_client::now_ms;
+use chronik_client::shape::Field;
+use chronik_client::shape::Shape::{Integer, List, Number, Object, OrNull, Table};
 use serde_json::{Map, Value, json};
 
 use crate::Console;
 use crate::activity::{ActivityAnswers, ActivityQuestion, Reading, STEP_MS, Subject};
 use crate::call::merged;
-use crate::shape::Field;
-use crate::shape::Shape::{Integer, List, Number, Object, OrNull, Table};
 
 /// The names of a [`Reading`] of a node or a topic.
 pub(super) const TRAFFIC: &[Field] = fields! {

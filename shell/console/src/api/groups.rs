@@ -2,7 +2,11 @@
 
 use std::cmp::Reverse;
 
-use chronik_client::admin::groups::{self, Group, Move, ResetTo, TopicSelection};
+use chronik_client::admin::groups::{
+    self, Group, GroupMember, ListedGroup, Move, Position, Records, ResetTo, TopicSelection,
+};
+use chronik_client::shape::Shape::{Integer, List, Object, Text, Word};
+use chronik_client::shape::{Described, Field};
 use chronik_client::{
     Client, EARLIEST, IfMissing, LATEST, Topic, offsets_at_once, parse_offset, parse_topic,
 };
@@ -14,8 +18,6 @@ use super::figures::{Figures, HOUR, LAG_NOW, SILENT};
 use crate::activity::Subject;
 use crate::call::{COMMAND, Call, Command, PAGE, PAGING, merged, outcome, parsed};
 use crate::routes::{DRY_RUN, Route};
-use crate::shape::Field;
-use crate::shape::Shape::{Integer, List, Object, Text, Word};
 
 const MOST_MEMBERS: usize = 200;
 /// Ranges of unfinished records in one answer.
@@ -25,55 +27,6 @@ const GROUP: &[Field] = fields! {
     has "group": Text, "Its id.";
     may "type": Text, "classic, consumer, share or streams.";
     may "state": Text, "As Kafka's tools write it.";
-};
-const PROTOCOL: &[Field] = fields! {
-    may "protocol": Text, "What its members speak, such as consumer or connect.";
-};
-const MEMBER: &[Field] = fields! {
-    has "member": Text, "Its id.";
-    has "client_id": Text, "Its client.id.";
-    has "host": Text, "Its address.";
-    has "partitions": Integer, "How many it has.";
-    may "process": Text, "Of a streams group: the id of its process.";
-    may "active": List(&Text), "Of a streams group: the tasks that it processes.";
-    may "standby": List(&Text), "Of a streams group: the tasks of whose state it keeps a copy.";
-};
-const PLACE: &[Field] = fields! {
-    has "topic": Text, "The topic.";
-    has "partition": Integer, "The partition.";
-    may "committed": Integer, "Null if the group has committed nothing. Of a share group, its start offset.";
-};
-const POSITION: &[Field] = fields! {
-    may "end": Integer, "The high watermark.";
-    may "lag": Integer, "Records between them, without those that a share group has finished.";
-    may "member": Text, "Who reads it.";
-    may "client_id": Text, "Of that member.";
-    may "host": Text, "Of that member.";
-};
-/// Only partitions of share groups have these, if their leaders answer.
-const UNFINISHED: &[Field] = fields! {
-    may "oldest_age_ms": Integer, "Of a share group: about how old its oldest unfinished record is.";
-    may "held": Integer, "Records that its members hold.";
-    may "delayed": Integer, "Records that wait for the end of a back-off.";
-    may "expired": Integer, "Records that were deleted before they were finished, since the leader began to serve the group.";
-    may "dead_letters": Integer, "Records that wait to be written as dead letters.";
-    may "dead_letter_error": Text, "Why that does not succeed.";
-};
-const RECORDS: &[Field] = fields! {
-    has "topic": Text, "The topic.";
-    has "partition": Integer, "The partition.";
-    has "first": Integer, "The first offset.";
-    has "last": Integer, "The last offset.";
-    has "state": Word(&["available", "held", "delayed", "archiving"]), "What they wait for.";
-    has "attempts": Integer, "Deliveries so far.";
-    may "left_ms": Integer, "The time until the lock or the back-off ends.";
-    may "member": Text, "Who holds them.";
-    may "client_id": Text, "Of that member.";
-    may "host": Text, "Of that member.";
-};
-const MOVE: &[Field] = fields! {
-    has "new": Integer, "Where the group goes on.";
-    has "result": Text, "reset or dry run.";
 };
 
 pub(crate) const LIST: Route = Route {
@@ -94,7 +47,7 @@ pub(crate) const LIST: Route = Route {
         SILENT,
         COMMAND,
         fields! {
-            has "items": List(&Object(&[GROUP, PROTOCOL, LAG_NOW])), "The groups.";
+            has "items": List(&Object(&[ListedGroup::FIELDS, LAG_NOW])), "The groups.";
         },
     ],
     handler: Some(list),
@@ -119,11 +72,11 @@ pub(crate) const DESCRIBE: Route = Route {
             has "assignor": Text, "Empty without members.";
             has "lag": Integer, "Records in all its partitions, as their leaders say.";
             has "member_count": Integer, "How many members it has.";
-            has "members": List(&Object(&[MEMBER])), "The first 200.";
+            has "members": List(&GroupMember::SHAPE), "The first 200.";
             has "topics": List(&Text), "The topics of its partitions.";
-            has "partitions": List(&Object(&[PLACE, POSITION, UNFINISHED])), "By topic and index.";
+            has "partitions": List(&Position::SHAPE), "By topic and index.";
             has "record_ranges": Integer, "Of a share group: ranges of unfinished records that were delivered before.";
-            has "records": List(&Object(&[RECORDS])), "The 200 of them with the most attempts.";
+            has "records": List(&Records::SHAPE), "The 200 of them with the most attempts.";
         },
     ],
     handler: Some(describe),
@@ -166,7 +119,7 @@ pub(crate) const RESET: Route = Route {
             has "records_again": Integer, "Records that the group reads once more.";
             has "records_skipped": Integer, "Records that it will not read.";
             has "partitions_without_commit": Integer, "They are in neither sum: where the group would have begun depends on its consumers.";
-            has "items": List(&Object(&[PLACE, MOVE])), "Each partition.";
+            has "items": List(&Move::SHAPE), "Each partition.";
         },
     ],
     handler: Some(reset),

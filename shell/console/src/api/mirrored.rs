@@ -1,13 +1,13 @@
 //! How far a mirrored topic is behind its source. Each leader tells of its partitions.
 
 use chronik_client::Topic;
+use chronik_client::shape::Field;
+use chronik_client::shape::Shape::{Number, Object, Text};
 use chronik_model::mirror::Phase;
 use serde_json::{Value, json};
 
 use crate::Console;
 use crate::activity::{ActivityQuestion, Subject};
-use crate::shape::Field;
-use crate::shape::Shape::{Number, Object, Text};
 
 pub(super) const MIRRORED: &[Field] = fields! {
     may "mirror": Object(&[MIRROR]), "Null unless a mirror fills it, so that it takes no records.";

@@ -1,23 +1,18 @@
 //! Quotas of users, client ids and addresses.
 
-use chronik_client::admin::quotas::{self, Entity};
+use chronik_client::admin::quotas::{self, Entity, Quota};
+use chronik_client::shape::Shape::{List, OrNull, Table, Text};
+use chronik_client::shape::{Described, Field};
 use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Change, Command, PAGE, PAGING, merged};
 use crate::routes::Route;
-use crate::shape::Field;
-use crate::shape::Shape::{List, Number, Object, OrNull, Table, Text};
 
 const ENTITY_TYPES: [&str; 3] = ["user", "client-id", "ip"];
 
-const QUOTA: &[Field] = fields! {
-    has "entity": Table(&OrNull(&Text)), "A name for user, for client-id, for both, or for ip. Null is the default.";
-    has "key": Text, "Such as producer_byte_rate.";
-    has "value": Number, "Per second and broker.";
-};
 const ITEMS: &[Field] = fields! {
-    has "items": List(&Object(&[QUOTA])), "The quotas.";
+    has "items": List(&Quota::SHAPE), "The quotas.";
 };
 
 pub(crate) const LIST: Route = Route {

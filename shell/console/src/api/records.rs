@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use chronik_client::shape::Field;
+use chronik_client::shape::Shape::{
+    Flag, Integer, List, LongText, Object, OrNull, Table, Text, Word,
+};
 use chronik_client::{
     Client, NewRecord, WriteOptions, Writer, now_ms, parse_partition, record_json,
 };
@@ -20,8 +24,6 @@ use super::decoded::{self, DECODED};
 use super::subjects::ask;
 use crate::call::{COMMAND, Call, Command, Input, merged, parsed};
 use crate::routes::Route;
-use crate::shape::Field;
-use crate::shape::Shape::{Flag, Integer, List, LongText, Object, OrNull, Table, Text, Word};
 
 /// Records of a page unless the caller asks for another number, and the most that it gets.
 const PAGE_RECORDS: (usize, usize) = (50, 200);

@@ -1,28 +1,23 @@
 //! Settings of topics, and the history of all settings.
 
-use chronik_client::admin::configs::{self, Alteration, ConfigResource};
+use chronik_client::admin::configs::{
+    self, Alteration, Altered, ConfigEntry, ConfigResource, HistoryEntry,
+};
 use chronik_client::admin::own_topics;
 use chronik_client::parse_topic;
+use chronik_client::shape::Shape::{Any, Flag, Integer, List, Table, Text};
+use chronik_client::shape::{Described, Field};
 use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Change, Command, PAGE, PAGING, merged, parsed};
 use crate::routes::{DRY_RUN, Route};
-use crate::shape::Field;
-use crate::shape::Shape::{Any, Flag, Integer, List, Object, Table, Text};
 
-const SETTING: &[Field] = fields! {
-    has "key": Text, "Its name.";
-    may "value": Text, "What is in effect now.";
-    has "source": Text, "Where that is set.";
-    has "read_only": Flag, "Whether it can not be changed.";
-    may "counts": Text, "When a change takes effect.";
-};
 const INTERNAL: &[Field] = fields! {
     may "internal": Flag, "Change retention or cleanup policy even if the topic's name begins with two underscores.";
 };
 const OUTCOME: &[Field] = fields! {
-    may "items": List(&Object(&[CHANGED])), "After a change: each key.";
+    may "items": List(&Altered::SHAPE), "After a change: each key.";
     may "keys": List(&Any), "After a dry run: each key with old, new and counts.";
     may "partitions": Integer, "Partitions that get another retention, cleanup policy or min.insync.replicas.";
     may "effect": Any, "What would be deleted, compacted or refused in them.";
@@ -30,19 +25,6 @@ const OUTCOME: &[Field] = fields! {
     may "complete": Flag, "Whether every leader has answered.";
     may "not_answered": List(&Any), "The leaders that have not.";
     may "lines": List(&Text), "All of this for people.";
-};
-const CHANGED: &[Field] = fields! {
-    has "key": Text, "Its name.";
-    has "result": Text, "What was done.";
-};
-const ENTRY: &[Field] = fields! {
-    has "change": Integer, "The keys that one request changed share this number.";
-    has "time": Text, "When.";
-    has "user": Text, "Who asked.";
-    has "resource": Text, "The topic, broker, group or subscription.";
-    has "key": Text, "The key.";
-    may "old": Text, "The override before. Null for none.";
-    may "new": Text, "The override after.";
 };
 
 pub(crate) const GET: Route = Route {
@@ -56,7 +38,7 @@ pub(crate) const GET: Route = Route {
     answer: &[
         COMMAND,
         fields! {
-            has "items": List(&Object(&[SETTING])), "By key.";
+            has "items": List(&ConfigEntry::SHAPE), "By key.";
         },
     ],
     handler: Some(get),
@@ -89,7 +71,7 @@ pub(crate) const HISTORY: Route = Route {
         PAGE,
         COMMAND,
         fields! {
-            has "items": List(&Object(&[ENTRY])), "One for each key of a change.";
+            has "items": List(&HistoryEntry::SHAPE), "One for each key of a change.";
         },
     ],
     handler: Some(history),

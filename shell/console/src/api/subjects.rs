@@ -1,17 +1,17 @@
 //! The subjects of the schema registry. The registry checks the caller's rights.
 
+use chronik_client::shape::Shape::{Flag, Integer, List, LongText, Object, Text, Word};
+use chronik_client::shape::{Described, Field};
 use chronik_client::{Client, ClientError, ClientResult};
 use chronik_http::{Need, Problem};
 use chronik_registry_client::{
-    Definition, Reference, Registry, Session, Setting, Version, escaped, parse_id, parse_version,
-    parse_version_or_latest,
+    Definition, DeletedVersions, Difference, Reference, Registry, Session, Setting, Verdict,
+    VersionSummary, escaped, parse_id, parse_version, parse_version_or_latest,
 };
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Command, Input, PAGE, PAGING, merged, parsed};
 use crate::routes::Route;
-use crate::shape::Field;
-use crate::shape::Shape::{Flag, Integer, List, LongText, Object, Text, Word};
 
 /// The most schemas that are named as referring to a version.
 const NAMED_REFERRERS: usize = 50;
@@ -19,11 +19,6 @@ const NAMED_REFERRERS: usize = 50;
 const NAMED: &[Field] = fields! {
     has "subject": Text, "Its subject, with the context.";
     has "version": Integer, "Its number.";
-};
-const VERSION: &[Field] = fields! {
-    has "id": Integer, "Of its schema.";
-    has "type": Text, "AVRO, PROTOBUF or JSON.";
-    has "deleted": Flag, "Whether it is soft-deleted.";
 };
 const LEVEL: &[Field] = fields! {
     has "compatibility": Text, "The level that holds.";
@@ -66,7 +61,7 @@ pub(crate) const LIST: Route = Route {
         LEVEL,
         MODE,
         fields! {
-            has "items": List(&Object(&[NAMED, VERSION])), "The latest version of each.";
+            has "items": List(&VersionSummary::SHAPE), "The latest version of each.";
         },
     ],
     handler: Some(list),
@@ -111,14 +106,7 @@ pub(crate) const DELETE: Route = Route {
         may "permanent": Flag, "Delete it for good. Its records can then no longer be decoded.";
     }],
     body: &[],
-    answer: &[
-        COMMAND,
-        fields! {
-            has "subject": Text, "Its name.";
-            has "versions": List(&Integer), "Those that were deleted.";
-            has "result": Word(&["soft-deleted", "deleted"]), "What was done.";
-        },
-    ],
+    answer: &[COMMAND, DeletedVersions::FIELDS],
     handler: Some(delete),
 };
 
@@ -144,8 +132,7 @@ pub(crate) const GET: Route = Route {
     body: &[],
     answer: &[
         COMMAND,
-        NAMED,
-        VERSION,
+        VersionSummary::FIELDS,
         fields! {
             may "guid": Text, "Of its schema.";
             has "schema": Text, "Its text, as it is stored.";
@@ -171,17 +158,7 @@ pub(crate) const DIFF: Route = Route {
         has "new": Integer, "The other.";
     }],
     body: &[],
-    answer: &[
-        COMMAND,
-        WARNINGS,
-        fields! {
-            has "old": Integer, "One version.";
-            has "new": Integer, "The other.";
-            has "lines": List(&Text), "Each behind -, + or a space. Three dots stand for lines that are far from any change.";
-            has "backward": List(&Text), "Why the new version can not read records of the old.";
-            has "forward": List(&Text), "Why the old version can not read records of the new.";
-        },
-    ],
+    answer: &[COMMAND, Difference::FIELDS],
     handler: Some(diff),
 };
 
@@ -193,15 +170,7 @@ pub(crate) const CHECK: Route = Route {
     need: Need::Read,
     query: &[],
     body: NEW_SCHEMA,
-    answer: &[
-        COMMAND,
-        WARNINGS,
-        fields! {
-            has "compatible": Flag, "Whether it could.";
-            has "reasons": List(&Text), "Why not.";
-            may "latest": Integer, "The version that it would follow.";
-        },
-    ],
+    answer: &[COMMAND, Verdict::FIELDS],
     handler: Some(check),
 };
 
@@ -215,8 +184,7 @@ pub(crate) const CREATE: Route = Route {
     body: NEW_SCHEMA,
     answer: &[
         COMMAND,
-        NAMED,
-        VERSION,
+        VersionSummary::FIELDS,
         WARNINGS,
         fields! {
             has "result": Word(&["created", "exists already"]), "What was done.";
@@ -270,7 +238,12 @@ fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
         let (names, page) = input.page(names);
         let mut items = Vec::new();
         for name in names {
-            items.extend(session.newest(&name, deleted)?.as_ref().map(summary));
+            items.extend(
+                session
+                    .newest(&name, deleted)?
+                    .as_ref()
+                    .map(VersionSummary::from),
+            );
         }
         Ok(merged([
             json!({ "items": items }),
@@ -308,14 +281,10 @@ fn delete(call: &mut Call<'_>) -> Result<Value, Problem> {
         .on(&[subject]);
     let version = version.map(|it| parsed(&it, "--version <NUMBER>", parse_version));
     let version = version.transpose()?;
-    let versions = ask(&mut call.client, |it| {
+    let deleted = ask(&mut call.client, |it| {
         it.delete(subject, version, permanent)
     })?;
-    let result = if permanent { "deleted" } else { "soft-deleted" };
-    Ok(merged([
-        json!({ "subject": subject, "versions": versions, "result": result }),
-        command.fields(),
-    ]))
+    Ok(merged([json!(deleted), command.fields()]))
 }
 
 fn set_level(call: &mut Call<'_>) -> Result<Value, Problem> {
@@ -367,7 +336,11 @@ fn get(call: &mut Call<'_>) -> Result<Value, Problem> {
             "references": references,
             "referenced_by": referrers,
         });
-        Ok(merged([summary(&version), more, command.fields()]))
+        Ok(merged([
+            json!(VersionSummary::from(&version)),
+            more,
+            command.fields(),
+        ]))
     })
 }
 
@@ -402,7 +375,7 @@ fn create(call: &mut Call<'_>) -> Result<Value, Problem> {
         "exists already"
     };
     Ok(merged([
-        summary(&created.version),
+        json!(VersionSummary::from(&created.version)),
         json!({ "warnings": created.warnings, "result": result }),
         command.fields(),
     ]))
@@ -478,17 +451,6 @@ fn new_schema<'a>(
         ..Definition::default()
     };
     Ok((subject, definition, command))
-}
-
-/// The fields of [`NAMED`] and [`VERSION`].
-fn summary(it: &Version) -> Value {
-    json!({
-        "subject": it.subject,
-        "version": it.version,
-        "id": it.id,
-        "type": it.definition.type_name(),
-        "deleted": it.deleted,
-    })
 }
 
 /// The fields of [`LEVEL`].

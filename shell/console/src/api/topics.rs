@@ -3,10 +3,13 @@
 use std::str::FromStr;
 
 use chronik_client::admin::own_topics;
+use chronik_client::admin::partitions::PartitionSummary;
 use chronik_client::admin::topics::{self, NewTopic};
+use chronik_client::shape::Shape::{Flag, Integer, List, Object, Table, Text};
+use chronik_client::shape::{Described, Field};
 use chronik_client::{EARLIEST, LATEST, Partition, Topic, offsets_at_once, parse_topic};
 use chronik_http::{Need, Problem};
-use chronik_model::{ErrorCode, NodeId};
+use chronik_model::ErrorCode;
 use serde_json::{Value, json};
 
 use super::figures::{Figures, HOUR, SILENT, TRAFFIC_NOW};
@@ -14,8 +17,6 @@ use super::mirrored::{MIRRORED, mirrored};
 use crate::activity::Subject;
 use crate::call::{COMMAND, Call, Command, PAGE, PAGING, gone, merged, outcome, parsed};
 use crate::routes::Route;
-use crate::shape::Field;
-use crate::shape::Shape::{Flag, Integer, List, Object, Table, Text};
 
 const TOPIC: &[Field] = fields! {
     has "topic": Text, "Its name.";
@@ -36,16 +37,6 @@ const BUCKET: &[Field] = fields! {
 const OUTCOME: &[Field] = fields! {
     has "topic": Text, "Its name.";
     has "result": Text, "What was done.";
-};
-const PARTITION: &[Field] = fields! {
-    has "partition": Integer, "Its index.";
-    may "leader": Integer, "Null without one.";
-    has "leader_epoch": Integer, "Counts its leaders.";
-    has "replicas": List(&Integer), "The preferred leader first.";
-    has "isr": List(&Integer), "The replicas in sync.";
-    has "offline": List(&Integer), "The replicas on fenced nodes.";
-    may "start": Integer, "The first offset. Null if the leader has not told.";
-    may "end": Integer, "The high watermark, likewise.";
 };
 
 pub(crate) const LIST: Route = Route {
@@ -132,7 +123,7 @@ pub(crate) const PARTITIONS: Route = Route {
     answer: &[
         PAGE,
         fields! {
-            has "items": List(&Object(&[PARTITION])), "The partitions.";
+            has "items": List(&PartitionSummary::SHAPE), "The partitions.";
         },
     ],
     handler: Some(partitions),
@@ -254,18 +245,9 @@ fn partitions(call: &mut Call<'_>) -> Result<Value, Problem> {
     asked.retain(|it| is_led(it.index));
     let [starts, ends] =
         [EARLIEST, LATEST].map(|time| offsets_at_once(&mut call.client, &topic.name, &asked, time));
-    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
     let item = |it: &Partition| {
-        json!({
-            "partition": it.index.0,
-            "leader": it.leader.map(|node| node.0),
-            "leader_epoch": it.leader_epoch.0,
-            "replicas": ids(&it.replicas),
-            "isr": ids(&it.isr),
-            "offline": ids(&it.offline),
-            "start": starts.get(&it.index).map(|offset| offset.0),
-            "end": ends.get(&it.index).map(|offset| offset.0),
-        })
+        let [start, end] = [&starts, &ends].map(|all| all.get(&it.index).map(|offset| offset.0));
+        PartitionSummary::new(it, start, end)
     };
     let items: Vec<_> = shown.iter().map(item).collect();
     Ok(merged([json!({ "items": items }), page]))

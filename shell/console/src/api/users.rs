@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use chronik_client::admin::users::{self, MECHANISMS, Salting};
+use chronik_client::shape::Field;
+use chronik_client::shape::Shape::{Integer, List, Object, Table, Text, Word};
 use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Command, Input, PAGE, PAGING, merged};
 use crate::routes::Route;
-use crate::shape::Field;
-use crate::shape::Shape::{Integer, List, Object, Table, Text, Word};
 
 const USER: &[Field] = fields! {
     has "user": Text, "Its name.";

@@ -1,19 +1,13 @@
 //! The status for people. `deploy/rolling-restart` reads the first five columns of the table of nodes.
 
-use std::io::{self, Write};
-
 use chronik_client::plain;
 use chronik_model::calendar;
 use chronik_status::{ClusterStatus, NodeStatus, Verdict, Work, span};
 use serde_json::json;
 
-use crate::output::Table;
+use crate::table::Table;
 
-pub(super) fn write(
-    status: &ClusterStatus,
-    shown_elections: usize,
-    out: &mut dyn Write,
-) -> io::Result<()> {
+pub(super) fn lines(status: &ClusterStatus, shown_elections: usize) -> Vec<String> {
     let quorum = &status.quorum;
     let id = plain(status.cluster_id.as_deref().unwrap_or("-"));
     let healed = if status.healed.ok {
@@ -22,44 +16,27 @@ pub(super) fn write(
         "not healthy"
     };
     let (node, at) = (status.answered_by, calendar::format(status.at_ms));
-    writeln!(out, "Cluster {id} is {healed}, says node {node} at {at}.")?;
-    match quorum.leader {
-        Some(leader) => write!(
-            out,
-            "Node {leader} is the controller in term {}",
-            quorum.term
-        )?,
-        None => write!(out, "There is no controller in term {}", quorum.term)?,
+    let mut controller = match quorum.leader {
+        Some(leader) => format!("Node {leader} is the controller in term {}", quorum.term),
+        None => format!("There is no controller in term {}", quorum.term),
+    };
+    controller.extend(age(status, quorum.since_ms).map(|age| format!(", elected {age} ago")));
+    let (voters, wanted, missing) = (
+        quorum.voters.len(),
+        quorum.voters_wanted,
+        quorum.missing.len(),
+    );
+    let mut lines = vec![
+        format!("Cluster {id} is {healed}, says node {node} at {at}."),
+        format!("{controller}. Voters: {voters}, wanted: {wanted}, missing: {missing}."),
+    ];
+    lines.extend(status.versions().map(|it| format!("{}.", plain(&it))));
+    lines.extend(status.turns(|since_ms| age(status, Some(since_ms)).unwrap_or_default()));
+    for table in [nodes, blockers, work, hanging, mirrors] {
+        lines.extend(table(status));
     }
-    if let Some(age) = age(status, quorum.since_ms) {
-        write!(out, ", elected {age} ago")?;
-    }
-    let (voters, missing) = (quorum.voters.len(), quorum.missing.len());
-    writeln!(
-        out,
-        ". Voters: {voters}, wanted: {}, missing: {missing}.",
-        quorum.voters_wanted
-    )?;
-    if let Some(versions) = status.versions() {
-        writeln!(out, "{}.", plain(&versions))?;
-    }
-    if let Some(turns) = status.turns(|since_ms| age(status, Some(since_ms)).unwrap_or_default()) {
-        writeln!(out, "{turns}")?;
-    }
-    for table in [
-        nodes(status),
-        blockers(status),
-        work(status),
-        hanging(status),
-        mirrors(status),
-        elections(status, shown_elections),
-    ] {
-        if !table.is_empty() {
-            writeln!(out)?;
-            table.write_text(out)?;
-        }
-    }
-    Ok(())
+    lines.extend(elections(status, shown_elections));
+    lines
 }
 
 /// How far the copies are that move, as the end of a line.
@@ -69,49 +46,30 @@ pub(super) fn progress(status: &ClusterStatus) -> String {
     parts.collect()
 }
 
-fn nodes(status: &ClusterStatus) -> Table {
-    let mut table = Table::new([
-        "node",
-        "process",
-        "role",
-        "lag",
-        "address",
-        "state",
-        "for",
-        "replicas",
-        "leads",
-        "away",
-        "ready",
-        "healthy",
-        "safe_to_stop",
-    ]);
+fn nodes(status: &ClusterStatus) -> Vec<String> {
     let quorum = &status.quorum;
-    for node in &status.nodes {
-        let [voter, learner] =
-            [&quorum.voters, &quorum.learners].map(|all| all.iter().find(|it| it.id == node.id));
-        let role = match voter {
-            _ if quorum.leader == Some(node.id) => "controller",
-            Some(_) => "voter",
-            None => "learner",
-        };
-        let aside_since = node.set_aside.as_ref().map(|it| it.since_ms);
-        table.push(vec![
-            json!(node.id),
-            json!(node.report.as_ref().map(|it| &it.process)),
-            json!(role),
-            json!(voter.or(learner).and_then(|it| it.lag)),
-            json!(node.address),
-            json!(state(node)),
-            json!(age(status, aside_since.or(node.since_ms))),
-            json!(node.replicas),
-            json!(node.leaderships),
-            json!(node.leaderships_away),
-            json!(node.ready.ok),
-            json!(node.healed.ok),
-            json!(node.safe_to_stop.ok),
-        ]);
-    }
-    table
+    let role = |id| match quorum.voters.iter().any(|it| it.id == id) {
+        _ if quorum.leader == Some(id) => "controller",
+        true => "voter",
+        false => "learner",
+    };
+    let members = || quorum.voters.iter().chain(&quorum.learners);
+    let demoted_ms = |node: &NodeStatus| node.set_aside.as_ref().map(|it| it.since_ms);
+    Table::new(&status.nodes)
+        .column("node", |it| it.id)
+        .column("process", |it| Some(&it.report.as_ref()?.process))
+        .column("role", |it| role(it.id))
+        .column("lag", |node| members().find(|it| it.id == node.id)?.lag)
+        .column("address", |it| &it.address)
+        .column("state", state)
+        .column("for", |it| age(status, demoted_ms(it).or(it.since_ms)))
+        .column("replicas", |it| it.replicas)
+        .column("leads", |it| it.leaderships)
+        .column("away", |it| it.leaderships_away)
+        .column("ready", |it| it.ready.ok)
+        .column("healthy", |it| it.healed.ok)
+        .column("safe_to_stop", |it| it.safe_to_stop.ok)
+        .paragraph()
 }
 
 fn state(node: &NodeStatus) -> String {
@@ -124,71 +82,57 @@ fn state(node: &NodeStatus) -> String {
 }
 
 /// Each reason once.
-fn blockers(status: &ClusterStatus) -> Table {
-    let mut table = Table::new(["blocked", "by"]);
+fn blockers(status: &ClusterStatus) -> Vec<String> {
     let of_healing = &status.healed.blocked_by;
-    for blocker in of_healing {
-        table.push(vec![json!("health"), json!(blocker.message)]);
-    }
+    let mut rows = Vec::from_iter(of_healing.iter().map(|it| ("health".to_owned(), it)));
     for node in &status.nodes {
         let blockers = node.safe_to_stop.blocked_by.iter();
-        for blocker in blockers.filter(|it| !of_healing.contains(it)) {
-            table.push(vec![
-                json!(format!("stop of {}", node.id)),
-                json!(blocker.message),
-            ]);
-        }
+        let others = blockers.filter(|it| !of_healing.contains(it));
+        rows.extend(others.map(|it| (format!("stop of {}", node.id), it)));
     }
-    table
+    Table::new(&rows)
+        .column("blocked", |(blocked, _)| blocked)
+        .column("by", |(_, blocker)| &blocker.message)
+        .paragraph()
 }
 
-fn work(status: &ClusterStatus) -> Table {
-    let mut table = Table::new(["work", "node", "for", "partitions", "left", "blocked_by"]);
-    for work in &status.work {
-        let blockers: Verdict = work.blocked_by.iter().cloned().collect();
-        table.push(vec![
-            json!(work.kind),
-            json!(work.node),
-            json!(age(status, work.since_ms)),
-            json!(work.partitions.count),
-            json!(left(work)),
-            json!((!blockers.ok).then(|| blockers.to_string())),
-        ]);
-    }
-    table
+fn work(status: &ClusterStatus) -> Vec<String> {
+    Table::new(&status.work)
+        .column("work", |it| &it.kind)
+        .column("node", |it| it.node)
+        .column("for", |it| age(status, it.since_ms))
+        .column("partitions", |it| it.partitions.count)
+        .column("left", left)
+        .column("blocked_by", |it| {
+            let blockers: Verdict = it.blocked_by.iter().cloned().collect();
+            (!blockers.ok).then(|| blockers.to_string())
+        })
+        .paragraph()
 }
 
-fn hanging(status: &ClusterStatus) -> Table {
-    let mut table = Table::new(["hanging", "producer", "for", "abort_with"]);
-    for hanging in &status.hanging_transactions {
-        let it = &hanging.transaction;
-        table.push(vec![
-            json!(format!("{}-{}", it.topic, it.partition)),
-            json!(it.producer_id),
-            json!(age(status, Some(it.since_ms))),
-            json!(hanging.abort),
-        ]);
-    }
-    table
+fn hanging(status: &ClusterStatus) -> Vec<String> {
+    Table::new(&status.hanging_transactions)
+        .column("hanging", |it| {
+            format!("{}-{}", it.transaction.topic, it.transaction.partition)
+        })
+        .column("producer", |it| it.transaction.producer_id)
+        .column("for", |it| age(status, Some(it.transaction.since_ms)))
+        .column("abort_with", |it| &it.abort)
+        .paragraph()
 }
 
-fn mirrors(status: &ClusterStatus) -> Table {
-    let mut table = Table::new(["mirror", "partitions", "lag", "behind", "offsets_age"]);
-    for it in &status.mirrors {
-        let states = it
-            .partitions
-            .iter()
-            .map(|(state, count)| format!("{count} {state}"));
-        let states = Vec::from_iter(states).join(", ");
-        table.push(vec![
-            json!(it.name),
-            json!(Some(states).filter(|it| !it.is_empty())),
-            json!(it.lag_ms.map(|_| it.lag_offsets)),
-            json!(it.lag_ms.map(span)),
-            json!(it.offsets_age_ms.map(span)),
-        ]);
-    }
-    table
+fn mirrors(status: &ClusterStatus) -> Vec<String> {
+    Table::new(&status.mirrors)
+        .column("mirror", |it| &it.name)
+        .column("partitions", |it| {
+            let states = it.partitions.iter();
+            let states = Vec::from_iter(states.map(|(state, count)| format!("{count} {state}")));
+            (!states.is_empty()).then(|| states.join(", "))
+        })
+        .column("lag", |it| it.lag_ms.map(|_| it.lag_offsets))
+        .column("behind", |it| it.lag_ms.map(span))
+        .column("offsets_age", |it| it.offsets_age_ms.map(span))
+        .paragraph()
 }
 
 fn left(work: &Work) -> Option<String> {
@@ -198,25 +142,17 @@ fn left(work: &Work) -> Option<String> {
     Some(text)
 }
 
-fn elections(status: &ClusterStatus, shown: usize) -> Table {
-    let mut table = Table::new(["election", "from", "to", "cause", "of"]);
-    for election in status.elections.iter().take(shown) {
-        let controller = election.term.map(|term| format!("controller, term {term}"));
-        table.push(vec![
-            json!(calendar::format(election.at_ms)),
-            json!(election.from),
-            json!(election.to),
-            json!(election.cause),
-            json!(
-                election
-                    .partitions
-                    .as_ref()
-                    .map(ToString::to_string)
-                    .or(controller)
-            ),
-        ]);
-    }
-    table
+fn elections(status: &ClusterStatus, shown: usize) -> Vec<String> {
+    Table::new(status.elections.get(..shown).unwrap_or(&status.elections))
+        .column("election", |it| calendar::format(it.at_ms))
+        .column("from", |it| &it.from)
+        .column("to", |it| &it.to)
+        .column("cause", |it| &it.cause)
+        .column("of", |it| match &it.partitions {
+            Some(partitions) => Some(partitions.to_string()),
+            None => it.term.map(|term| format!("controller, term {term}")),
+        })
+        .paragraph()
 }
 
 fn age(status: &ClusterStatus, since_ms: Option<i64>) -> Option<String> {

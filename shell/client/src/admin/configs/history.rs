@@ -6,25 +6,28 @@ use serde::Serialize;
 
 use super::{Alteration, ConfigResource, HIDDEN, answer_in, asking, title};
 use crate::client::{Client, Target};
+use crate::described;
 use crate::error::{ClientError, ClientResult};
 
-/// One key of a change.
-#[derive(Debug, Serialize)]
-pub struct HistoryEntry {
-    /// The keys that one request changed share this number.
-    pub change: u64,
-    /// When.
-    pub time: String,
-    /// Who asked.
-    pub user: String,
-    /// The topic, broker or group, for people.
-    pub resource: String,
-    /// The key.
-    pub key: String,
-    /// The override before, if there was one.
-    pub old: Option<String>,
-    /// The override after.
-    pub new: Option<String>,
+described! {
+    /// One key of a change.
+    #[derive(Debug, Serialize)]
+    pub struct HistoryEntry {
+        /// The keys that one request changed share this number.
+        pub change: u64,
+        /// When.
+        pub time: String,
+        /// Who asked.
+        pub user: String,
+        /// The topic, broker, group or subscription.
+        pub resource: String,
+        /// The key.
+        pub key: String,
+        /// The override before. Null for none.
+        pub old: Option<String>,
+        /// The override after.
+        pub new: Option<String>,
+    }
 }
 
 /// The changes of one resource, or of all, oldest first.

@@ -3,16 +3,19 @@
 use std::collections::BTreeMap;
 
 use chronik_model::{ErrorCode, PartitionIndex, TopicName};
-use chronik_protocol::messages::consumer_group_describe_response as consumer;
-use chronik_protocol::messages::describe_groups_response as classic;
-use chronik_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
+use chronik_protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest,
+    consumer_group_describe_response as consumer, describe_groups_response as classic,
+};
 use serde::Serialize;
 
 use super::{Committed, Tasks, Unfinished, committed, if_served, is_of_no_group, shared, streams};
 use crate::client::{Client, IfMissing};
 use crate::coordinator::{assignment, call_coordinator, wire_group};
+use crate::described;
 use crate::error::{ClientError, ClientResult, check};
 use crate::offsets::{KnownOffsets, LATEST, list_offset};
+use crate::shape::Shape;
 
 /// A group of any type.
 #[derive(Debug, Default, Serialize)]
@@ -33,45 +36,50 @@ pub struct Group {
     pub partitions: Vec<Position>,
 }
 
-/// A member of a group.
-#[derive(Debug, Serialize)]
-pub struct GroupMember {
-    /// Its id.
-    pub member: String,
-    /// Its `client.id`.
-    pub client_id: String,
-    /// Its address.
-    pub host: String,
-    /// Topic names and partitions; empty where the protocol is not the consumers'. JSON has their number.
-    #[serde(serialize_with = "count")]
-    pub partitions: Vec<(String, i32)>,
-    /// Only in a streams group.
-    #[serde(flatten)]
-    pub tasks: Option<Tasks>,
+described! {
+    /// A member of a group.
+    #[derive(Debug, Serialize)]
+    pub struct GroupMember {
+        /// Its id.
+        pub member: String,
+        /// Its client.id.
+        pub client_id: String,
+        /// Its address.
+        pub host: String,
+        // Topic names and partitions; empty where the protocol is not the consumers'. JSON has their number.
+        /// How many it has.
+        #[serde(serialize_with = "count")]
+        pub partitions: Vec<(String, i32)> as Shape::Integer,
+        /// Only in a streams group.
+        #[serde(flatten)]
+        pub tasks: Option<Tasks>,
+    }
 }
 
-/// One partition of a group.
-#[derive(Debug, Serialize)]
-pub struct Position {
-    /// Its topic.
-    pub topic: String,
-    /// Its index.
-    pub partition: i32,
-    /// Where the group goes on: for a share group, its start offset.
-    pub committed: Option<i64>,
-    /// The high watermark; none when the topic is gone.
-    pub end: Option<i64>,
-    /// Records between them, without those that a share group has finished.
-    pub lag: Option<i64>,
-    /// Who reads it; nobody alone in a share group.
-    pub member: Option<String>,
-    /// Of that member.
-    pub client_id: Option<String>,
-    /// Of that member.
-    pub host: Option<String>,
-    /// Only in a share group, if the leader tells it.
-    #[serde(flatten)]
-    pub unfinished: Option<Unfinished>,
+described! {
+    /// One partition of a group.
+    #[derive(Debug, Serialize)]
+    pub struct Position {
+        /// The topic.
+        pub topic: String,
+        /// The partition.
+        pub partition: i32,
+        /// Null if the group has committed nothing. Of a share group, its start offset.
+        pub committed: Option<i64>,
+        /// The high watermark.
+        pub end: Option<i64>,
+        /// Records between them, without those that a share group has finished.
+        pub lag: Option<i64>,
+        /// Who reads it.
+        pub member: Option<String>,
+        /// Of that member.
+        pub client_id: Option<String>,
+        /// Of that member.
+        pub host: Option<String>,
+        /// Only in a share group, if the leader tells it.
+        #[serde(flatten)]
+        pub unfinished: Option<Unfinished>,
+    }
 }
 
 impl Group {

@@ -19,6 +19,7 @@ use super::{Move, committed, shared};
 use crate::admin::configs::{self, ConfigResource};
 use crate::args::{Isolation, parse_topic};
 use crate::client::{Client, IfMissing};
+use crate::described;
 use crate::error::{ClientError, ClientResult};
 use crate::offsets::{EARLIEST, LATEST, list_offset};
 use crate::reader::{Fetched, Reader};
@@ -45,19 +46,21 @@ pub struct Redrive {
     pub execute: bool,
 }
 
-/// What became of the dead letters from one partition.
-#[derive(Debug, Default, Serialize)]
-pub struct Redriven {
-    /// The topic that the group has read.
-    pub topic: String,
-    /// The partition.
-    pub partition: i32,
-    /// Records that are copied from there.
-    pub originals: u64,
-    /// Records that are gone from there, whose key and value the dead letter has.
-    pub copies: u64,
-    /// Records that are gone, and are not in the dead letter either.
-    pub missing: u64,
+described! {
+    /// What became of the dead letters from one partition.
+    #[derive(Debug, Default, Serialize)]
+    pub struct Redriven {
+        /// The topic that the group has read.
+        pub topic: String,
+        /// The partition.
+        pub partition: i32,
+        /// Records that are copied from there.
+        pub originals: u64,
+        /// Records that are gone from there, whose key and value the dead letter has.
+        pub copies: u64,
+        /// Records that are gone, and are not in the dead letter either.
+        pub missing: u64,
+    }
 }
 
 /// One run.

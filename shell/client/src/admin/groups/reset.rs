@@ -14,6 +14,7 @@ use crate::admin::text;
 use crate::args::{parse_partition, parse_topic};
 use crate::client::{Client, IfMissing, no_such_partition};
 use crate::coordinator::{call_coordinator, wire_group};
+use crate::described;
 use crate::error::{ClientError, ClientResult};
 use crate::offsets::{EARLIEST, KnownOffsets, LATEST, list_offset};
 use crate::system::now_ms;
@@ -60,19 +61,21 @@ impl FromStr for TopicSelection {
     }
 }
 
-/// One partition and where the group goes.
-#[derive(Debug, Serialize)]
-pub struct Move {
-    /// Its topic.
-    pub topic: String,
-    /// Its index.
-    pub partition: i32,
-    /// Where the group was.
-    pub committed: Option<i64>,
-    /// Where it goes on.
-    pub new: i64,
-    /// `reset` or `dry run`.
-    pub result: &'static str,
+described! {
+    /// One partition and where the group goes.
+    #[derive(Debug, Serialize)]
+    pub struct Move {
+        /// The topic.
+        pub topic: String,
+        /// The partition.
+        pub partition: i32,
+        /// Null if the group has committed nothing. Of a share group, its start offset.
+        pub committed: Option<i64>,
+        /// Where the group goes on.
+        pub new: i64,
+        /// reset or dry run.
+        pub result: &'static str,
+    }
 }
 
 /// Moves the group in these topics, or without any in all partitions that it has committed. Unless `execute`, it only says how.

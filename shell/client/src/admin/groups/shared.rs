@@ -21,7 +21,9 @@ use super::{Committed, Group, GroupMember, Move, Position};
 use crate::admin::text;
 use crate::client::{Client, IfMissing, Target};
 use crate::coordinator::{call_coordinator, wire_group};
+use crate::described;
 use crate::error::{ClientError, ClientResult, check};
+use crate::shape::Shape;
 use crate::system::now_ms;
 
 /// Enough ranges to find the oldest record, and to show all of a partition with the default number of locks.
@@ -29,49 +31,53 @@ const MAX_RANGES: u32 = 2_000;
 /// A leader answers from memory. One that takes longer is left out.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// The unfinished records of one partition, as its leader knows them.
-#[derive(Debug, Serialize)]
-pub struct Unfinished {
-    /// The age of the oldest, about; none without lag.
-    pub oldest_age_ms: Option<i64>,
-    /// Those that members hold.
-    pub held: u64,
-    /// Those that wait for the end of a back-off.
-    pub delayed: u64,
-    /// Those that retention has taken since the leader began to serve the group.
-    pub expired: u64,
-    /// Those that wait to be written as dead letters.
-    pub dead_letters: u64,
-    /// Why that does not succeed.
-    pub dead_letter_error: Option<String>,
-    /// Those that were delivered before, by offset. They are not in the JSON of the partition.
-    #[serde(skip)]
-    pub records: Vec<Records>,
+described! {
+    /// The unfinished records of one partition, as its leader knows them.
+    #[derive(Debug, Serialize)]
+    pub struct Unfinished {
+        /// Of a share group: about how old its oldest unfinished record is.
+        pub oldest_age_ms: Option<i64>,
+        /// Records that its members hold.
+        pub held: u64,
+        /// Records that wait for the end of a back-off.
+        pub delayed: u64,
+        /// Records that were deleted before they were finished, since the leader began to serve the group.
+        pub expired: u64,
+        /// Records that wait to be written as dead letters.
+        pub dead_letters: u64,
+        /// Why that does not succeed.
+        pub dead_letter_error: Option<String>,
+        /// Those that were delivered before, by offset. They are not in the JSON of the partition.
+        #[serde(skip)]
+        pub records: Vec<Records>,
+    }
 }
 
-/// Neighbouring unfinished records in one state.
-#[derive(Debug, Clone, Serialize)]
-pub struct Records {
-    /// Their topic.
-    pub topic: String,
-    /// Their partition.
-    pub partition: i32,
-    /// The first offset.
-    pub first: i64,
-    /// The last offset.
-    pub last: i64,
-    /// `available`, `held`, `delayed` or `archiving`.
-    pub state: &'static str,
-    /// Deliveries so far, a running one included.
-    pub attempts: i16,
-    /// Time until the lock or the back-off ends.
-    pub left_ms: Option<i64>,
-    /// Who holds them.
-    pub member: Option<String>,
-    /// Of that member, unless it has left the group.
-    pub client_id: Option<String>,
-    /// Of that member.
-    pub host: Option<String>,
+described! {
+    /// Neighbouring unfinished records in one state.
+    #[derive(Debug, Clone, Serialize)]
+    pub struct Records {
+        /// The topic.
+        pub topic: String,
+        /// The partition.
+        pub partition: i32,
+        /// The first offset.
+        pub first: i64,
+        /// The last offset.
+        pub last: i64,
+        /// What they wait for.
+        pub state: &'static str as Shape::Word(&["available", "held", "delayed", "archiving"]),
+        /// Deliveries so far.
+        pub attempts: i16,
+        /// The time until the lock or the back-off ends.
+        pub left_ms: Option<i64>,
+        /// Who holds them.
+        pub member: Option<String>,
+        /// Of that member.
+        pub client_id: Option<String>,
+        /// Of that member.
+        pub host: Option<String>,
+    }
 }
 
 impl Group {

@@ -7,17 +7,20 @@ use serde::Serialize;
 use super::{Group, GroupMember};
 use crate::client::Client;
 use crate::coordinator::call_coordinator;
+use crate::described;
 use crate::error::{ClientResult, check};
 
-/// What a member of a streams group runs. A task is written as Kafka Streams does: `SUBTOPOLOGY_PARTITION`.
-#[derive(Debug, Serialize)]
-pub struct Tasks {
-    /// The id of the member's process.
-    pub process: String,
-    /// The tasks that it processes.
-    pub active: Vec<String>,
-    /// Those of whose state it keeps a copy.
-    pub standby: Vec<String>,
+described! {
+    /// What a member of a streams group runs. A task is written as Kafka Streams does: `SUBTOPOLOGY_PARTITION`.
+    #[derive(Debug, Serialize)]
+    pub struct Tasks {
+        /// Of a streams group: the id of its process.
+        pub process: String,
+        /// Of a streams group: the tasks that it processes.
+        pub active: Vec<String>,
+        /// Of a streams group: the tasks of whose state it keeps a copy.
+        pub standby: Vec<String>,
+    }
 }
 
 /// The group without its partitions; `None` if there is no streams group of this name.
