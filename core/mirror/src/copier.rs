@@ -24,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use chronik_executor::Task;
 use chronik_messages::ClusterView;
 use chronik_model::mirror::Phase;
 use chronik_model::{ErrorCode, Mono, NodeId, TopicId, TopicName};
@@ -33,7 +34,7 @@ use crate::document::Document;
 use crate::own;
 use crate::progress::State;
 use crate::reads::Key;
-use crate::runtime::{Cluster, Failure, Handle, SeenTopic, Task};
+use crate::runtime::{Cluster, Failure, Handle, SeenTopic};
 
 /// What the tasks of one copier share.
 struct Copier {
@@ -177,7 +178,7 @@ impl Copier {
         }
         self.parts.replace(parts);
         self.is_restaged.set(true);
-        self.handle.stir();
+        self.handle.wake_all();
     }
 
     /// Asks the source for the leaders of the parts that have none.
@@ -262,14 +263,14 @@ impl Copier {
     fn restage(&self, part: &mut Part, stage: Stage) {
         part.stage = stage;
         self.is_restaged.set(true);
-        self.handle.stir();
+        self.handle.wake_all();
     }
 
     fn tell(&self, part: &mut Part, state: State, mut reason: String) {
         if part.progress.state != state {
             part.state_since = self.handle.now().mono;
             self.has_news.set(true);
-            self.handle.stir();
+            self.handle.wake_all();
         }
         reason.truncate(reason.floor_char_boundary(MAX_REASON_BYTES));
         (part.progress.state, part.progress.reason) = (state, reason);

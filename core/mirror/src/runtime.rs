@@ -1,6 +1,6 @@
 //! The machine that runs the mirrors of one node: `step(now, input) -> outputs`.
 //!
-//! The work is written as `async fn`s on a [`Handle`]. Every step polls all of them, so nothing needs a waker. The host only
+//! The work is written as `async fn`s on a [`Handle`]. The host only
 //! carries bytes: the machine agrees on versions, checks the source's cluster id, finds leaders, and keeps the deadlines.
 
 mod cluster;
@@ -9,21 +9,19 @@ mod line;
 #[cfg(test)]
 mod tests;
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_executor::Task;
 use chronik_messages::ClusterView;
 use chronik_model::rng::Rng;
 use chronik_model::{ErrorCode, Mono, NodeId, Now};
 
 pub use self::cluster::{Cluster, Leadership, SeenTopic, Target, wire_name};
-use self::handle::Polled;
-pub use self::handle::{Handle, Task, join_all};
+pub use self::handle::Handle;
 pub use self::line::{Line, OTHER_CLUSTER};
 use crate::document::Source;
 use crate::progress::Summaries;
@@ -121,15 +119,9 @@ pub enum Failure {
 }
 
 /// What the machine and its tasks share.
-struct Board {
-    now: Now,
+struct MachineState {
     view: Arc<ClusterView>,
     rng: Rng,
-    /// The earliest time that a task has waited for in the last round of polls.
-    wake_at: Option<Mono>,
-    /// A task has done something that another may wait for, so all are polled again.
-    is_stirred: bool,
-    tasks: Vec<Weak<dyn Polled>>,
     lines_opened: u64,
     /// Of each open line, what has arrived and was not taken yet.
     arrivals: BTreeMap<LineId, Option<Result<Bytes, String>>>,
@@ -158,18 +150,15 @@ impl Machine {
         seed: u64,
         main: impl AsyncFnOnce(Handle) + 'static,
     ) -> Self {
-        let handle = Handle::new(Rc::new(RefCell::new(Board {
-            now,
+        let handle = Handle::new(MachineState {
             view,
             rng: Rng::new(seed),
-            wake_at: Some(now.mono),
-            is_stirred: false,
-            tasks: Vec::new(),
             lines_opened: 0,
             arrivals: BTreeMap::new(),
             out: Vec::new(),
             summaries: Summaries::new(),
-        })));
+        });
+        handle.wake_at(now.mono);
         let inner = handle.clone();
         let main = handle.spawn(async move { main(inner).await });
         Self { handle, main }
@@ -177,28 +166,20 @@ impl Machine {
 
     /// Takes one input, and runs all tasks until each of them waits.
     pub fn step(&mut self, now: Now, input: Input, out: &mut Vec<Output>) {
-        self.handle.board().take(now, input);
-        loop {
-            let tasks = self.handle.board().begin_round();
-            for task in tasks.iter().filter_map(Weak::upgrade) {
-                task.poll();
-            }
-            let mut board = self.handle.board();
-            if !board.is_stirred {
-                return out.append(&mut board.out);
-            }
-        }
+        self.handle.state().take(input);
+        self.handle.run(now);
+        out.append(&mut self.handle.state().out);
     }
 
     /// When it wants [`Input::Time`].
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
-        self.handle.board().wake_at
+        self.handle.deadline()
     }
 
     /// The new summaries of the mirrors that have any. A copier makes one about twice a second.
     pub fn take_summaries(&mut self) -> Summaries {
-        std::mem::take(&mut self.handle.board().summaries)
+        std::mem::take(&mut self.handle.state().summaries)
     }
 
     /// Whether its `main` has returned.
@@ -214,9 +195,8 @@ impl fmt::Debug for Machine {
     }
 }
 
-impl Board {
-    fn take(&mut self, now: Now, input: Input) {
-        self.now = now;
+impl MachineState {
+    fn take(&mut self, input: Input) {
         let (line, arrived) = match input {
             Input::Time => return,
             Input::View(view) => return self.view = view,
@@ -226,13 +206,6 @@ impl Board {
         if let Some(place) = self.arrivals.get_mut(&line) {
             *place = Some(arrived);
         }
-    }
-
-    fn begin_round(&mut self) -> Vec<Weak<dyn Polled>> {
-        self.wake_at = None;
-        self.is_stirred = false;
-        self.tasks.retain(|task| task.strong_count() > 0);
-        self.tasks.clone()
     }
 }
 

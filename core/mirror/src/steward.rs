@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_controller::TopicImage;
+use chronik_executor::Task;
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::StrBytes;
 use chronik_protocol::own::mirror::{
@@ -35,7 +36,7 @@ pub use self::rules::{Acl, Rules};
 pub use self::settings::INHERITED_KEYS;
 pub use self::state::{Kind, Order, Outcome, Promotion, State, Step};
 use crate::document::Document;
-use crate::runtime::{Cluster, Failure, Handle, Target, Task};
+use crate::runtime::{Cluster, Failure, Handle, Target};
 
 /// A result, or one line that says what is in the way.
 type Done<T = ()> = Result<T, String>;

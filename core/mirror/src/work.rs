@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use chronik_executor::Task;
 use chronik_messages::ClusterView;
 
 use crate::document::Source;
-use crate::runtime::{Handle, Task};
+use crate::runtime::Handle;
 use crate::{copier, own, steward};
 
 /// What runs for one mirror.

@@ -1,15 +1,13 @@
 //! Work that is written as an `async fn`, and stepped as a machine. A job never waits without a deadline.
-//! It waits for one thing at a time, unless it has a [`Crew`](crate::crew::Crew).
+//! It waits for one thing at a time, unless it has a [`JoinSet`](chronik_executor::JoinSet).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::future::poll_fn;
-use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use chronik_executor::{Executor, Task};
 use chronik_model::tier::Refusal;
 use chronik_model::{Mono, Now};
 
@@ -20,7 +18,7 @@ use crate::object::{ObjectDone, ObjectError, ObjectOp, ObjectRequest, Patience, 
 /// Work that ends with a `T`. It is not `Send`: one thread makes it and steps it. To drop it is safe at any time.
 pub struct Job<T> {
     io: Io,
-    work: Option<Pin<Box<dyn Future<Output = T>>>>,
+    task: Task<T>,
 }
 
 /// What a host tells a job. An answer that it no longer waits for does no harm.
@@ -70,7 +68,8 @@ pub enum Failure {
 /// A job's way to its host.
 #[derive(Clone)]
 pub(crate) struct Io {
-    board: Rc<RefCell<Board>>,
+    executor: Executor,
+    state: Rc<RefCell<JobState>>,
     pub(crate) patience: Patience,
 }
 
@@ -86,8 +85,7 @@ pub(crate) enum Call {
 }
 
 #[derive(Default)]
-struct Board {
-    now: Now,
+struct JobState {
     /// By the order in which they began.
     waits: BTreeMap<u64, Wait>,
     waits_begun: u64,
@@ -105,32 +103,35 @@ struct Wait {
 }
 
 impl<T> Job<T> {
-    pub(crate) fn new(patience: Patience, work: impl AsyncFnOnce(Io) -> T + 'static) -> Self {
-        let board = Rc::default();
-        let io = Io { board, patience };
+    pub(crate) fn new(patience: Patience, work: impl AsyncFnOnce(Io) -> T + 'static) -> Self
+    where
+        T: 'static,
+    {
+        let io = Io {
+            executor: Executor::default(),
+            state: Rc::default(),
+            patience,
+        };
         let inner = io.clone();
-        Self {
-            io,
-            work: Some(Box::pin(async move { work(inner).await })),
-        }
+        let task = io.executor.spawn(async move { work(inner).await });
+        Self { io, task }
     }
 
     /// Takes one input, and works until it has to wait. The result comes once.
     pub fn step(&mut self, now: Now, input: Input, out: &mut Outbox) -> Option<T> {
-        self.io.board.borrow_mut().take(now, input);
-        let work = self.work.as_mut()?.as_mut();
-        if let Poll::Ready(result) = work.poll(&mut Context::from_waker(Waker::noop())) {
-            self.work = None;
-            return Some(result);
+        self.io.state.borrow_mut().take(now, input);
+        self.io.executor.run(now);
+        if self.task.is_done() {
+            return self.task.take_result();
         }
-        let board = &mut *self.io.board.borrow_mut();
-        for wait in board.waits.values_mut() {
+        let state = &mut *self.io.state.borrow_mut();
+        for wait in state.waits.values_mut() {
             let token = match wait.call.take() {
                 Some(Call::Object(op, timeout)) => out.request(op, timeout),
                 Some(Call::Ask(ask)) => out.ask(*ask),
                 None => continue,
             };
-            (wait.token, board.last_token) = (Some(token), token.0);
+            (wait.token, state.last_token) = (Some(token), token.0);
         }
         None
     }
@@ -138,9 +139,7 @@ impl<T> Job<T> {
     /// When it wants [`Input::Time`]; `None` once it has ended.
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
-        let board = self.io.board.borrow();
-        let first = board.waits.values().map(|it| it.until).min();
-        self.work.as_ref().map(|_| first.unwrap_or_default())
+        (!self.task.is_done()).then(|| self.io.executor.deadline().unwrap_or_default())
     }
 }
 
@@ -171,36 +170,37 @@ impl Outbox {
 
 impl Io {
     pub(crate) fn now(&self) -> Now {
-        self.board.borrow().now
+        self.executor.now()
     }
 
     /// Waits before the try that follows so many failures.
     pub(crate) async fn pause(&self, failures: u32) {
-        let token = Token(self.board.borrow().last_token);
+        let token = Token(self.state.borrow().last_token);
         self.wait(None, self.patience.pause_after(failures, token))
             .await;
     }
 
     /// Counts so many bytes as held by the job while `work` runs.
     pub(crate) async fn holding<T>(&self, bytes: u64, work: impl Future<Output = T>) -> T {
-        self.board.borrow_mut().held_bytes += bytes;
+        self.state.borrow_mut().held_bytes += bytes;
         let result = work.await;
-        self.board.borrow_mut().held_bytes -= bytes;
+        self.state.borrow_mut().held_bytes -= bytes;
         result
     }
 
     /// The answer to `call`, or `None` after `time` in which nothing of it has moved.
     pub(crate) async fn wait(&self, call: Option<Call>, time: Duration) -> Option<Input> {
-        let number = self.board.borrow_mut().begin_wait(call, time);
-        poll_fn(|_| {
-            let board = &mut *self.board.borrow_mut();
-            let is_over = |it: &Wait| it.arrived.is_some() || board.now.mono >= it.until;
-            if board.waits.get(&number).is_some_and(is_over) {
-                return Poll::Ready(board.waits.remove(&number).and_then(|it| it.arrived));
-            }
-            Poll::Pending
-        })
-        .await
+        let number = self
+            .state
+            .borrow_mut()
+            .begin_wait(self.now().mono, call, time);
+        let ended = || {
+            let waits = &mut self.state.borrow_mut().waits;
+            let wait = &waits[&number];
+            let is_over = wait.arrived.is_some() || self.executor.has_come(wait.until);
+            is_over.then(|| waits.remove(&number)?.arrived)
+        };
+        self.executor.until(ended).await
     }
 }
 
@@ -237,7 +237,7 @@ impl<M: 'static, R: 'static> Worker<M, R> {
     }
 
     pub(crate) fn held_bytes(&self) -> u64 {
-        (self.job.as_ref()).map_or(0, |it| it.io.board.borrow().held_bytes)
+        (self.job.as_ref()).map_or(0, |it| it.io.state.borrow().held_bytes)
     }
 }
 
@@ -247,9 +247,8 @@ impl<M, R> fmt::Debug for Worker<M, R> {
     }
 }
 
-impl Board {
+impl JobState {
     fn take(&mut self, now: Now, input: Input) {
-        self.now = now;
         let token = match &input {
             Input::Time => return,
             Input::Object(done) => done.token,
@@ -263,10 +262,10 @@ impl Board {
         }
     }
 
-    fn begin_wait(&mut self, call: Option<Call>, time: Duration) -> u64 {
+    fn begin_wait(&mut self, now: Mono, call: Option<Call>, time: Duration) -> u64 {
         let wait = Wait {
             time,
-            until: self.now.mono + time,
+            until: now + time,
             call,
             token: None,
             arrived: None,

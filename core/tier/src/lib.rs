@@ -11,7 +11,6 @@
 
 pub mod ask;
 pub mod catalog;
-mod crew;
 pub mod format;
 pub mod groups;
 pub mod holes;

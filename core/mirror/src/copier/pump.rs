@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_executor::Task;
 use chronik_model::batch::{BatchError, batches};
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, Offset, mutant};
 use chronik_protocol::own::mirror::{Append, Ends, MirrorRequest};
@@ -14,7 +15,7 @@ use super::verdict::is_full;
 use super::{Copier, compare};
 use crate::progress::State;
 use crate::reads::{Answers, Fetched, Key, Session};
-use crate::runtime::{Failure, Line, Target, Task};
+use crate::runtime::{Failure, Line, Target};
 
 struct Pump {
     copier: Rc<Copier>,
@@ -282,7 +283,7 @@ fn succeed(copier: &Copier, part: &mut Part, end: Offset) {
     part.reach(end);
     if !had_caught_up && part.progress.caught_up_ms.is_some() {
         copier.has_news.set(true);
-        copier.handle.stir();
+        copier.handle.wake_all();
     }
     copier.tell(part, State::Copying, String::new());
 }

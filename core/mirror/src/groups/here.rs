@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_executor::join_all;
 use chronik_messages::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use chronik_model::batch::partition_for_group;
 use chronik_model::codec::field::Field;
@@ -16,7 +17,7 @@ use chronik_protocol::own::mirror::{self, MirrorRequest, MirrorResponse};
 
 use super::{AT_ONCE, Ends, Scope};
 use crate::progress::{Progress, State};
-use crate::runtime::{Cluster, Failure, Handle, Target, join_all};
+use crate::runtime::{Cluster, Failure, Handle, Target};
 
 /// By group or transactional id.
 pub(super) type Answers = BTreeMap<String, Result<Standing, Failure>>;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use chronik_executor::join_all;
 use chronik_messages::TRANSACTIONS_TOPIC;
 use chronik_model::{ErrorCode, NodeId, ProducerEpoch, ProducerId, mutant};
 use chronik_protocol::messages::describe_transactions_response::TransactionState;
@@ -9,7 +10,7 @@ use chronik_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRe
 use chronik_protocol::own::handover::{ProducerCopy, Standing};
 
 use super::{AT_ONCE, Scope, fits, here, source};
-use crate::runtime::{Cluster, Failure, Handle, Target, join_all};
+use crate::runtime::{Cluster, Failure, Handle, Target};
 
 /// So many of the ids that were left alone are named in the log.
 const NAMED: usize = 20;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_executor::join_all;
 use chronik_messages::OFFSETS_TOPIC;
 use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::api::Versions;
@@ -14,7 +15,7 @@ use chronik_protocol::messages::{
 use chronik_protocol::own::handover::CopiedOffset;
 
 use super::{AT_ONCE, Ends, Scope, fits};
-use crate::runtime::{Cluster, Failure, Leadership, Line, Target, join_all, wire_name};
+use crate::runtime::{Cluster, Failure, Leadership, Line, Target, wire_name};
 
 /// By group id.
 pub(super) type Listed = BTreeMap<String, ListedGroup>;

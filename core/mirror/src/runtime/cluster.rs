@@ -377,7 +377,7 @@ struct Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.handle.stir();
+        self.handle.wake_all();
     }
 }
 

@@ -37,11 +37,11 @@ impl Line {
         cluster_id: Option<&str>,
     ) -> Result<Self, Failure> {
         let id = {
-            let mut board = handle.board();
-            board.lines_opened += 1;
-            let id = LineId(board.lines_opened);
-            board.arrivals.insert(id, None);
-            board.out.push(Output::Open(id, peer.clone()));
+            let mut state = handle.state();
+            state.lines_opened += 1;
+            let id = LineId(state.lines_opened);
+            state.arrivals.insert(id, None);
+            state.out.push(Output::Open(id, peer.clone()));
             id
         };
         let mut line = Self {
@@ -60,7 +60,7 @@ impl Line {
     /// Whether it can take a request.
     #[must_use]
     pub fn is_usable(&self) -> bool {
-        !self.is_busy && matches!(self.handle.board().arrivals.get(&self.id), Some(None))
+        !self.is_busy && matches!(self.handle.state().arrivals.get(&self.id), Some(None))
     }
 
     /// The highest of `ours` that the broker speaks.
@@ -130,8 +130,8 @@ impl Line {
             body,
             timeout: TIMEOUT,
         };
-        self.handle.board().out.push(Output::Send(self.id, request));
-        let arrived = || self.handle.board().arrivals.get_mut(&self.id)?.take();
+        self.handle.state().out.push(Output::Send(self.id, request));
+        let arrived = || self.handle.state().arrivals.get_mut(&self.id)?.take();
         let arrived = self.handle.within(TIMEOUT, self.handle.until(arrived));
         let seconds = TIMEOUT.as_secs();
         let late = || Err(format!("{peer} has not answered {api} within {seconds} s"));
@@ -189,9 +189,9 @@ impl Line {
 
 impl Drop for Line {
     fn drop(&mut self) {
-        let mut board = self.handle.board();
-        board.arrivals.remove(&self.id);
-        board.out.push(Output::Close(self.id));
+        let mut state = self.handle.state();
+        state.arrivals.remove(&self.id);
+        state.out.push(Output::Close(self.id));
     }
 }
 

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use chronik_controller::TopicImage;
+use chronik_executor::join_all;
 use chronik_model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
 use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use chronik_protocol::messages::offset_for_leader_epoch_request::{
@@ -14,7 +15,7 @@ use chronik_protocol::messages::{BrokerId, ListOffsetsRequest, OffsetForLeaderEp
 use chronik_protocol::own::mirror::{Ends, MirrorRequest};
 
 use super::{Done, Steward, topics};
-use crate::runtime::{Cluster, Failure, SeenTopic, Target, join_all, wire_name};
+use crate::runtime::{Cluster, Failure, SeenTopic, Target, wire_name};
 
 /// A partition in one cluster, and who led it a moment ago.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronik_executor::join_all;
 use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::own::mirror::{MirrorChange, MirrorRequest, TopicChange};
 use serde::{Deserialize, Serialize};
@@ -20,7 +21,7 @@ use super::rules::{Acl, create_acls, delete_acls, read_acls};
 use super::settings::{self, Edits};
 use super::state::{State, is_default};
 use super::{Done, Steward, Stored, listed, topics};
-use crate::runtime::{Failure, SeenTopic, Target, join_all};
+use crate::runtime::{Failure, SeenTopic, Target};
 
 /// Of [`sweep`].
 pub(super) const PERIOD: Duration = Duration::from_secs(1);

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_controller::TopicImage;
+use chronik_executor::join_all;
 use chronik_protocol::own::mirror::{Phase, TopicChange};
 
 use super::state::{Kind, Order, State, Step};
 use super::{Done, Steward, failover, fence, promotion, reverse, write_back};
-use crate::runtime::join_all;
 
 pub(super) async fn run(steward: Steward) {
     let current = || steward.stored().document.steward.order.clone();

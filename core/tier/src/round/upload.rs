@@ -1,12 +1,12 @@
 //! Copying the local log to the bucket, in objects that ignore segments. Each begins where the one before it ends.
 
+use chronik_executor::JoinSet;
 use chronik_model::batch::BatchHeader;
 use chronik_model::tier::Head;
 use chronik_model::{Offset, mutant};
 
 use super::{Draft, Turn};
 use crate::ask::{Ask, Batches, Reply};
-use crate::crew::Crew;
 use crate::job::Failure;
 use crate::manifest::{Entry, Survey};
 
@@ -53,7 +53,7 @@ impl Turn<'_> {
 
     /// Objects are written side by side. The head takes them in order, up to the first that has failed.
     async fn upload_objects(&mut self, draft: &mut Draft) -> Result<(), Failure> {
-        let mut writes = Crew::new();
+        let mut writes = JoinSet::default();
         let has_more = self.begin_writes(draft, &mut writes).await;
         let (count, mut failure) = (writes.count(), None);
         for written in writes.finish().await {
@@ -81,7 +81,7 @@ impl Turn<'_> {
     async fn begin_writes(
         &mut self,
         draft: &mut Draft,
-        writes: &mut Crew<Written>,
+        writes: &mut JoinSet<'_, Written>,
     ) -> Result<bool, Failure> {
         let (limits, stable_end) = (self.facts.settings.limits, self.facts.local.stable_end);
         // It ends where the head will if all writes succeed.

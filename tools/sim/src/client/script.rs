@@ -5,11 +5,10 @@ mod client;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Waker};
 
-use chronik_model::Mono;
+use chronik_executor::{Executor, Task};
+use chronik_model::{Mono, Now};
 
 pub(super) use self::client::{
     ATTEMPTS, Api, Call, Client, Failure, Target, first_error, topic_name,
@@ -28,8 +27,6 @@ type Ticket = Option<u64>;
 struct Board {
     now: Mono,
     is_winding_down: bool,
-    /// When the script wants to be polled, whatever else happens.
-    wake_at: Option<Mono>,
     /// Two for each broker. The second carries requests that nobody waits for. A lost one stays closed.
     lines: Vec<Connection<Ticket>>,
     /// Lines that have been asked to open and have not been lost since.
@@ -49,8 +46,8 @@ pub(super) struct Scripted {
     role: String,
     board: Rc<RefCell<Board>>,
     dice: Dice,
-    /// `None` once it has ended.
-    script: Option<Pin<Box<dyn Future<Output = ()>>>>,
+    executor: Executor,
+    script: Task<()>,
 }
 
 impl Scripted {
@@ -77,7 +74,6 @@ impl Scripted {
         let board = Rc::new(RefCell::new(Board {
             now: Mono(0),
             is_winding_down: false,
-            wake_at: None,
             lines: (0..of).map(line).collect(),
             is_wanted: (0..of).map(|_| false).collect(),
             replies: BTreeMap::new(),
@@ -85,12 +81,20 @@ impl Scripted {
             operations: 0,
             trouble: String::new(),
         }));
-        let client = Client::new(Rc::clone(&board), terms, timeout, dice.clone());
+        let executor = Executor::default();
+        let client = Client::new(
+            executor.clone(),
+            Rc::clone(&board),
+            terms,
+            timeout,
+            dice.clone(),
+        );
         Self {
             role: format!("{role:?}"),
             board,
             dice,
-            script: Some(Box::pin(async move { script(client).await })),
+            script: executor.spawn(async move { script(client).await }),
+            executor,
         }
     }
 }
@@ -126,17 +130,17 @@ impl Board {
 
 impl Actor for Scripted {
     fn step(&mut self, now: Mono, input: ActorInput, out: &mut ActorOutputs) {
-        let Some(script) = &mut self.script else {
+        if self.is_done() {
             return;
-        };
+        }
         self.board.borrow_mut().now = now;
         self.board.borrow_mut().take(&input, &mut self.dice);
-        let mut context = Context::from_waker(Waker::noop());
-        let has_ended = script.as_mut().poll(&mut context).is_ready();
+        self.executor.run(Now {
+            mono: now,
+            wall_ms: 0,
+        });
         let board = &mut *self.board.borrow_mut();
-        if has_ended {
-            self.script = None;
-            board.wake_at = None;
+        if self.is_done() {
             for line in &mut board.lines {
                 line.close(&mut board.out);
             }
@@ -148,11 +152,11 @@ impl Actor for Scripted {
     fn deadline(&self) -> Option<Mono> {
         let board = self.board.borrow();
         let lines = board.lines.iter().filter_map(Connection::deadline);
-        lines.chain(board.wake_at).min()
+        lines.chain(self.executor.deadline()).min()
     }
 
     fn is_done(&self) -> bool {
-        self.script.is_none()
+        self.script.is_done()
     }
 
     fn state(&self) -> String {

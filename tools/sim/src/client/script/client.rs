@@ -2,10 +2,9 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::future::poll_fn;
 use std::rc::Rc;
-use std::task::Poll;
 
+use chronik_executor::Executor;
 use chronik_model::{ErrorCode, Mono, TopicId};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -65,6 +64,7 @@ pub(crate) struct Client {
     /// How long replies may take, in ns.
     pub(crate) timeout: u64,
     only_broker: Option<BrokerId>,
+    executor: Executor,
     board: Rc<RefCell<Board>>,
     routes: BTreeMap<Target, BrokerId>,
     topic_ids: BTreeMap<TxnTopic, TopicId>,
@@ -76,7 +76,13 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(board: Rc<RefCell<Board>>, terms: &Terms, timeout: u64, dice: Dice) -> Self {
+    pub(super) fn new(
+        executor: Executor,
+        board: Rc<RefCell<Board>>,
+        terms: &Terms,
+        timeout: u64,
+        dice: Dice,
+    ) -> Self {
         Self {
             id: terms.id,
             brokers: terms.brokers,
@@ -85,6 +91,7 @@ impl Client {
             asked: Mono(0),
             timeout,
             only_broker: terms.only_broker(),
+            executor,
             board,
             routes: BTreeMap::new(),
             topic_ids: BTreeMap::new(),
@@ -153,15 +160,14 @@ impl Client {
     /// Waits for a time of this range, in ms.
     pub(crate) async fn sleep(&mut self, low_ms: u64, high_ms: u64) {
         let at = self.dice.later(self.now(), low_ms, high_ms);
-        self.wait(Some(at), |board| (board.now >= at).then_some(()))
-            .await;
+        self.executor.sleep_until(at).await;
     }
 
     /// The same, but only while new work may begin.
     pub(crate) async fn pause(&mut self, low_ms: u64, high_ms: u64) {
         let at = self.dice.later(self.now(), low_ms, high_ms);
-        let is_over = |board: &mut Board| (board.now >= at || board.is_winding_down).then_some(());
-        self.wait(Some(at), is_over).await;
+        let is_over = || (!self.may_begin() || self.executor.has_come(at)).then_some(());
+        self.executor.until(is_over).await;
     }
 
     /// Pauses so that the budget lasts as long as the run, but at most for `most_ms`.
@@ -363,20 +369,20 @@ impl Client {
             let is_open = board.lines[line].is_open();
             (is_open || !board.is_wanted[line]).then_some(is_open)
         };
-        self.wait(None, opened).await.then_some(())
+        self.wait(opened).await.then_some(())
     }
 
     /// Waits for the reply with this ticket. `None` if it is lost.
     pub(crate) async fn reply<R: Decodable>(&mut self, ticket: u64) -> Option<R> {
-        let reply = self.wait(None, |it| it.replies.remove(&ticket)).await?;
+        let reply = self.wait(|it| it.replies.remove(&ticket)).await?;
         self.asked = reply.sent_at;
         reply.decode().map_err(|what| self.complain(what)).ok()
     }
 
-    /// Waits until `found` finds something on the board. The board is looked at after each input, and at `wake_at`.
-    async fn wait<T>(&self, wake_at: Option<Mono>, found: impl Fn(&mut Board) -> Option<T>) -> T {
-        self.board.borrow_mut().wake_at = wake_at;
-        poll_fn(|_| found(&mut self.board.borrow_mut()).map_or(Poll::Pending, Poll::Ready)).await
+    /// Waits until `found` finds something on the board. The board is looked at after each input.
+    async fn wait<T>(&self, found: impl Fn(&mut Board) -> Option<T>) -> T {
+        let look = || found(&mut self.board.borrow_mut());
+        self.executor.until(look).await
     }
 }
 

@@ -6,7 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use chronik_mirror::runtime::{Handle, Input, Machine, Output, Peer, Request, Task};
+use chronik_executor::Task;
+use chronik_mirror::runtime::{Handle, Input, Machine, Output, Peer, Request};
 use chronik_model::{Mono, Now};
 use chronik_node::ClusterView;
 use chronik_protocol::ApiKey;

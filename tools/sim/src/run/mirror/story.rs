@@ -1,6 +1,7 @@
 //! The course of a run: clients begin, the mirror is created, the case happens, and the books are checked.
 
-use chronik_mirror::runtime::{Handle, Task};
+use chronik_executor::Task;
+use chronik_mirror::runtime::Handle;
 
 use super::audit::{self, Ending};
 use super::caller::{Broken, Caller, unless};

@@ -9,7 +9,7 @@ use bytes::Buf;
 use chronik_cli::remote::simulated::Buckets;
 use chronik_client::system::{Simulation, SocketId};
 use chronik_client::{BrokerAddress, Client};
-use chronik_mirror::runtime::Task;
+use chronik_executor::Task;
 use chronik_model::Mono;
 use chronik_tier::{ObjectData, ObjectError, ObjectRequest};
 

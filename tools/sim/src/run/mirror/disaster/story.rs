@@ -1,7 +1,7 @@
 //! The course of a run: clients work, a disaster comes, the operator mends what it can, and everything has to work again.
 
 use chronik_client::system::Simulation;
-use chronik_mirror::runtime::Task;
+use chronik_executor::Task;
 use chronik_model::Mono;
 use chronik_tier::name::CATALOGS;
 
