@@ -6,17 +6,16 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use chronik_client_core::calls;
+use chronik_client_core::calls::{ACKS_ALL, FetchPosition, PartitionName};
 use chronik_model::batch::{
     BatchBuilder, BatchSpec, BatchView, ControlKind, EndTxnMarker, Header, batches, records,
 };
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
-use chronik_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use chronik_protocol::messages::{CreateTopicsRequest, ProduceRequest, StrBytes};
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 
-use crate::reads::{self, Key, Want};
-use crate::runtime::{Cluster, Failure, Target, wire_name};
+use crate::reads;
+use crate::runtime::{Cluster, Failure, Target};
 
 /// What the names of these topics end with.
 pub const SUFFIX: &str = ".aside";
@@ -26,7 +25,7 @@ pub const MAX_BYTES: u64 = 1 << 30;
 /// Bytes of the batches in a range of a partition, counted until they exceed `most`.
 pub(crate) async fn size(
     from: &Cluster,
-    key: &Key,
+    key: &PartitionName,
     mut range: Range<Offset>,
     most: u64,
 ) -> Result<u64, Failure> {
@@ -43,7 +42,7 @@ pub(crate) async fn size(
 /// records to `count`, so a call after a failure goes on.
 pub(crate) async fn keep(
     here: &Cluster,
-    key: &Key,
+    key: &PartitionName,
     range: &mut Range<Offset>,
     count: &mut i64,
 ) -> Result<(), Failure> {
@@ -78,15 +77,13 @@ pub(crate) async fn store(
 }
 
 /// The first batches that reach into the range; none if the log has no more there.
-async fn read(from: &Cluster, key: &Key, range: &Range<Offset>) -> Result<Bytes, Failure> {
+async fn read(
+    from: &Cluster,
+    key: &PartitionName,
+    range: &Range<Offset>,
+) -> Result<Bytes, Failure> {
     let target = Target::Leader(key.0.clone(), key.1);
-    let wants = [Want {
-        key: key.clone(),
-        id: TopicId::ZERO,
-        epoch: LeaderEpoch::NONE,
-        offset: range.start,
-        max_bytes: READ_BYTES,
-    }];
+    let wants = [FetchPosition::new(key.clone(), range.start, READ_BYTES)];
     let work = async |line: &mut _| {
         let answer = reads::fetch(line, &wants).await?.into_values().next();
         let what = format!("read {} [{}]", key.0, key.1.0);
@@ -117,7 +114,7 @@ struct Packed {
 impl Packed {
     fn add(
         &mut self,
-        key: &Key,
+        key: &PartitionName,
         batch: &BatchView<'_>,
         from: Offset,
         why: &str,
@@ -186,21 +183,11 @@ impl Packed {
                 create(here, name).await?;
             }
             let batch = builder.finish().map_err(|error| unfit(&key, &error))?;
-            let partition = PartitionProduceData::default().with_records(Some(batch.into()));
-            let topic = TopicProduceData::default()
-                .with_name(wire_name(name))
-                .with_partition_data(vec![partition]);
-            let request = ProduceRequest::default()
-                .with_acks(-1)
-                .with_timeout_ms(TIMEOUT_MS)
-                .with_topic_data(vec![topic]);
+            let call = calls::produce(&[(key.clone(), batch.into())], ACKS_ALL, TIMEOUT_MS);
             let target = Target::Leader(name.clone(), key.1);
-            let stored = here.insist(&target, &request, |answer| {
-                let mut all = answer
-                    .responses
-                    .iter()
-                    .flat_map(|it| &it.partition_responses);
-                all.next()
+            let stored = here.call_with_retries(&target, &call, |answer| {
+                answer
+                    .get(&key)
                     .map_or(ErrorCode::UnknownServerError.code(), |it| it.error_code)
             });
             stored.await.map_err(|failure| {
@@ -213,26 +200,15 @@ impl Packed {
 }
 
 async fn create(here: &Cluster, name: &TopicName) -> Result<(), Failure> {
-    let configs = SETTINGS.map(|(key, value)| {
-        CreatableTopicConfig::default()
-            .with_name(StrBytes::from_static_str(key))
-            .with_value(Some(StrBytes::from_static_str(value)))
-    });
-    let topic = CreatableTopic::default()
-        .with_name(wire_name(name))
-        .with_num_partitions(1)
-        .with_replication_factor(-1)
-        .with_configs(configs.into());
-    let request = CreateTopicsRequest::default()
-        .with_timeout_ms(TIMEOUT_MS)
-        .with_topics(vec![topic]);
-    let answer = here.call(&Target::Any, &request).await?;
-    let codes = answer.topics.iter().map(|it| it.error_code);
+    let names = std::slice::from_ref(name);
+    let call = calls::create_topics(names, Some(1), None, &SETTINGS, TIMEOUT_MS);
+    let answers = here.call(&Target::Any, &call).await?.into_iter();
+    let codes = answers.filter_map(|it| Some(it.1.err()?.code));
     let mut codes = codes.filter(|code| *code != ErrorCode::TopicAlreadyExists.code());
     codes.try_for_each(|code| Failure::check(code, format_args!("create topic {name}")))
 }
 
-fn unfit((name, index): &Key, why: &dyn std::fmt::Display) -> Failure {
+fn unfit((name, index): &PartitionName, why: &dyn std::fmt::Display) -> Failure {
     let text = format!(
         "records of {name} [{}] can not be quarantined: {why}",
         index.0

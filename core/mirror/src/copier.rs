@@ -24,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use chronik_client_core::calls::{PartitionName, Topic};
 use chronik_executor::Task;
 use chronik_messages::ClusterView;
 use chronik_model::mirror::Phase;
@@ -33,8 +34,7 @@ use self::part::{Hold, Part, Stage, Turn};
 use crate::document::Document;
 use crate::own;
 use crate::progress::State;
-use crate::reads::Key;
-use crate::runtime::{Cluster, Failure, Handle, SeenTopic};
+use crate::runtime::{Cluster, Failure, Handle};
 
 /// What the tasks of one copier share.
 struct Copier {
@@ -43,7 +43,7 @@ struct Copier {
     here: Cluster,
     source: Cluster,
     document: RefCell<Document>,
-    parts: RefCell<BTreeMap<Key, Part>>,
+    parts: RefCell<BTreeMap<PartitionName, Part>>,
     /// A part has another stage, so it may need another task.
     is_restaged: Cell<bool>,
     /// A part has another state, which the leader should hear of soon.
@@ -201,8 +201,8 @@ impl Copier {
             }
             let topics = self.source.topics(Some(&Vec::from_iter(names))).await;
             let by_name =
-                |all: Vec<SeenTopic>| all.into_iter().map(|it| (it.name.clone(), it)).collect();
-            let topics: Result<BTreeMap<TopicName, SeenTopic>, Failure> = topics.map(by_name);
+                |all: Vec<Topic>| all.into_iter().map(|it| (it.name.clone(), it)).collect();
+            let topics: Result<BTreeMap<TopicName, Topic>, Failure> = topics.map(by_name);
             for (key, turn) in due {
                 self.change(&key, turn, |part| {
                     let topic = topics.as_ref().map_err(Hold::from)?.get(&key.0);
@@ -216,7 +216,12 @@ impl Copier {
     }
 
     /// Changes a part, unless it has begun anew since this turn. An error holds it.
-    fn change(&self, key: &Key, turn: Turn, change: impl FnOnce(&mut Part) -> Result<(), Hold>) {
+    fn change(
+        &self,
+        key: &PartitionName,
+        turn: Turn,
+        change: impl FnOnce(&mut Part) -> Result<(), Hold>,
+    ) {
         let mut parts = self.parts.borrow_mut();
         if let Some(part) = parts.get_mut(key).filter(|part| part.turn == turn)
             && let Err(hold) = change(part)
@@ -283,7 +288,7 @@ impl Copier {
 }
 
 /// The leader of a part in the source's Metadata. It notes that leader's epoch.
-fn leader_of(part: &mut Part, key: &Key, topic: Option<&SeenTopic>) -> Result<NodeId, Hold> {
+fn leader_of(part: &mut Part, key: &PartitionName, topic: Option<&Topic>) -> Result<NodeId, Hold> {
     let unknown = || Hold::of_source(ErrorCode::UnknownTopicOrPartition.code());
     let topic = topic.ok_or_else(unknown)?;
     if topic.error_code != 0 {
@@ -294,8 +299,8 @@ fn leader_of(part: &mut Part, key: &Key, topic: Option<&SeenTopic>) -> Result<No
             "the source's topic of this name has another id",
         ));
     }
-    let partition = topic.partitions.get(&key.1).ok_or_else(unknown)?;
-    part.source_epoch = partition.epoch;
+    let partition = topic.partition(key.1).ok_or_else(unknown)?;
+    part.source_epoch = partition.leader_epoch;
     partition
         .leader
         .ok_or_else(|| Hold::waiting("the source has no leader for it"))

@@ -6,6 +6,7 @@
 mod cluster;
 mod handle;
 mod line;
+mod pool;
 #[cfg(test)]
 mod tests;
 
@@ -15,14 +16,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client_core::RouteError;
+pub use chronik_client_core::Target;
 use chronik_executor::Task;
 use chronik_messages::ClusterView;
 use chronik_model::rng::Rng;
 use chronik_model::{ErrorCode, Mono, NodeId, Now};
 
-pub use self::cluster::{Cluster, Leadership, SeenTopic, Target, wire_name};
+pub use self::cluster::Cluster;
 pub use self::handle::Handle;
 pub use self::line::{Line, OTHER_CLUSTER};
+pub use self::pool::Pool;
 use crate::document::Source;
 use crate::progress::Summaries;
 
@@ -253,5 +257,18 @@ impl Failure {
                     | ErrorCode::OffsetMetadataTooLarge
             ),
         }
+    }
+}
+
+impl From<RouteError> for Failure {
+    fn from(error: RouteError) -> Self {
+        Self::Unreachable(match error {
+            RouteError::NoController => "the cluster has no controller".to_owned(),
+            RouteError::NoLeader(name, index) => format!("{name} [{}] has no leader", index.0),
+            RouteError::UnknownBroker(id, _) => format!("the source has no live broker {}", id.0),
+            RouteError::NoCoordinator(key, error) => {
+                return Self::refused(error.code, format!("find the coordinator of {key:?}"));
+            }
+        })
     }
 }

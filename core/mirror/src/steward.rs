@@ -6,7 +6,6 @@
 mod ends;
 mod failover;
 mod fence;
-mod fetch;
 mod orders;
 mod promotion;
 mod readiness;
@@ -27,16 +26,16 @@ use std::time::Duration;
 use chronik_controller::TopicImage;
 use chronik_executor::Task;
 use chronik_model::ErrorCode;
-use chronik_protocol::messages::StrBytes;
 use chronik_protocol::own::mirror::{
     DocumentChange, MAX_DOCUMENT_BYTES, MirrorChange, MirrorRequest, Phase, TopicChange,
 };
 
-pub use self::rules::{Acl, Rules};
+pub use self::rules::Rules;
 pub use self::settings::INHERITED_KEYS;
 pub use self::state::{Kind, Order, Outcome, Promotion, State, Step};
 use crate::document::Document;
 use crate::runtime::{Cluster, Failure, Handle, Target};
+pub use chronik_client_core::calls::Acl;
 
 /// A result, or one line that says what is in the way.
 type Done<T = ()> = Result<T, String>;
@@ -284,10 +283,6 @@ fn listed<T: AsRef<str>>(names: &[T]) -> String {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),
     }
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
 
 const MAX_CONFLICTS: usize = 10;

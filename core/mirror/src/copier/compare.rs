@@ -2,6 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use chronik_client_core::Call;
+use chronik_client_core::calls;
+use chronik_client_core::calls::{
+    ByPartition, EARLIEST, FetchPosition, LATEST, PartitionName, ReadLimit,
+};
 use chronik_model::mirror::{MirrorChange, TopicChange};
 use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicId};
 use chronik_protocol::own::mirror::{Ends, MirrorRequest};
@@ -9,7 +14,7 @@ use chronik_protocol::own::mirror::{Ends, MirrorRequest};
 use super::Copier;
 use super::part::{Hold, Part, Stage};
 use super::verdict::{Cut, Facts, Verdict};
-use crate::reads::{self, Answers, EARLIEST, Key, LATEST, Want};
+use crate::reads;
 use crate::runtime::{Failure, Line, Target};
 
 /// The parts that are still in the comparison.
@@ -17,7 +22,7 @@ struct Round<'a> {
     copier: &'a Copier,
     broker: NodeId,
     /// Each with a copy of the part from the beginning.
-    cases: BTreeMap<Key, (Part, Facts)>,
+    cases: BTreeMap<PartitionName, (Part, Facts)>,
 }
 
 /// Afterwards each of these parts flows, is being cut, or waits.
@@ -28,7 +33,7 @@ pub(super) async fn run(
     copier: &Copier,
     broker: NodeId,
     line: &mut Line,
-    parts: Vec<(Key, Part)>,
+    parts: Vec<(PartitionName, Part)>,
 ) -> Result<(), Failure> {
     let request = MirrorRequest::Ends(parts.iter().map(|(_, part)| part.id).collect());
     let mut answers = copier
@@ -97,11 +102,11 @@ impl Round<'_> {
         if all.is_empty() {
             return Ok(());
         }
-        let starts = reads::offsets(line, &all, EARLIEST).await?;
+        let starts = line.call(&list_offsets(&all, EARLIEST)).await?;
         self.take(&all, starts, Hold::of_source, |facts, start| {
             facts.source.0 = start
         });
-        let ends = reads::offsets(line, &all, LATEST).await?;
+        let ends = line.call(&list_offsets(&all, LATEST)).await?;
         self.take(&all, ends, Hold::of_source, |facts, end| {
             facts.source.1 = end
         });
@@ -110,7 +115,7 @@ impl Round<'_> {
         new.retain(|it| self.cases[&it.key].0.progress.caught_up_ms.is_none());
         let since_ms = self.copier.document.borrow().since_ms;
         if let Some(since_ms) = since_ms.filter(|_| !new.is_empty()) {
-            let found = reads::offsets(line, &new, since_ms.max(0)).await?;
+            let found = line.call(&list_offsets(&new, since_ms.max(0))).await?;
             self.take(&new, found, Hold::of_source, |facts, at| {
                 facts.since = Some(if at.0 < 0 { facts.source.1 } else { at });
             });
@@ -143,8 +148,11 @@ impl Round<'_> {
         let wants = self.wants(|it| {
             has_batches(it) && it.ends.last_epoch.0 >= 0 && it.source_epoch >= it.ends.last_epoch
         });
-        let asked = self.beside(&wants, |it| it.ends.last_epoch);
-        match reads::epoch_ends(line, &asked).await {
+        if wants.is_empty() {
+            return Ok(());
+        }
+        let asked = self.epoch_ends(&wants, |it| it.ends.last_epoch);
+        match line.call(&asked).await {
             Err(Failure::Unsupported(_)) => return Ok(()),
             answers => self.take(&wants, answers?, Hold::of_source, |facts, (epoch, end)| {
                 facts.epoch_end = (epoch.0 >= 0 && end.0 >= 0).then_some((epoch, end));
@@ -157,11 +165,10 @@ impl Round<'_> {
         if wants.is_empty() {
             return Ok(());
         }
-        let asked = self.beside(&wants, |it| {
+        let asked = self.epoch_ends(&wants, |it| {
             it.epoch_end.map_or(LeaderEpoch::NONE, |it| it.0)
         });
-        let work = async |line: &mut _| reads::epoch_ends(line, &asked).await;
-        let answers = self.copier.here.on_line(&Target::Any, work).await?;
+        let answers = self.copier.here.call(&Target::Any, &asked).await?;
         self.take(&wants, answers, of_this_node, |facts, (_, end)| {
             facts.own_epoch_end = (end.0 >= 0).then_some(end)
         });
@@ -180,9 +187,8 @@ impl Round<'_> {
         if wants.is_empty() {
             return Ok(());
         }
-        let asked = self.beside(&wants, |it| it.epoch_before_loss().min(it.ends.last_epoch));
-        let work = async |line: &mut _| reads::epoch_ends(line, &asked).await;
-        let answers = self.copier.here.on_line(&Target::Any, work).await?;
+        let asked = self.epoch_ends(&wants, |it| it.epoch_before_loss().min(it.ends.last_epoch));
+        let answers = self.copier.here.call(&Target::Any, &asked).await?;
         self.take(&wants, answers, of_this_node, |facts, (_, end)| {
             facts.before_loss = Some(if end.0 < 0 { facts.ends.log_end } else { end });
         });
@@ -294,7 +300,7 @@ impl Round<'_> {
     }
 
     /// Asks the source about the offset before our log end.
-    fn wants(&self, is_asked: impl Fn(&Facts) -> bool) -> Vec<Want> {
+    fn wants(&self, is_asked: impl Fn(&Facts) -> bool) -> Vec<FetchPosition> {
         let asked = self.cases.iter().filter(|(_, (_, facts))| is_asked(facts));
         asked
             .map(|(key, (part, facts))| {
@@ -303,8 +309,8 @@ impl Round<'_> {
             .collect()
     }
 
-    fn own_wants(&self, is_asked: impl Fn(&Facts) -> bool) -> Vec<Want> {
-        let own = |want: Want| Want {
+    fn own_wants(&self, is_asked: impl Fn(&Facts) -> bool) -> Vec<FetchPosition> {
+        let own = |want: FetchPosition| FetchPosition {
             id: TopicId::ZERO,
             epoch: self.cases[&want.key].0.epoch,
             ..want
@@ -312,26 +318,24 @@ impl Round<'_> {
         self.wants(is_asked).into_iter().map(own).collect()
     }
 
-    fn beside(
+    fn epoch_ends(
         &self,
-        wants: &[Want],
-        epoch: impl Fn(&Facts) -> LeaderEpoch,
-    ) -> Vec<(Want, LeaderEpoch)> {
-        wants
-            .iter()
-            .map(|it| (it.clone(), epoch(&self.cases[&it.key].1)))
-            .collect()
+        wants: &[FetchPosition],
+        epoch: fn(&Facts) -> LeaderEpoch,
+    ) -> impl Call<Answer = ByPartition<(LeaderEpoch, Offset)>> + use<> {
+        let asked = |it: &FetchPosition| (it.key.clone(), it.epoch, epoch(&self.cases[&it.key].1));
+        calls::epoch_ends(&Vec::from_iter(wants.iter().map(asked)))
     }
 
     /// A part with an error, or without an answer, is held and leaves the round.
     fn take<T>(
         &mut self,
-        wants: &[Want],
-        mut answers: Answers<T>,
+        wants: &[FetchPosition],
+        mut answers: ByPartition<T>,
         hold: fn(i16) -> Hold,
         note: impl Fn(&mut Facts, T),
     ) {
-        for Want { key, .. } in wants {
+        for FetchPosition { key, .. } in wants {
             let Some((part, facts)) = self.cases.get_mut(key) else {
                 continue;
             };
@@ -373,6 +377,11 @@ fn higher_epoch(part: &Part, verdict: &Verdict) -> Option<LeaderEpoch> {
     }
     let is_cut = matches!(verdict, Verdict::Cut(_) | Verdict::Loss(..));
     (is_cut && part.in_doubt > 0).then_some(LeaderEpoch(part.epoch.0.saturating_add(1)))
+}
+
+fn list_offsets(wants: &[FetchPosition], time: i64) -> impl Call<Answer = ByPartition<Offset>> {
+    let asked = Vec::from_iter(wants.iter().map(|it| (it.key.clone(), it.epoch)));
+    calls::list_offsets(&asked, time, ReadLimit::HighWatermark)
 }
 
 fn has_batches(facts: &Facts) -> bool {

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use chronik_client_core::calls::PartitionName;
 use chronik_model::mirror::{MirrorChange, TopicChange};
 use chronik_model::{ErrorCode, Offset, mutant};
 use chronik_protocol::own::mirror::{Append, MirrorRequest};
@@ -14,11 +15,10 @@ use super::verdict::Cut;
 use crate::aside::{self, MAX_BYTES, SUFFIX};
 use crate::decision::Remedy;
 use crate::progress::State;
-use crate::reads::Key;
 use crate::runtime::{Failure, Target};
 
 /// Sets the lost records aside, and has the controller cut the log. The new leader epoch ends this task.
-pub(super) async fn run(copier: Rc<Copier>, key: Key, turn: Turn, cut: Cut) {
+pub(super) async fn run(copier: Rc<Copier>, key: PartitionName, turn: Turn, cut: Cut) {
     let tell = |Hold(state, reason)| {
         copier.change(&key, turn, |part| {
             copier.tell(part, state, reason);
@@ -83,7 +83,7 @@ pub(super) async fn run(copier: Rc<Copier>, key: Key, turn: Turn, cut: Cut) {
 }
 
 /// The line for the server's log, once `count` records are set aside.
-fn report(mirror: &str, (topic, index): &Key, cut: &Cut, count: i64) -> String {
+fn report(mirror: &str, (topic, index): &PartitionName, cut: &Cut, count: i64) -> String {
     let what = match cut.end {
         None => "follows the source's log start".to_owned(),
         Some(Offset::ZERO) => "is copied anew".to_owned(),
@@ -108,7 +108,7 @@ fn report(mirror: &str, (topic, index): &Key, cut: &Cut, count: i64) -> String {
 
 async fn set_aside(
     copier: &Copier,
-    key: &Key,
+    key: &PartitionName,
     remedy: Option<Remedy>,
     rest: &mut Range<Offset>,
     count: &mut i64,
@@ -152,7 +152,7 @@ async fn set_aside(
 /// The call has failed.
 pub(super) async fn begin_anew(
     copier: &Copier,
-    begins: Vec<(Key, Turn, Append)>,
+    begins: Vec<(PartitionName, Turn, Append)>,
 ) -> Result<(), Failure> {
     if begins.is_empty() {
         return Ok(());

@@ -1,5 +1,6 @@
 //! What a copier keeps of one partition. All of it may be lost at any time.
 
+use chronik_client_core::calls::{FetchPosition, PartitionName};
 use chronik_model::config::TopicConfig;
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, Offset, TopicId, TopicPartition};
 use chronik_protocol::own::mirror::{Append, Field};
@@ -7,7 +8,6 @@ use chronik_protocol::own::mirror::{Append, Field};
 use super::loss::Question;
 use super::verdict::Cut;
 use crate::progress::{Progress, State};
-use crate::reads::{Key, Want};
 use crate::runtime::Failure;
 
 /// One partition that this node leads.
@@ -141,8 +141,13 @@ impl Part {
     }
 
     /// Asks the source's leader about an offset.
-    pub(super) fn want(&self, key: &Key, offset: Offset, max_bytes: i32) -> Want {
-        Want {
+    pub(super) fn want(
+        &self,
+        key: &PartitionName,
+        offset: Offset,
+        max_bytes: i32,
+    ) -> FetchPosition {
+        FetchPosition {
             key: key.clone(),
             id: self.source_id,
             epoch: self.source_epoch,

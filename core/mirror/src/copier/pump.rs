@@ -5,6 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client_core::FetchSession;
+use chronik_client_core::calls::{ByPartition, FetchOptions, FetchedRecords, PartitionName};
 use chronik_executor::Task;
 use chronik_model::batch::{BatchError, batches};
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, Offset, mutant};
@@ -14,7 +16,7 @@ use super::part::{Hold, Part, Stage, Turn};
 use super::verdict::is_full;
 use super::{Copier, compare};
 use crate::progress::State;
-use crate::reads::{Answers, Fetched, Key, Session};
+use crate::reads;
 use crate::runtime::{Failure, Line, Target};
 
 struct Pump {
@@ -27,7 +29,7 @@ struct Pump {
 
 /// An append, and what its answer must say.
 struct Sent {
-    key: Key,
+    key: PartitionName,
     turn: Turn,
     epoch: LeaderEpoch,
     /// The new log end, and the epoch of the last batch if there is one.
@@ -73,7 +75,7 @@ pub(super) async fn run(copier: Rc<Copier>, broker: NodeId) {
 
 impl Pump {
     async fn serve(&mut self, line: &mut Line) -> Failure {
-        let mut session = Session::default();
+        let mut session = FetchSession::default();
         loop {
             if let Err(failure) = Box::pin(self.turn(line, &mut session)).await {
                 return failure;
@@ -81,7 +83,7 @@ impl Pump {
         }
     }
 
-    async fn turn(&mut self, line: &mut Line, session: &mut Session) -> Result<(), Failure> {
+    async fn turn(&mut self, line: &mut Line, session: &mut FetchSession) -> Result<(), Failure> {
         let copier = Rc::clone(&self.copier);
         let handle = &copier.handle;
         handle
@@ -115,7 +117,11 @@ impl Pump {
             (false, None) => WAIT,
         };
         let began = handle.now();
-        let (answers, throttle_ms) = session.fetch(line, wants, max_bytes, wait).await?;
+        let options = FetchOptions {
+            wait,
+            ..FetchOptions::up_to(max_bytes)
+        };
+        let (answers, throttle_ms) = reads::fetch_in(session, line, options, wants).await?;
         self.finish_append().await;
         if let Some(answers) = answers {
             match self.sweep_at <= handle.now().mono {
@@ -132,7 +138,12 @@ impl Pump {
     }
 
     /// Begins the append of an answer.
-    fn take(&mut self, asked: Vec<(Key, Turn)>, mut answers: Answers<Fetched>, asked_ms: i64) {
+    fn take(
+        &mut self,
+        asked: Vec<(PartitionName, Turn)>,
+        mut answers: ByPartition<FetchedRecords>,
+        asked_ms: i64,
+    ) {
         let (copier, now) = (&self.copier, self.copier.handle.now());
         let (mut appends, mut sent) = (Vec::new(), Vec::new());
         let most_bytes = copier
@@ -202,7 +213,11 @@ impl Pump {
             .any(|it| it.stage == stage)
     }
 
-    fn each<T>(&self, stage: fn(NodeId) -> Stage, make: impl Fn(&Key, &Part) -> T) -> Vec<T> {
+    fn each<T>(
+        &self,
+        stage: fn(NodeId) -> Stage,
+        make: impl Fn(&PartitionName, &Part) -> T,
+    ) -> Vec<T> {
         let (stage, parts) = (stage(self.broker), self.copier.parts.borrow());
         let staged = parts.iter().filter(|(_, part)| part.stage == stage);
         staged.map(|(key, part)| make(key, part)).collect()
@@ -212,15 +227,15 @@ impl Pump {
 /// The append for an answer, if it needs one. The part then goes on from its end. No answer means no news.
 pub(super) fn prepare(
     part: &mut Part,
-    answer: Option<Fetched>,
+    answer: Option<FetchedRecords>,
     (asked_ms, now_ms): (i64, i64),
 ) -> Result<(Option<Append>, Run), Hold> {
     let (start, at) = part.range.expect("a part that flows was compared");
-    let answer = answer.unwrap_or_else(|| Fetched {
+    let answer = answer.unwrap_or_else(|| FetchedRecords {
         // A log that began with the batch around the source's start has yet to move its own.
         start: part.source_start,
         end: part.progress.source_end.unwrap_or(at),
-        records: Bytes::new(),
+        ..FetchedRecords::default()
     });
     let run = Run::of(&answer.records, at, start >= at)?;
     part.see_end(answer.end.max(run.end), asked_ms);

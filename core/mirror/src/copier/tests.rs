@@ -1,6 +1,7 @@
 //! Verdicts and runs of batches. The simulator and `tests/mirror` have whole copiers.
 
 use bytes::Bytes;
+use chronik_client_core::calls::FetchedRecords;
 use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec};
 use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, killed_by};
 use chronik_protocol::own::mirror::Ends;
@@ -11,7 +12,6 @@ use super::pump::{Run, prepare};
 use super::verdict::{Cut, Facts, Verdict};
 use crate::decision::{Decision, Remedy};
 use crate::progress::State;
-use crate::reads::Fetched;
 
 /// A batch from `base` to before `end`, with records at these offsets.
 fn batch(base: i64, end: i64, offsets: &[i64], value: &str) -> Vec<u8> {
@@ -295,10 +295,11 @@ fn a_gap_after_the_time_of_tombstones_spoils_a_compacted_log() {
         part.range = Some((Offset::ZERO, Offset(10)));
         (part.tombstones_ms, part.whole_ms) = (Some(1_000), Some(0));
         part.purged_ms = purged_ms;
-        let answer = Fetched {
+        let answer = FetchedRecords {
             start: Offset::ZERO,
             end: Offset(20),
             records: batch(next, next + 1, &[next], "a").into(),
+            ..FetchedRecords::default()
         };
         let is_held = prepare(&mut part, Some(answer), (now_ms, now_ms)).is_err();
         assert_eq!(is_held, part.is_spoilt);

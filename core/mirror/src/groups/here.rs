@@ -39,7 +39,7 @@ pub(super) async fn list_some(
     here: &Cluster,
     mirror: &str,
 ) -> (Vec<HandoverEntry>, Option<Failure>) {
-    let brokers = here.brokers().await.unwrap_or_default().into_iter();
+    let brokers = here.nodes().await.unwrap_or_default().into_iter();
     let (mut entries, mut failure) = (Vec::new(), None);
     for answer in join_all(brokers.map(|it| ask(here, it, mirror, HandoverStep::List))).await {
         match answer {

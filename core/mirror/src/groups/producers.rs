@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use chronik_client_core::calls::{self, TransactionState};
 use chronik_executor::join_all;
 use chronik_messages::TRANSACTIONS_TOPIC;
 use chronik_model::{ErrorCode, NodeId, ProducerEpoch, ProducerId, mutant};
-use chronik_protocol::messages::describe_transactions_response::TransactionState;
-use chronik_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use chronik_protocol::own::handover::{ProducerCopy, Standing};
 
 use super::{AT_ONCE, Scope, fits, here, source};
@@ -18,7 +17,7 @@ const NAMED: usize = 20;
 /// Lists the ids of each broker, describes the first ones, and returns one if there is any.
 pub(super) async fn first_id(source: &Cluster) -> Result<Option<String>, Failure> {
     let mut first = None;
-    for broker in source.brokers().await? {
+    for broker in source.nodes().await? {
         match states_of(source, broker, AT_ONCE).await {
             Ok(states) => {
                 first = first.or_else(|| Some(states.first()?.transactional_id.to_string()))
@@ -40,7 +39,7 @@ pub(super) async fn import(
     let name = &scope.name;
     let read = async {
         let mut states = Vec::new();
-        let brokers = source.brokers().await?;
+        let brokers = source.nodes().await?;
         for answer in join_all(
             brokers
                 .into_iter()
@@ -83,15 +82,14 @@ async fn states_of(
     broker: NodeId,
     most: usize,
 ) -> Result<Vec<TransactionState>, Failure> {
-    let (target, request) = (Target::Broker(broker), ListTransactionsRequest::default());
-    let mut listed = source.call(&target, &request).await?;
-    Failure::check(listed.error_code, "list the source's transactional ids")?;
-    listed.transaction_states.truncate(most);
+    let target = Target::Broker(broker);
+    let ids = source.call(&target, &calls::list_transactions(&[])).await?;
+    let what = "list the source's transactional ids";
+    let mut ids = ids.map_err(|it| Failure::refused(it.code, what))?;
+    ids.truncate(most);
     let mut states = Vec::new();
-    for chunk in listed.transaction_states.chunks(AT_ONCE) {
-        let ids = chunk.iter().map(|it| it.transactional_id.clone());
-        let request = DescribeTransactionsRequest::default().with_transactional_ids(ids.collect());
-        for state in source.call(&target, &request).await?.transaction_states {
+    for call in ids.chunks(AT_ONCE).map(calls::describe_transactions) {
+        for state in source.call(&target, &call).await? {
             if state.error_code != ErrorCode::TransactionalIdNotFound.code() {
                 let what = format!("describe {:?}", state.transactional_id.as_str());
                 Failure::check(state.error_code, what)?;

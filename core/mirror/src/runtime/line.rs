@@ -1,17 +1,15 @@
 //! One connection to one broker.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use chronik_model::{ErrorCode, mutant};
+use chronik_client_core::calls::{self, IfMissing};
+use chronik_client_core::{BrokerVersions, Call};
+use chronik_model::mutant;
 use chronik_protocol::ApiKey;
 use chronik_protocol::api::{Api, Versions};
-use chronik_protocol::messages::{
-    ApiVersionsRequest, Decodable, MetadataRequest, StrBytes, decode_answer,
-};
-use chronik_protocol::own::OWN_CLIENT;
+use chronik_protocol::messages::{Decodable, decode_answer};
 
 use super::{Failure, Handle, LineId, Output, Peer, Request};
 
@@ -24,7 +22,7 @@ pub struct Line {
     handle: Handle,
     id: LineId,
     pub(super) peer: Peer,
-    versions: BTreeMap<i16, Versions>,
+    pub(crate) versions: BrokerVersions,
     /// A request was sent and its answer was not read. That stays so after a failure, or if the call was dropped.
     is_busy: bool,
 }
@@ -48,7 +46,7 @@ impl Line {
             handle: handle.clone(),
             id,
             peer,
-            versions: BTreeMap::new(),
+            versions: BrokerVersions::default(),
             is_busy: false,
         };
         match line.greet(cluster_id).await {
@@ -68,9 +66,7 @@ impl Line {
     /// # Errors
     /// [`Failure::Unsupported`].
     pub fn version_of<A: Api>(&self, ours: Versions) -> Result<i16, Failure> {
-        let theirs = self.versions.get(&A::KEY);
-        let common = theirs.and_then(|theirs| ours.highest_common(*theirs));
-        common.ok_or_else(|| {
+        self.versions.highest::<A>(ours).ok_or_else(|| {
             let (peer, api) = (&self.peer, A::NAME);
             Failure::Unsupported(format!("{peer} does not speak {api} in versions {ours}"))
         })
@@ -80,22 +76,10 @@ impl Line {
     ///
     /// # Errors
     /// [`Failure::Unsupported`]; [`Failure::Lost`] or [`Failure::Malformed`], after which the line is of no use.
-    pub async fn call<A: Api>(&mut self, request: &A) -> Result<A::Response, Failure> {
-        let version = self.version_of::<A>(A::VERSIONS)?;
-        self.call_in(version, request).await
-    }
-
-    /// The same in a version from [`Self::version_of`].
-    ///
-    /// # Errors
-    /// As [`Self::call`].
-    pub async fn call_in<A: Api>(
-        &mut self,
-        version: i16,
-        request: &A,
-    ) -> Result<A::Response, Failure> {
-        let body = self.exchange(version, request).await?;
-        self.decode::<A>(body, version)
+    pub async fn call<C: Call>(&mut self, call: &C) -> Result<C::Answer, Failure> {
+        let version = self.version_of::<C::Request>(call.versions())?;
+        let body = self.exchange(version, call.request()).await?;
+        self.decode(call, body, version)
     }
 
     /// Waits for the time that an answer's `throttle_time_ms` asks for. The broker reads no request until then.
@@ -140,42 +124,40 @@ impl Line {
         Ok(body)
     }
 
-    fn decode<A: Api>(&mut self, mut body: Bytes, version: i16) -> Result<A::Response, Failure> {
+    fn decode<C: Call>(
+        &mut self,
+        call: &C,
+        mut body: Bytes,
+        version: i16,
+    ) -> Result<C::Answer, Failure> {
         // Chronik's own answers stay bytes, for a reader with limits of its own.
-        let decoded = match ApiKey::from_i16(A::KEY).is_some_and(ApiKey::is_own) {
-            true => A::Response::decode(&mut body, version).map_err(Into::into),
+        let decoded = match ApiKey::from_i16(C::Request::KEY).is_some_and(ApiKey::is_own) {
+            true => Decodable::decode(&mut body, version).map_err(Into::into),
             false => decode_answer(&body, version),
         };
-        decoded.map_err(|error| {
+        decoded.map(|it| call.answer(it)).map_err(|error| {
             self.is_busy = true;
-            let (peer, api) = (&self.peer, A::NAME);
+            let (peer, api) = (&self.peer, C::Request::NAME);
             Failure::Malformed(format!("{peer} sent a malformed answer to {api}: {error}"))
         })
     }
 
     async fn greet(&mut self, cluster_id: Option<&str>) -> Result<(), Failure> {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str(OWN_CLIENT))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let newest = ApiVersionsRequest::VERSIONS.max;
-        let body = self.exchange(newest, &request).await?;
-        let answer = match body.starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes()) {
-            true => self.call_in(0, &ApiVersionsRequest::default()).await?,
-            false => self.decode::<ApiVersionsRequest>(body, newest)?,
-        };
-        let what = format!("agree on versions with {}", self.peer);
-        Failure::check(answer.error_code, what)?;
-        for api in &answer.api_keys {
-            let (min, max) = (api.min_version, api.max_version);
-            self.versions.insert(api.api_key, Versions { min, max });
+        let call = BrokerVersions::ask();
+        let mut version = call.versions().max;
+        let mut body = self.exchange(version, call.request()).await?;
+        if BrokerVersions::is_too_new(&body) {
+            version = call.versions().min;
+            body = self.exchange(version, call.request()).await?;
         }
+        let what = format!("agree on versions with {}", self.peer);
+        let versions = self.decode(&call, body, version)?;
+        self.versions = versions.map_err(|it| Failure::refused(it.code, what))?;
         let Some(expected) = cluster_id.filter(|_| !mutant!(MirrorTrustsAnyCluster)) else {
             return Ok(());
         };
-        let request = MetadataRequest::default()
-            .with_topics(Some(Vec::new()))
-            .with_allow_auto_topic_creation(false);
-        let found = self.call(&request).await?.cluster_id.unwrap_or_default();
+        let call = calls::metadata(Some(&[]), IfMissing::Fail);
+        let found = self.call(&call).await?.cluster_id;
         if found.as_str() == expected {
             return Ok(());
         }

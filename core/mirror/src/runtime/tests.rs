@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use chronik_client_core::calls::{FetchPosition, wire_name};
 use chronik_controller::{IncarnationId, MetadataDelta};
 use chronik_messages::ViewBuilder;
 use chronik_model::batch::{BatchBuilder, BatchSpec};
@@ -14,8 +15,8 @@ use chronik_protocol::messages::api_versions_response::ApiVersion;
 use chronik_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use chronik_protocol::messages::{ApiVersionsResponse, FetchRequest, FetchResponse, encode_body};
 
-use super::{Input, Line, Machine, Output, Peer, wire_name};
-use crate::reads::{self, Want};
+use super::{Input, Line, Machine, Output, Peer};
+use crate::reads;
 
 const VERSION: i16 = 11;
 
@@ -58,7 +59,7 @@ fn check(answers: &[Bytes], expected: &str) {
         let mut line = Line::open(&handle, Peer::Here(NodeId(1)), None)
             .await
             .unwrap();
-        let wants = [0, 1].map(|index| Want {
+        let wants = [0, 1].map(|index| FetchPosition {
             key: (topic(), PartitionIndex(index)),
             id: TopicId::ZERO,
             epoch: LeaderEpoch::NONE,

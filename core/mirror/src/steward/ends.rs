@@ -1,21 +1,23 @@
-//! Where the logs of both clusters end, as their leaders say.
+//! Questions for the leaders of many partitions, in either cluster: where their logs end, and a few records.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use chronik_client_core::Call;
+use chronik_client_core::calls;
+use chronik_client_core::calls::{
+    ByPartition, EARLIEST, FetchOptions, FetchPosition, FetchedRecords, IsolationLevel, LATEST,
+    PartitionName, ReadLimit, Topic,
+};
 use chronik_controller::TopicImage;
 use chronik_executor::join_all;
 use chronik_model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
-use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use chronik_protocol::messages::offset_for_leader_epoch_request::{
-    OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
-use chronik_protocol::messages::{BrokerId, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use chronik_protocol::own::mirror::{Ends, MirrorRequest};
 
 use super::{Done, Steward, topics};
-use crate::runtime::{Cluster, Failure, SeenTopic, Target, wire_name};
+use crate::runtime::{Cluster, Failure, Target};
 
 /// A partition in one cluster, and who led it a moment ago.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,20 +58,24 @@ impl Place {
     }
 
     /// The partitions of a topic of the source, in order.
-    pub(super) fn there(topic: &SeenTopic) -> impl Iterator<Item = Self> {
-        topic.partitions.iter().map(|(index, it)| Self {
+    pub(super) fn there(topic: &Topic) -> impl Iterator<Item = Self> {
+        topic.partitions.iter().map(|it| Self {
             topic: topic.name.clone(),
             id: TopicPartition {
                 topic_id: topic.id,
-                partition: *index,
+                partition: it.index,
             },
             leader: it.leader,
-            epoch: it.epoch,
+            epoch: it.leader_epoch,
         })
     }
 
     pub(super) const fn index(&self) -> PartitionIndex {
         self.id.partition
+    }
+
+    pub(super) fn name(&self) -> PartitionName {
+        (self.topic.clone(), self.index())
     }
 
     pub(super) fn key(&self) -> Key {
@@ -84,7 +90,7 @@ impl fmt::Display for Place {
 }
 
 /// What the source says of each of these topics, in order.
-pub(super) async fn seen(steward: &Steward, ours: &[Arc<TopicImage>]) -> Done<Vec<SeenTopic>> {
+pub(super) async fn seen(steward: &Steward, ours: &[Arc<TopicImage>]) -> Done<Vec<Topic>> {
     if ours.is_empty() {
         return Ok(Vec::new());
     }
@@ -99,7 +105,7 @@ pub(super) async fn seen(steward: &Steward, ours: &[Arc<TopicImage>]) -> Done<Ve
 }
 
 /// The same if each is the topic that was copied, and has as many partitions.
-pub(super) async fn twins(steward: &Steward, ours: &[Arc<TopicImage>]) -> Done<Vec<SeenTopic>> {
+pub(super) async fn twins(steward: &Steward, ours: &[Arc<TopicImage>]) -> Done<Vec<Topic>> {
     let seen = seen(steward, ours).await?;
     for (here, there) in ours.iter().zip(&seen) {
         let name = &here.name;
@@ -123,7 +129,7 @@ pub(super) async fn twins(steward: &Steward, ours: &[Arc<TopicImage>]) -> Done<V
 /// Asks all leaders side by side, each about its partitions. Returns a result for each place, in order.
 pub(super) async fn of_leaders<T>(
     places: &[Place],
-    ask: impl AsyncFn(Target, &[&Place]) -> Done<Vec<(Key, Done<T>)>>,
+    ask: impl AsyncFn(Target, &[&Place]) -> Done<Vec<(PartitionName, Done<T>)>>,
 ) -> Vec<Done<T>> {
     let mut led: BTreeMap<NodeId, Vec<&Place>> = BTreeMap::new();
     for (place, leader) in places.iter().filter_map(|it| Some((it, it.leader?))) {
@@ -136,37 +142,37 @@ pub(super) async fn of_leaders<T>(
     for (places, answer) in led.values().zip(join_all(calls).await) {
         match answer {
             Ok(answers) => found.extend(answers),
-            Err(why) => found.extend(places.iter().map(|it| (it.key(), Err(why.clone())))),
+            Err(why) => found.extend(places.iter().map(|it| (it.name(), Err(why.clone())))),
         }
     }
     let result = |it: &Place| {
         found
-            .remove(&it.key())
+            .remove(&it.name())
             .unwrap_or_else(|| Err(format!("{it} has no leader")))
     };
     places.iter().map(result).collect()
 }
 
-/// The places of one topic after another.
-pub(super) fn by_topic<'a, 'b>(
-    places: &'a [&'b Place],
-) -> impl Iterator<Item = (&'b TopicName, &'a [&'b Place])> {
-    let runs = places.chunk_by(|one, other| one.topic == other.topic);
-    runs.filter_map(|run| Some((&run.first()?.topic, run)))
+/// The same with one call for each leader. An error code says "could not `what`" of its partition.
+pub(super) async fn call_leaders<T, C: Call<Answer = ByPartition<T>>>(
+    cluster: &Cluster,
+    places: &[Place],
+    what: &str,
+    call: impl Fn(&[&Place]) -> C,
+) -> Vec<Done<T>> {
+    let ask = async |leader: Target, places: &[&Place]| {
+        Ok(explained(cluster.call(&leader, &call(places)).await?, what))
+    };
+    of_leaders(places, ask).await
 }
 
-/// One entry of an answer, for [`of_leaders`].
-pub(super) fn answered<T>(
-    (topic, index): (&str, i32),
-    code: i16,
-    what: &str,
-    value: T,
-) -> (Key, Done<T>) {
-    let checked = Failure::check(code, format_args!("{what} {topic} [{index}]"));
-    (
-        (topic.to_owned(), index),
-        checked.map(|()| value).map_err(String::from),
-    )
+fn explained<T>(answers: ByPartition<T>, what: &str) -> Vec<(PartitionName, Done<T>)> {
+    let answers = answers.into_iter().map(|((topic, index), answer)| {
+        let refused = |code| Failure::refused(code, format!("{what} {topic} [{}]", index.0));
+        let answer = answer.map_err(|code| refused(code).into());
+        ((topic, index), answer)
+    });
+    answers.collect()
 }
 
 /// Fails if any has failed.
@@ -181,7 +187,7 @@ pub(super) async fn exact(cluster: &Cluster, places: &[Place]) -> Vec<Done<Ends>
         let ends = cluster.mirror(&leader, &request).await?.ends;
         let answers = places.iter().zip(ends).map(|(place, ends)| {
             let refused = |code| format!("could not read the ends of {place}: {code}");
-            (place.key(), ends.map_err(|it| refused(it.code.name())))
+            (place.name(), ends.map_err(|it| refused(it.code.name())))
         });
         Ok(answers.collect())
     };
@@ -190,42 +196,16 @@ pub(super) async fn exact(cluster: &Cluster, places: &[Place]) -> Vec<Done<Ends>
 
 /// From any cluster.
 pub(super) async fn marks(cluster: &Cluster, places: &[Place], mark: Mark) -> Vec<Done<Offset>> {
-    let (time, isolation, replica) = match mark {
-        Mark::Start => (EARLIEST, 0, CONSUMER),
-        Mark::Stable => (LATEST, 1, CONSUMER),
-        Mark::End => (LATEST, 0, DEBUGGER),
+    let (time, limit) = match mark {
+        Mark::Start => (EARLIEST, ReadLimit::HighWatermark),
+        Mark::Stable => (LATEST, ReadLimit::LastStable),
+        Mark::End => (LATEST, ReadLimit::LogEnd),
     };
-    let ask = async |leader: Target, places: &[&Place]| {
-        let topics = by_topic(places).map(|(name, places)| {
-            let partitions = places.iter().map(|it| {
-                ListOffsetsPartition::default()
-                    .with_partition_index(it.index().0)
-                    .with_current_leader_epoch(it.epoch.0)
-                    .with_timestamp(time)
-            });
-            ListOffsetsTopic::default()
-                .with_name(wire_name(name))
-                .with_partitions(partitions.collect())
-        });
-        let request = ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(replica))
-            .with_isolation_level(isolation)
-            .with_topics(topics.collect());
-        let topics = cluster.call(&leader, &request).await?.topics;
-        let answers = topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|it| {
-                let named = (topic.name.as_str(), it.partition_index);
-                answered(
-                    named,
-                    it.error_code,
-                    "read the offsets of",
-                    Offset(it.offset),
-                )
-            })
-        });
-        Ok(answers.collect())
+    let call = |places: &[&Place]| {
+        let asked = places.iter().map(|it| (it.name(), it.epoch));
+        calls::list_offsets(&Vec::from_iter(asked), time, limit)
     };
-    of_leaders(places, ask).await
+    call_leaders(cluster, places, "read the offsets of", call).await
 }
 
 /// For each place the newest epoch of its log that is not above `epoch` of it, and where that ends. Both are -1 if the leader
@@ -235,40 +215,44 @@ pub(super) async fn of_epochs(
     places: &[Place],
     epoch: impl Fn(&Place) -> LeaderEpoch,
 ) -> Vec<Done<(LeaderEpoch, Offset)>> {
+    let call = |places: &[&Place]| {
+        let asked = places.iter().map(|it| (it.name(), it.epoch, epoch(it)));
+        calls::epoch_ends(&Vec::from_iter(asked))
+    };
+    call_leaders(cluster, places, "read the epochs of", call).await
+}
+
+/// Reads each place from its offset on, without waiting. Leaders fill their answer in the order of the places.
+pub(super) async fn fetch(
+    cluster: &Cluster,
+    places: &[Place],
+    from: impl Fn(&Place) -> Offset,
+    isolation: IsolationLevel,
+) -> Vec<Done<FetchedRecords>> {
+    let options = FetchOptions {
+        isolation,
+        min_bytes: 0,
+        ..FetchOptions::up_to(ANSWER_BYTES)
+    };
     let ask = async |leader: Target, places: &[&Place]| {
-        let topics = by_topic(places).map(|(name, places)| {
-            let partitions = places.iter().map(|it| {
-                OffsetForLeaderPartition::default()
-                    .with_partition(it.index().0)
-                    .with_current_leader_epoch(it.epoch.0)
-                    .with_leader_epoch(epoch(it).0)
-            });
-            OffsetForLeaderTopic::default()
-                .with_topic(wire_name(name))
-                .with_partitions(partitions.collect())
+        let positions = places.iter().map(|it| FetchPosition {
+            epoch: it.epoch,
+            ..FetchPosition::new(it.name(), from(it), PARTITION_BYTES)
         });
-        let request = OffsetForLeaderEpochRequest::default()
-            .with_replica_id(BrokerId(CONSUMER))
-            .with_topics(topics.collect());
-        let topics = cluster.call(&leader, &request).await?.topics;
-        let answers = topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|it| {
-                let end = (LeaderEpoch(it.leader_epoch), Offset(it.end_offset));
-                answered(
-                    (topic.topic.as_str(), it.partition),
-                    it.error_code,
-                    "read the epochs of",
-                    end,
-                )
-            })
-        });
-        Ok(answers.collect())
+        let call = calls::fetch(options, &Vec::from_iter(positions));
+        let answer = cluster.call(&leader, &call).await?;
+        Ok(explained(answer.partitions, "read"))
     };
     of_leaders(places, ask).await
 }
 
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
-/// Kafka's replica ids for clients. The second is told the log end.
-const CONSUMER: i32 = -1;
-const DEBUGGER: i32 = -2;
+/// The batches of one place from an offset on, committed or not.
+pub(super) async fn fetch_one(cluster: &Cluster, place: &Place, from: Offset) -> Done<Bytes> {
+    let places = std::slice::from_ref(place);
+    let answers = all(fetch(cluster, places, |_| from, IsolationLevel::ReadUncommitted).await)?;
+    Ok(answers.into_iter().next().unwrap_or_default().records)
+}
+
+/// A larger batch comes all the same, if it is the first of an answer.
+const PARTITION_BYTES: i32 = 512 << 10;
+const ANSWER_BYTES: i32 = 8 << 20;

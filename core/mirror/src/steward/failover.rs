@@ -2,16 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use chronik_protocol::messages::DescribeProducersRequest;
-use chronik_protocol::messages::describe_producers_request::TopicRequest;
-use chronik_protocol::messages::describe_producers_response::ProducerState;
+use chronik_client_core::calls::{self, ProducerState};
 use chronik_protocol::own::mirror::{Ends, Field, Phase, TopicChange};
 
 use super::ends::{self, Place};
 use super::state::{Order, State, Step};
 use super::{Done, MAX_LINES, Steward, listed, promotion};
 use crate::progress::Progress;
-use crate::runtime::{Target, wire_name};
 
 pub(super) async fn step(steward: &Steward, order: &Order, skip: i32) -> Done {
     let waiting = || steward.topics(&[Phase::Following, Phase::Orphaned]);
@@ -126,27 +123,8 @@ async fn transactions(
 }
 
 async fn producers(steward: &Steward, places: &[Place]) -> Done<Vec<Vec<ProducerState>>> {
-    let ask = async |leader: Target, places: &[&Place]| {
-        let topics = ends::by_topic(places).map(|(name, places)| {
-            let indexes = places.iter().map(|it| it.index().0).collect();
-            TopicRequest::default()
-                .with_name(wire_name(name))
-                .with_partition_indexes(indexes)
-        });
-        let request = DescribeProducersRequest::default().with_topics(topics.collect());
-        let topics = steward.here.call(&leader, &request).await?.topics;
-        let answers = topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|it| {
-                let named = (topic.name.as_str(), it.partition_index);
-                ends::answered(
-                    named,
-                    it.error_code,
-                    "read the producers of",
-                    it.active_producers.clone(),
-                )
-            })
-        });
-        Ok(answers.collect())
+    let call = |places: &[&Place]| {
+        calls::describe_producers(&Vec::from_iter(places.iter().map(|it| it.name())))
     };
-    ends::all(ends::of_leaders(places, ask).await)
+    ends::all(ends::call_leaders(&steward.here, places, "read the producers of", call).await)
 }

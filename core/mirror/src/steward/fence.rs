@@ -11,17 +11,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronik_client_core::calls::{Acl, ConfigEdits, Topic};
 use chronik_executor::join_all;
 use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::own::mirror::{MirrorChange, MirrorRequest, TopicChange};
 use serde::{Deserialize, Serialize};
 
 use super::ends::{self, Place};
-use super::rules::{Acl, create_acls, delete_acls, read_acls};
-use super::settings::{self, Edits};
+use super::rules::{applies_to, create_acls, delete_acls, fence_acl, read_acls};
+use super::settings;
 use super::state::{State, is_default};
 use super::{Done, Steward, Stored, listed, topics};
-use crate::runtime::{Failure, SeenTopic, Target};
+use crate::runtime::{Failure, Target};
 
 /// Of [`sweep`].
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
@@ -42,7 +43,7 @@ pub(super) struct Fence {
     /// The limit. This is the topic's own value from before, or empty if it had none.
     #[serde(rename = "size", skip_serializing_if = "is_default")]
     pub(super) old_size: Option<String>,
-    /// [`Acl::fence`].
+    /// [`fence_acl`].
     #[serde(rename = "acl", skip_serializing_if = "is_default")]
     pub(super) has_acl: bool,
 }
@@ -52,7 +53,7 @@ pub(super) type Fences = BTreeMap<String, Fence>;
 
 /// Chooses the fences. A fence that somebody else has set is not ours to lift, so it is left out. The second list has the topics
 /// that can get none.
-pub(super) async fn plan(steward: &Steward, topics: &[SeenTopic]) -> Done<(Fences, Vec<String>)> {
+pub(super) async fn plan(steward: &Steward, topics: &[Topic]) -> Done<(Fences, Vec<String>)> {
     let names: Vec<_> = topics.iter().map(|it| it.name.clone()).collect();
     if topics.is_empty() {
         return Ok(Default::default());
@@ -80,13 +81,13 @@ pub(super) async fn plan(steward: &Steward, topics: &[SeenTopic]) -> Done<(Fence
         .zip(trials)
     {
         let before = lifted.get(name).cloned().unwrap_or_default();
-        let is_denied = acls.contains(&Acl::fence(name)) && !before.has_acl;
+        let is_denied = acls.contains(&fence_acl(name)) && !before.has_acl;
         let old_size = match described.is_fenced() {
             true => before.old_size,
             false => Some(described.own.get(SIZE_KEY).cloned().unwrap_or_default()),
         };
         let may_limit = match trial {
-            Err(failure) if failure.code().is_some_and(|it| !FINAL.contains(&it)) => {
+            Err(failure) if failure.code().is_some_and(|it| !DENIALS.contains(&it)) => {
                 return Err(failure.into());
             }
             trial => trial.is_ok(),
@@ -94,7 +95,7 @@ pub(super) async fn plan(steward: &Steward, topics: &[SeenTopic]) -> Done<(Fence
         let fence = Fence {
             has_state: false,
             old_size: old_size.filter(|_| may_limit),
-            has_acl: !is_denied && acls.iter().any(|it| it.applies_to(name)),
+            has_acl: !is_denied && acls.iter().any(|it| applies_to(it, name)),
         };
         if !is_default(&fence) {
             fences.insert(name.to_owned(), fence);
@@ -106,7 +107,7 @@ pub(super) async fn plan(steward: &Steward, topics: &[SeenTopic]) -> Done<(Fence
 }
 
 /// Sets the fences unless they are there, and succeeds if each leader of these topics has its own.
-pub(super) async fn hold(steward: &Steward, stored: &Stored, topics: &[SeenTopic]) -> Done {
+pub(super) async fn hold(steward: &Steward, stored: &Stored, topics: &[Topic]) -> Done {
     let fenced = paired(topics, &stored.document.steward.fences);
     let check = async || {
         let sights = sights(steward, &fenced).await?;
@@ -125,7 +126,7 @@ pub(super) async fn hold(steward: &Steward, stored: &Stored, topics: &[SeenTopic
     let states = having(|it| it.has_state).map(|it| TopicChange::Fence(it.id));
     change_states(steward, states.collect()).await?;
     let acls: Vec<_> = having(|it| it.has_acl)
-        .map(|it| Acl::fence(it.name.as_str()))
+        .map(|it| fence_acl(it.name.as_str()))
         .collect();
     create_acls(&steward.source, &acls).await?;
     let limits =
@@ -162,7 +163,7 @@ pub(super) async fn lift(steward: &Steward, stored: &Stored, fences: &Fences) ->
     .await?;
     let results = settings::alter(&steward.source, &limits, false).await?;
     let acls = fences.iter().filter(|it| it.1.has_acl);
-    let acls: Vec<_> = acls.map(|it| Acl::fence(it.0)).collect();
+    let acls: Vec<_> = acls.map(|it| fence_acl(it.0)).collect();
     delete_acls(&steward.source, &acls).await?;
     results.into_iter().try_for_each(|it| it)?;
     // Producers may come back as soon as this returns. A leader that does not answer is left to the sweep.
@@ -223,7 +224,7 @@ pub(super) fn lines(fences: &Fences) -> Vec<String> {
 }
 
 /// The topics of these fences that the source has neither deleted nor created anew.
-async fn living(steward: &Steward, fences: &Fences) -> Done<Vec<SeenTopic>> {
+async fn living(steward: &Steward, fences: &Fences) -> Done<Vec<Topic>> {
     let names = fences.keys().filter_map(|it| TopicName::new(it).ok());
     let mut seen = steward
         .source
@@ -235,7 +236,7 @@ async fn living(steward: &Steward, fences: &Fences) -> Done<Vec<SeenTopic>> {
         !topics::is_gone(there)
             && (there.error_code != 0 || here.is_none_or(|it| topics::is_same(it, there)))
     });
-    for SeenTopic {
+    for Topic {
         name, error_code, ..
     } in &seen
     {
@@ -247,8 +248,8 @@ async fn living(steward: &Steward, fences: &Fences) -> Done<Vec<SeenTopic>> {
     Ok(seen)
 }
 
-fn paired<'a>(topics: &'a [SeenTopic], fences: &'a Fences) -> Vec<(&'a SeenTopic, &'a Fence)> {
-    let with_fence = |it: &'a SeenTopic| Some((it, fences.get(it.name.as_str())?));
+fn paired<'a>(topics: &'a [Topic], fences: &'a Fences) -> Vec<(&'a Topic, &'a Fence)> {
+    let with_fence = |it: &'a Topic| Some((it, fences.get(it.name.as_str())?));
     topics.iter().filter_map(with_fence).collect()
 }
 
@@ -288,7 +289,7 @@ pub(super) async fn can_be_changed(steward: &Steward) -> Done<bool> {
     match change_states(steward, vec![TopicChange::Unfence(TopicId::ZERO)]).await {
         Ok(()) | Err(Failure::Refused(ErrorCode::UnknownTopicId, _)) => Ok(true),
         Err(Failure::Unsupported(_)) => Ok(false),
-        Err(Failure::Refused(code, _)) if FINAL.contains(&code) => Ok(false),
+        Err(Failure::Refused(code, _)) if DENIALS.contains(&code) => Ok(false),
         Err(failure) => Err(failure.into()),
     }
 }
@@ -300,12 +301,12 @@ async fn changeable_acls(steward: &Steward) -> Done<BTreeSet<Acl>> {
             .await?
             .unwrap_or_default();
         if !acls.is_empty() {
-            delete_acls(&steward.source, &[Acl::fence("no topic has this name")]).await?;
+            delete_acls(&steward.source, &[fence_acl("no topic has this name")]).await?;
         }
         Ok(acls)
     };
     match trial.await {
-        Err(Failure::Refused(code, _)) if FINAL.contains(&code) => Ok(BTreeSet::new()),
+        Err(Failure::Refused(code, _)) if DENIALS.contains(&code) => Ok(BTreeSet::new()),
         result => Ok(result?),
     }
 }
@@ -323,10 +324,7 @@ async fn change_states(steward: &Steward, topics: Vec<TopicChange>) -> Result<()
 }
 
 /// For each part of each fence and each leader of its topic, whether that has it.
-async fn sights(
-    steward: &Steward,
-    fenced: &[(&SeenTopic, &Fence)],
-) -> Done<Vec<(TopicName, bool)>> {
+async fn sights(steward: &Steward, fenced: &[(&Topic, &Fence)]) -> Done<Vec<(TopicName, bool)>> {
     let with_state = fenced.iter().filter(|it| it.1.has_state);
     let places = with_state.flat_map(|it| Place::there(it.0));
     let places: Vec<_> = places.filter(|it| it.leader.is_some()).collect();
@@ -334,7 +332,7 @@ async fn sights(
     let states = places.into_iter().zip(states);
     let mut led: BTreeMap<_, BTreeMap<&TopicName, &Fence>> = BTreeMap::new();
     for (topic, fence) in fenced.iter().filter(|it| !it.1.has_state) {
-        for leader in topic.partitions.values().filter_map(|it| it.leader) {
+        for leader in topic.partitions.iter().filter_map(|it| it.leader) {
             led.entry(leader).or_default().insert(&topic.name, fence);
         }
     }
@@ -369,20 +367,20 @@ async fn sights_at(
     };
     let acls = acls.unwrap_or_default();
     let denials = denied.into_iter().map(|topic| {
-        let is_set = acls.contains(&Acl::fence(topic.as_str()));
+        let is_set = acls.contains(&fence_acl(topic.as_str()));
         (topic, is_set)
     });
     Ok(limited.into_iter().zip(limits).chain(denials).collect())
 }
 
-fn limit(bytes: Option<&str>) -> Edits {
+fn limit(bytes: Option<&str>) -> ConfigEdits {
     vec![(SIZE_KEY.to_owned(), bytes.map(str::to_owned))]
 }
 
 /// A change reaches the source's leaders within this time, as a rule.
 const SPREAD: Duration = Duration::from_secs(1);
 /// The source will not change its mind about these.
-const FINAL: [ErrorCode; 6] = [
+const DENIALS: [ErrorCode; 6] = [
     ErrorCode::ClusterAuthorizationFailed,
     ErrorCode::TopicAuthorizationFailed,
     ErrorCode::PolicyViolation,

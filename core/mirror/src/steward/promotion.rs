@@ -11,6 +11,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client_core::calls::Topic;
 use chronik_controller::TopicImage;
 use chronik_model::{LeaderEpoch, Offset, mutant};
 use chronik_protocol::own::mirror::{Ends, Field, Phase, Seam, TopicChange};
@@ -24,7 +25,6 @@ use super::{Done, Steward, listed, readiness, reverse, rules, settings, topics};
 use crate::document::matches;
 use crate::groups;
 use crate::progress::{self, Progress};
-use crate::runtime::SeenTopic;
 
 pub(super) async fn step(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
     match order.step {
@@ -423,13 +423,13 @@ fn check_same(
 }
 
 /// Whether the leaders' word is enough: no record passes Chronik's fence.
-fn is_exact(fences: &Fences, seen: &[SeenTopic]) -> bool {
+fn is_exact(fences: &Fences, seen: &[Topic]) -> bool {
     seen.iter()
         .all(|it| fences.get(it.name.as_str()).is_some_and(|it| it.has_state))
 }
 
 /// The log ends of the source, if all records below them are committed and in no open transaction.
-async fn stable_ends(steward: &Steward, fences: &Fences, seen: &[SeenTopic]) -> Done<Vec<Offset>> {
+async fn stable_ends(steward: &Steward, fences: &Fences, seen: &[Topic]) -> Done<Vec<Offset>> {
     let places: Vec<_> = seen.iter().flat_map(Place::there).collect();
     let marks: Vec<_> = if is_exact(fences, seen) {
         let ends = ends::all(ends::exact(&steward.source, &places).await)?;

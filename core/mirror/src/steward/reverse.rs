@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client_core::calls::Topic;
 use chronik_controller::TopicImage;
 use chronik_model::TopicPartition;
 use chronik_protocol::own::mirror::{
@@ -18,7 +19,7 @@ use super::tails::{CUTS, Tail};
 use super::write_back::{self, WriteBack};
 use super::{Done, Rules, Steward, fence, listed, promotion, put, topics};
 use crate::document::{Document, Names, Source};
-use crate::runtime::{Failure, SeenTopic, Target};
+use crate::runtime::{Failure, Target};
 
 /// The time that a reverse has at least, after the promotion that it follows.
 pub(super) const LEAST_MS: i64 = 30_000;
@@ -87,7 +88,7 @@ async fn check(
     Ok((topics, Vec::new()))
 }
 
-fn check_twin(here: &TopicImage, there: &SeenTopic) -> Done {
+fn check_twin(here: &TopicImage, there: &Topic) -> Done {
     let (name, count) = (&here.name, there.partitions.len());
     Failure::check(
         there.error_code,
@@ -107,7 +108,7 @@ fn check_twin(here: &TopicImage, there: &SeenTopic) -> Done {
 }
 
 /// The log start of a mirror follows its source, so the records that were never copied would go.
-async fn check_starts(steward: &Steward, topics: &[Arc<TopicImage>], twins: &[SeenTopic]) -> Done {
+async fn check_starts(steward: &Steward, topics: &[Arc<TopicImage>], twins: &[Topic]) -> Done {
     for (topic, twin) in topics.iter().zip(twins) {
         let (ours, theirs): (_, Vec<_>) = (
             Place::here(std::slice::from_ref(topic)),

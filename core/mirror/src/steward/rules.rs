@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::acls::Acl;
-pub(super) use self::acls::{create_acls, delete_acls, read_acls};
+pub(super) use self::acls::{applies_to, create_acls, delete_acls, fence_acl, read_acls};
 use super::{Done, Steward};
 
 /// Which ACLs and quotas a mirror copies.

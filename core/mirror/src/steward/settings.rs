@@ -3,18 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronik_client_core::BrokerError;
+use chronik_client_core::calls::{self, ConfigEdits, ConfigResource, ConfigValues};
 use chronik_model::config::{TopicTiering, check_topic_update, describe_topic};
 use chronik_model::{TopicName, mutant};
-use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use chronik_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use chronik_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use chronik_protocol::own::mirror::Phase;
 
 use super::fence::{MARKER_BYTES, SIZE_KEY};
 use super::state::State;
-use super::{Done, Steward, listed, text};
+use super::{Done, Steward, listed};
 use crate::check::Settings;
 use crate::runtime::{Cluster, Failure, Target};
 
@@ -33,9 +30,6 @@ pub const INHERITED_KEYS: [&str; 7] = [
 const TOMBSTONE_KEYS: [&str; 2] = ["cleanup.policy", "delete.retention.ms"];
 
 pub(super) const PERIOD: Duration = Duration::from_secs(3);
-
-/// New values of one topic; `None` deletes one.
-pub(super) type Edits = Vec<(String, Option<String>)>;
 
 /// The settings of a topic.
 #[derive(Debug, Clone, Default)]
@@ -144,41 +138,17 @@ pub(super) async fn describe(
 ) -> Done<Vec<Done<Described>>> {
     let mut found = BTreeMap::new();
     for some in topics.chunks(AT_ONCE) {
-        let resources = some.iter().map(|name| {
-            DescribeConfigsResource::default()
-                .with_resource_type(TOPIC)
-                .with_resource_name(text(name.as_str()))
-                .with_configuration_keys(None)
-        });
-        let request = DescribeConfigsRequest::default().with_resources(resources.collect());
-        for result in cluster.call(broker, &request).await?.results {
-            let mut described = Described::default();
-            for config in &result.configs {
-                let entry = config
-                    .value
-                    .as_ref()
-                    .map(|it| (config.name.to_string(), it.to_string()));
-                if config.config_source == SET_ON_TOPIC {
-                    described.own.extend(entry);
-                } else if INHERITED_KEYS.contains(&config.name.as_str()) {
-                    described.inherited.extend(entry);
-                }
-            }
-            found.insert(
-                result.resource_name.to_string(),
-                (result.error_code, described),
-            );
-        }
+        let resources = Vec::from_iter(some.iter().cloned().map(ConfigResource::Topic));
+        let call = calls::describe_configs(&resources, &[]);
+        found.extend(cluster.call(broker, &call).await?);
     }
     let answers = topics.iter().map(|name| {
-        let (code, described) = found
-            .remove(name.as_str())
-            .unwrap_or_else(|| (-1, Described::default()));
-        Failure::check(
-            code,
-            format_args!("read the settings of topic {name} at the source"),
-        )?;
-        Ok(described)
+        let what = format_args!("read the settings of topic {name} at the source");
+        let answer = (found.remove(name.as_str())).unwrap_or(Err(BrokerError::LEFT_OUT));
+        let ConfigValues { own, mut inherited } =
+            answer.map_err(|it| Failure::refused(it.code, what))?;
+        inherited.retain(|key, _| INHERITED_KEYS.contains(&key.as_str()));
+        Ok(Described { own, inherited })
     });
     Ok(answers.collect())
 }
@@ -186,36 +156,20 @@ pub(super) async fn describe(
 /// Changes settings, or with `is_trial` only asks whether it could. Returns a result for each topic, in order.
 pub(super) async fn alter(
     cluster: &Cluster,
-    changes: &[(TopicName, Edits)],
+    changes: &[(TopicName, ConfigEdits)],
     is_trial: bool,
 ) -> Result<Vec<Result<(), Failure>>, Failure> {
     let mut found = BTreeMap::new();
     for some in changes.chunks(AT_ONCE) {
-        let resources = some.iter().map(|(name, edits)| {
-            let configs = edits.iter().map(|(key, value)| {
-                AlterableConfig::default()
-                    .with_name(text(key))
-                    .with_config_operation(if value.is_some() { SET } else { DELETE })
-                    .with_value(value.as_deref().map(text))
-            });
-            AlterConfigsResource::default()
-                .with_resource_type(TOPIC)
-                .with_resource_name(text(name.as_str()))
-                .with_configs(configs.collect())
-        });
-        let request = IncrementalAlterConfigsRequest::default()
-            .with_resources(resources.collect())
-            .with_validate_only(is_trial);
-        let answers = cluster.call(&Target::Any, &request).await?.responses;
-        found.extend(
-            answers
-                .iter()
-                .map(|it| (it.resource_name.to_string(), it.error_code)),
-        );
+        let some = some.iter().cloned();
+        let some = Vec::from_iter(some.map(|(name, edits)| (ConfigResource::Topic(name), edits)));
+        let call = calls::alter_configs(&some, is_trial);
+        found.extend(cluster.call(&Target::Any, &call).await?);
     }
     let results = changes.iter().map(|(name, _)| {
-        let code = found.get(name.as_str()).copied().unwrap_or(-1);
-        Failure::check(code, format_args!("change the settings of topic {name}"))
+        let what = format_args!("change the settings of topic {name}");
+        let answer = (found.remove(name.as_str())).unwrap_or(Err(BrokerError::LEFT_OUT));
+        answer.map_err(|it| Failure::refused(it.code, what))
     });
     Ok(results.collect())
 }
@@ -250,7 +204,7 @@ impl Described {
     }
 }
 
-fn edits(present: &Settings, wanted: &Settings, is_fenced: bool) -> Edits {
+fn edits(present: &Settings, wanted: &Settings, is_fenced: bool) -> ConfigEdits {
     let new = wanted
         .iter()
         .filter(|(key, value)| present.get(*key) != Some(value));
@@ -267,11 +221,6 @@ fn is_local(key: &str) -> bool {
     key.ends_with(".throttled.replicas") || PREFIXES.iter().any(|it| key.starts_with(it))
 }
 
-/// Kafka's numbers for the type of a resource, the source of a value, and operations.
-const TOPIC: i8 = 2;
-const SET_ON_TOPIC: i8 = 1;
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 /// Topics in one request.
 const AT_ONCE: usize = 200;
 

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ends::{self, Place};
 use super::state::State;
-use super::{Done, Steward, fetch, promotion};
+use super::{Done, Steward, promotion};
 use crate::decision::Remedy;
 use crate::{aside, reads};
 
@@ -217,7 +217,7 @@ async fn keep(steward: &Steward, place: &Place, index: usize, point: Offset, end
                 steward.aside_limit().saturating_mul(10)
             ));
         }
-        let bytes = fetch::one(&steward.here, place, from).await?;
+        let bytes = ends::fetch_one(&steward.here, place, from).await?;
         let last = reads::end_of(&bytes);
         let reached = last
             .filter(|it| *it > from)

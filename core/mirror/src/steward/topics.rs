@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_client_core::calls::Topic;
 use chronik_controller::TopicImage;
 use chronik_model::{ErrorCode, LeaderEpoch, TopicId, TopicName, mutant};
 use chronik_protocol::own::mirror::{
@@ -11,7 +12,7 @@ use chronik_protocol::own::mirror::{
 
 use super::{Done, Steward, Stored, settings};
 use crate::document::matches;
-use crate::runtime::{Failure, SeenTopic, Target};
+use crate::runtime::{Failure, Target};
 
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
 
@@ -73,9 +74,9 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
 
 /// New leader epochs for the partitions whose epoch the source comes near. A Java client that has moved ignores Metadata with
 /// a lower epoch than it has seen.
-pub(super) fn raises(here: &TopicImage, there: &SeenTopic) -> Vec<TopicChange> {
+pub(super) fn raises(here: &TopicImage, there: &Topic) -> Vec<TopicChange> {
     let near = here.identities().filter_map(|partition| {
-        let theirs = there.partitions.get(&partition.partition)?.epoch;
+        let theirs = there.partition(partition.partition)?.leader_epoch;
         let ours = here.partition(partition.partition)?.leader_epoch;
         (theirs >= ours).then(|| TopicChange::RaiseEpoch {
             partition,
@@ -93,7 +94,7 @@ pub(super) fn source_id(here: &TopicImage) -> TopicId {
 }
 
 /// Whether the source's topic is the one that was copied, as far as ids tell.
-pub(super) fn is_same(here: &TopicImage, there: &SeenTopic) -> bool {
+pub(super) fn is_same(here: &TopicImage, there: &Topic) -> bool {
     let known = source_id(here);
     known == there.id
         || known == TopicId::ZERO
@@ -102,14 +103,14 @@ pub(super) fn is_same(here: &TopicImage, there: &SeenTopic) -> bool {
 }
 
 /// Whether the source says that it has no such topic. A refusal says nothing.
-pub(super) fn is_gone(there: &SeenTopic) -> bool {
+pub(super) fn is_gone(there: &Topic) -> bool {
     there.error_code == ErrorCode::UnknownTopicOrPartition.code()
         || (there.error_code != 0 && mutant!(RefusalOrphans))
 }
 
 /// All topics of the source, and its answer about each of ours that the list lacks: a list leaves out what we may not describe.
-async fn list(steward: &Steward) -> Done<BTreeMap<TopicName, SeenTopic>> {
-    let named = |it: SeenTopic| (it.name.clone(), it);
+async fn list(steward: &Steward) -> Done<BTreeMap<TopicName, Topic>> {
+    let named = |it: Topic| (it.name.clone(), it);
     let all = steward.source.topics(None).await?;
     let mut seen: BTreeMap<_, _> = all.into_iter().map(named).collect();
     let ours = steward.topics(&[Phase::Following, Phase::Orphaned]);
@@ -122,13 +123,13 @@ async fn list(steward: &Steward) -> Done<BTreeMap<TopicName, SeenTopic>> {
     Ok(seen)
 }
 
-fn is_wanted(stored: &Stored, topic: &SeenTopic, all: &BTreeMap<TopicName, SeenTopic>) -> bool {
+fn is_wanted(stored: &Stored, topic: &Topic, all: &BTreeMap<TopicName, Topic>) -> bool {
     let (name, state) = (topic.name.as_str(), &stored.document.steward);
     // Each cluster writes to its own topic of this name.
     let is_aside = name
         .strip_suffix(crate::aside::SUFFIX)
         .is_some_and(|it| all.contains_key(it));
-    let is_left_out = topic.is_internal || topic.name.is_internal() || is_aside;
+    let is_left_out = topic.internal || topic.name.is_internal() || is_aside;
     let is_over = state.is_finished || state.opened.contains_key(name);
     let exists = topic.error_code == 0 && !topic.partitions.is_empty();
     exists && !is_left_out && !is_over && stored.document.topics.has_topic(name)
@@ -139,7 +140,7 @@ fn decide(
     mirror: &str,
     here: &TopicImage,
     phase: Option<Phase>,
-    there: &SeenTopic,
+    there: &Topic,
 ) -> Done<Vec<TopicChange>> {
     let (name, topic) = (&here.name, here.id);
     let is_described = there.error_code == 0;
@@ -180,11 +181,7 @@ fn decide(
 }
 
 /// A topic is not created without its settings, since this cluster's defaults might compact it.
-async fn creations(
-    steward: &Steward,
-    new: &[&SeenTopic],
-    notes: &mut Vec<String>,
-) -> Done<Vec<Named>> {
+async fn creations(steward: &Steward, new: &[&Topic], notes: &mut Vec<String>) -> Done<Vec<Named>> {
     let names: Vec<_> = new.iter().map(|it| it.name.clone()).collect();
     let described = settings::describe(&steward.source, &Target::Any, &names).await?;
     let defaults = settings::defaults(steward);
@@ -213,7 +210,7 @@ async fn creations(
         {
             configs.extend(described.tiering());
         }
-        let epochs = topic.partitions.values().map(|it| it.epoch);
+        let epochs = topic.partitions.iter().map(|it| it.leader_epoch);
         let creation = TopicChange::Create(NewMirroredTopic {
             name: topic.name.to_string(),
             source_id: topic.id,
@@ -257,7 +254,7 @@ async fn apply(steward: &Steward, stored: &Stored, changes: Vec<Named>) -> Done<
             .await
         {
             Ok(()) => list.iter().for_each(|it| tell(steward, it)),
-            Err(Failure::Refused(code, why)) if !PASSING.contains(&code) => {
+            Err(Failure::Refused(code, why)) if !OF_NO_TOPIC.contains(&code) => {
                 if list.len() == 1 {
                     notes.push(format!("topic {name} does not follow the source: {why}"));
                 } else {
@@ -278,7 +275,7 @@ fn tell(steward: &Steward, (name, change): &Named) {
     }
 }
 
-fn count(topic: &SeenTopic) -> i32 {
+fn count(topic: &Topic) -> i32 {
     i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
 }
 
@@ -287,7 +284,7 @@ pub(super) fn above(epoch: LeaderEpoch) -> LeaderEpoch {
 }
 
 /// Refusals that say nothing about a topic.
-const PASSING: [ErrorCode; 4] = [
+const OF_NO_TOPIC: [ErrorCode; 4] = [
     ErrorCode::InvalidUpdateVersion,
     ErrorCode::NotController,
     ErrorCode::RequestTimedOut,

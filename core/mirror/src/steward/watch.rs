@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ends::{self, Mark, Place};
 use super::state::{State, is_default};
-use super::{Done, Steward, fetch, topics};
+use super::{Done, Steward, topics};
 use crate::{aside, reads};
 
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
@@ -101,7 +101,7 @@ async fn keep(steward: &Steward, place: &Place, seam: Offset, end: Offset) -> Do
             ends::marks(&steward.source, std::slice::from_ref(place), Mark::Start).await,
         )?;
         let from = start.into_iter().fold(next, Offset::max);
-        let bytes = fetch::one(&steward.source, place, from).await?;
+        let bytes = ends::fetch_one(&steward.source, place, from).await?;
         let reached = reads::end_of(&bytes).unwrap_or(from);
         // After a `reverse` these may be our own records.
         if reached <= next || watch(&steward.stored().document.steward).as_ref() != Some(&known) {

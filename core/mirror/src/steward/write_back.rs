@@ -17,8 +17,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client_core::calls::Topic;
+use chronik_client_core::{Answer, calls};
 use chronik_controller::TopicImage;
-use chronik_protocol::messages::InitProducerIdRequest;
+use chronik_model::ProducerId;
 use chronik_protocol::own::mirror::{Phase, TopicChange};
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +31,7 @@ use super::ends::{self, Key, Mark, Place};
 use super::state::{Order, State, Step};
 use super::{Done, Steward, listed, promotion};
 use crate::groups;
-use crate::runtime::{SeenTopic, Target};
+use crate::runtime::Target;
 
 /// What the state keeps of a topic that is written back.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,17 +75,12 @@ impl WriteBack {
 pub(super) async fn plan(
     steward: &Steward,
     topics: &[Arc<TopicImage>],
-    twins: &[SeenTopic],
+    twins: &[Topic],
 ) -> Done<Vec<(String, WriteBack)>> {
-    let request = InitProducerIdRequest::default()
-        .with_transactional_id(None)
-        .with_transaction_timeout_ms(i32::MAX);
-    let producer = steward
-        .source
-        .insist(&Target::Any, &request, |it| it.error_code)
-        .await?
-        .producer_id
-        .0;
+    let call = calls::init_producer();
+    let code = |answer: &Answer<_>| answer.as_ref().map_or_else(|it| it.code, |_| 0);
+    let answer = steward.source.call_with_retries(&Target::Any, &call, code);
+    let (ProducerId(producer), _) = answer.await?.expect("its code is 0");
     let (stored, mut planned) = (steward.stored(), Vec::new());
     for (topic, twin) in topics.iter().zip(twins) {
         let (name, state) = (topic.name.as_str(), &stored.document.steward);

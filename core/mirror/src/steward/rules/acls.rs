@@ -2,101 +2,35 @@
 
 use std::collections::BTreeSet;
 
+use chronik_client_core::calls::Acl;
+use chronik_client_core::{Answer, BrokerError, calls};
 use chronik_model::{ErrorCode, mutant};
-use chronik_protocol::messages::create_acls_request::AclCreation;
-use chronik_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use chronik_protocol::messages::{
-    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse,
-};
 use chronik_protocol::own::mirror::{Mirrored, Phase};
-use serde::{Deserialize, Serialize};
 
 use super::{AT_ONCE, Rules, digest};
 use crate::runtime::{Cluster, Failure, Target};
-use crate::steward::{Done, State, Steward, text};
+use crate::steward::{Done, State, Steward};
 
-/// One entry, with Kafka's numbers. Those that deny sort before those that allow.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Acl {
-    /// Deny or allow.
-    pub permission: i8,
-    /// Such as topic or group.
-    pub resource_type: i8,
-    /// The name of the resource, or its prefix.
-    pub name: String,
-    /// Literal or prefixed.
-    pub pattern: i8,
-    /// Such as `User:ann`.
-    pub principal: String,
-    /// The client's address, or `*`.
-    pub host: String,
-    /// Such as read or write.
-    pub operation: i8,
+/// Denies everybody to write to this topic.
+pub(in crate::steward) fn fence_acl(topic: &str) -> Acl {
+    Acl {
+        permission: DENY,
+        resource_type: TOPIC,
+        name: topic.to_owned(),
+        pattern: LITERAL,
+        principal: "User:*".to_owned(),
+        host: "*".to_owned(),
+        operation: WRITE,
+    }
 }
 
-impl Acl {
-    /// All entries of an answer.
-    #[must_use]
-    pub fn all_of(answer: &DescribeAclsResponse) -> BTreeSet<Self> {
-        let all = answer.resources.iter().flat_map(|resource| {
-            resource.acls.iter().map(|acl| Self {
-                permission: acl.permission_type,
-                resource_type: resource.resource_type,
-                name: resource.resource_name.to_string(),
-                pattern: resource.pattern_type,
-                principal: acl.principal.to_string(),
-                host: acl.host.to_string(),
-                operation: acl.operation,
-            })
-        });
-        all.collect()
-    }
-
-    /// Its part of CreateAcls.
-    #[must_use]
-    pub fn creation(&self) -> AclCreation {
-        AclCreation::default()
-            .with_resource_type(self.resource_type)
-            .with_resource_name(text(&self.name))
-            .with_resource_pattern_type(self.pattern)
-            .with_principal(text(&self.principal))
-            .with_host(text(&self.host))
-            .with_operation(self.operation)
-            .with_permission_type(self.permission)
-    }
-
-    /// Denies everybody to write to this topic.
-    pub(in crate::steward) fn fence(topic: &str) -> Self {
-        Self {
-            permission: DENY,
-            resource_type: TOPIC,
-            name: topic.to_owned(),
-            pattern: LITERAL,
-            principal: "User:*".to_owned(),
-            host: "*".to_owned(),
-            operation: WRITE,
+pub(in crate::steward) fn applies_to(acl: &Acl, topic: &str) -> bool {
+    acl.resource_type == TOPIC
+        && match acl.pattern {
+            LITERAL => acl.name == topic || acl.name == "*",
+            PREFIXED => topic.starts_with(&acl.name),
+            _ => false,
         }
-    }
-
-    pub(in crate::steward) fn applies_to(&self, topic: &str) -> bool {
-        self.resource_type == TOPIC
-            && match self.pattern {
-                LITERAL => self.name == topic || self.name == "*",
-                PREFIXED => topic.starts_with(&self.name),
-                _ => false,
-            }
-    }
-
-    fn filter(&self) -> DeleteAclsFilter {
-        DeleteAclsFilter::default()
-            .with_resource_type_filter(self.resource_type)
-            .with_resource_name_filter(Some(text(&self.name)))
-            .with_pattern_type_filter(self.pattern)
-            .with_principal_filter(Some(text(&self.principal)))
-            .with_host_filter(Some(text(&self.host)))
-            .with_operation(self.operation)
-            .with_permission_type(self.permission)
-    }
 }
 
 pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
@@ -123,7 +57,7 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
             *it.mirror != *steward.name
                 || (it.phase == Phase::Open && !states[1].opened.contains_key(name))
         };
-        *acl == Acl::fence(name)
+        *acl == fence_acl(name)
             && (fences.any(|it| it.get(name).is_some_and(|it| it.has_acl))
                 || (view.image.topic_by_name(name))
                     .is_some_and(|it| it.mirrored.as_ref().is_some_and(is_foreign)))
@@ -183,7 +117,7 @@ async fn apply(
 /// For each topic the entries that apply to it, under its literal name.
 fn narrowed<'a>(acls: &BTreeSet<Acl>, topics: impl Iterator<Item = &'a str>) -> BTreeSet<Acl> {
     let of_topic = |topic: &'a str| {
-        let applying = acls.iter().filter(move |it| it.applies_to(topic));
+        let applying = acls.iter().filter(move |it| applies_to(it, topic));
         applying.map(move |it| Acl {
             name: topic.to_owned(),
             pattern: LITERAL,
@@ -198,23 +132,11 @@ pub(in crate::steward) async fn read_acls(
     cluster: &Cluster,
     broker: &Target,
 ) -> Result<Option<BTreeSet<Acl>>, Failure> {
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let answer = match cluster.call(broker, &request).await {
-        Err(Failure::Unsupported(_)) => return Ok(None),
-        answer => answer?,
-    };
-    if answer.error_code == ErrorCode::SecurityDisabled.code() {
-        return Ok(None);
+    match cluster.call(broker, &calls::describe_acls()).await {
+        Err(Failure::Unsupported(_)) => Ok(None),
+        Ok(Err(error)) if error.is(ErrorCode::SecurityDisabled) => Ok(None),
+        answer => (answer?.map(Some)).map_err(|it| Failure::refused(it.code, "read the ACLs")),
     }
-    Failure::check(answer.error_code, "read the ACLs")?;
-    Ok(Some(Acl::all_of(&answer)))
 }
 
 /// Tries all, and returns the first refusal.
@@ -224,14 +146,9 @@ pub(in crate::steward) async fn create_acls(
 ) -> Result<(), Failure> {
     let mut result = Ok(());
     for some in acls.chunks(AT_ONCE) {
-        let request =
-            CreateAclsRequest::default().with_creations(some.iter().map(Acl::creation).collect());
-        let answers = cluster.call(&Target::Any, &request).await?.results;
-        for (index, acl) in some.iter().enumerate() {
-            let code = answers.get(index).map_or(-1, |it| it.error_code);
-            let what = format_args!("create the ACL of {} on {}", acl.principal, acl.name);
-            result = result.and_then(|()| Failure::check(code, what));
-        }
+        let call = calls::create_acls(some);
+        let answers = cluster.call(&Target::Any, &call).await?;
+        result = result.and_then(|()| check_all("create", some, answers));
     }
     result
 }
@@ -241,22 +158,21 @@ pub(in crate::steward) async fn delete_acls(
     acls: &[Acl],
 ) -> Result<(), Failure> {
     for some in acls.chunks(AT_ONCE) {
-        let request =
-            DeleteAclsRequest::default().with_filters(some.iter().map(Acl::filter).collect());
-        let answers = cluster.call(&Target::Any, &request).await?.filter_results;
-        for (index, acl) in some.iter().enumerate() {
-            let code = answers.get(index).map_or(-1, |it| it.error_code);
-            Failure::check(
-                code,
-                format_args!("delete the ACL of {} on {}", acl.principal, acl.name),
-            )?;
-        }
+        let call = calls::delete_acls(some);
+        check_all("delete", some, cluster.call(&Target::Any, &call).await?)?;
     }
     Ok(())
 }
 
+fn check_all(verb: &str, acls: &[Acl], mut answers: Vec<Answer>) -> Result<(), Failure> {
+    answers.resize(acls.len(), Err(BrokerError::LEFT_OUT));
+    acls.iter().zip(answers).try_for_each(|(acl, answer)| {
+        let what = format_args!("{verb} the ACL of {} on {}", acl.principal, acl.name);
+        answer.map_err(|it| Failure::refused(it.code, what))
+    })
+}
+
 /// Kafka's numbers.
-const ANY: i8 = 1;
 const TOPIC: i8 = 2;
 const DENY: i8 = 2;
 const LITERAL: i8 = 3;
@@ -265,14 +181,14 @@ const WRITE: i8 = 4;
 
 #[cfg(test)]
 mod tests {
-    use super::{Acl, LITERAL, PREFIXED, narrowed};
+    use super::{Acl, LITERAL, PREFIXED, fence_acl, narrowed};
 
     #[test]
     fn rights_on_many_topics_become_rights_on_the_mirrored_ones() {
         let acl = |name: &str, pattern, operation| Acl {
             pattern,
             operation,
-            ..Acl::fence(name)
+            ..fence_acl(name)
         };
         let group = Acl {
             resource_type: 3,

@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_client_core::calls;
 use chronik_model::ErrorCode;
-use chronik_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use chronik_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
 use super::digest;
 use crate::runtime::{Cluster, Failure, Target};
-use crate::steward::{Done, State, Steward, text};
+use crate::steward::{Done, State, Steward};
 
 /// An entity as names by type, where `None` is the default; and a key.
 type Quota = (BTreeMap<String, Option<String>>, String);
@@ -57,41 +56,20 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
 }
 
 async fn read(cluster: &Cluster) -> Result<BTreeMap<Quota, f64>, Failure> {
-    let answer = cluster
-        .call(&Target::Any, &DescribeClientQuotasRequest::default())
-        .await?;
-    Failure::check(answer.error_code, "read the quotas")?;
+    let call = calls::describe_quotas();
+    let answer = cluster.call(&Target::Any, &call).await?;
     let mut all = BTreeMap::new();
-    for entry in answer.entries.iter().flatten() {
-        let parts = entry.entity.iter().map(|it| {
-            let name = it.entity_name.as_ref().map(ToString::to_string);
-            (it.entity_type.to_string(), name)
-        });
-        let entity: BTreeMap<_, _> = parts.collect();
-        let values = entry.values.iter();
-        all.extend(values.map(|it| ((entity.clone(), it.key.to_string()), it.value)));
+    for (entity, values) in answer.map_err(|it| Failure::refused(it.code, "read the quotas"))? {
+        all.extend((values.into_iter()).map(|(key, value)| ((entity.clone(), key), value)));
     }
     Ok(all)
 }
 
 /// Without a value, removes the quota.
 async fn alter(cluster: &Cluster, quota: &Quota, value: Option<f64>) -> Result<(), Failure> {
-    let parts = quota.0.iter().map(|(kind, name)| {
-        EntityData::default()
-            .with_entity_type(text(kind))
-            .with_entity_name(name.as_deref().map(text))
-    });
-    let operation = OpData::default()
-        .with_key(text(&quota.1))
-        .with_value(value.unwrap_or_default())
-        .with_remove(value.is_none());
-    let entry = EntryData::default()
-        .with_entity(parts.collect())
-        .with_ops(vec![operation]);
-    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    let answers = cluster.call(&Target::Any, &request).await?.entries;
-    let code = answers.first().map_or(-1, |it| it.error_code);
-    Failure::check(code, format_args!("copy {}", title(quota)))
+    let call = calls::alter_quotas(&quota.0, &[(&quota.1, value)]);
+    let answer = cluster.call(&Target::Any, &call).await?;
+    answer.map_err(|it| Failure::refused(it.code, format_args!("copy {}", title(quota))))
 }
 
 fn title((entity, key): &Quota) -> String {

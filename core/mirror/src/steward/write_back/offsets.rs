@@ -2,17 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use chronik_client_core::calls::{self, CommittedOffset};
 use chronik_model::{ErrorCode, TopicName};
-use chronik_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use chronik_protocol::messages::{self, GroupId, OffsetCommitRequest};
 use chronik_protocol::own::handover::CopiedOffset;
 
 use crate::groups;
 use crate::runtime::{Failure, Target};
 use crate::steward::ends::Key;
-use crate::steward::{Done, Kind, Steward, text};
+use crate::steward::{Done, Kind, Steward};
 
 /// By partition and group, the offsets here at the last pass.
 pub(in crate::steward) type Committed = BTreeMap<Key, BTreeMap<String, i64>>;
@@ -94,36 +91,15 @@ async fn commit(
     if offsets.is_empty() {
         return Ok(());
     }
-    let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-    for (copied, offset) in offsets {
-        let partition = OffsetCommitRequestPartition::default()
-            .with_partition_index(copied.partition)
-            .with_committed_offset(*offset)
-            .with_committed_metadata(Some(text(&copied.metadata)));
-        topics
-            .entry(copied.topic.as_str())
-            .or_default()
-            .push(partition);
-    }
-    let topics = topics.into_iter().map(|(name, partitions)| {
-        OffsetCommitRequestTopic::default()
-            .with_name(messages::TopicName(text(name)))
-            .with_partitions(partitions)
+    let offsets = offsets.iter().map(|(copied, offset)| CommittedOffset {
+        topic: copied.topic.clone(),
+        partition: copied.partition,
+        offset: *offset,
+        metadata: copied.metadata.clone(),
     });
-    let request = OffsetCommitRequest::default()
-        .with_group_id(GroupId(text(group)))
-        .with_topics(topics.collect());
-    let code = |answer: &messages::OffsetCommitResponse| {
-        let mut codes = answer
-            .topics
-            .iter()
-            .flat_map(|it| &it.partitions)
-            .map(|it| it.error_code);
-        codes.find(|it| *it != 0).unwrap_or(0)
-    };
-    steward
-        .source
-        .insist(&Target::Group(group.to_owned()), &request, code)
-        .await
-        .map(drop)
+    let call = calls::commit_offsets(group, None, &Vec::from_iter(offsets));
+    let target = Target::Group(group.to_owned());
+    let code = |codes: &Vec<i16>| codes.first().copied().unwrap_or(0);
+    let answer = steward.source.call_with_retries(&target, &call, code);
+    answer.await.map(drop)
 }

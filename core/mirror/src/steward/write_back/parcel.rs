@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use chronik_client_core::calls::FetchedRecords;
 use chronik_model::batch::{
     BatchBuilder, BatchSpec, BatchView, ControlKind, EndTxnMarker, ProducerState, batches, records,
 };
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 
 use crate::steward::Done;
-use crate::steward::fetch::Fetched;
 
 /// What one Produce brings of a partition.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ pub(super) struct Limits {
 impl Parcel {
     /// Of the records from offset `from` on.
     pub(super) fn pack(
-        fetched: &Fetched,
+        fetched: &FetchedRecords,
         from: i64,
         producer: ProducerState,
         limits: Limits,
@@ -109,10 +109,11 @@ impl Parcel {
 }
 
 /// Each batch, and whether a `read_committed` consumer sees its records.
-fn judged(fetched: &Fetched) -> Done<Vec<(BatchView<'_>, bool)>> {
-    let mut coming: BTreeSet<_> = fetched.aborted.iter().copied().collect();
+fn judged(fetched: &FetchedRecords) -> Done<Vec<(BatchView<'_>, bool)>> {
+    let aborted = fetched.aborted.iter();
+    let mut coming = BTreeSet::from_iter(aborted.map(|it| (it.first_offset.0, it.producer_id.0)));
     let (mut aborting, mut judged) = (BTreeSet::new(), Vec::new());
-    for batch in batches(&fetched.batches) {
+    for batch in batches(&fetched.records) {
         let batch = batch
             .and_then(|it| it.check_crc().map(|()| it))
             .map_err(|it| it.to_string())?;
@@ -139,11 +140,11 @@ const MAX_UNPACKED_BYTES: usize = 4 << 20;
 #[cfg(test)]
 mod tests {
     use chronik_model::batch::{
-        BatchBuilder, BatchSpec, ControlKind, ProducerState, batches, end_txn_marker,
+        Aborted, BatchBuilder, BatchSpec, ControlKind, ProducerState, batches, end_txn_marker,
     };
     use chronik_model::{Offset, ProducerEpoch, ProducerId};
 
-    use super::{EndTxnMarker, Fetched, Limits, Parcel};
+    use super::{EndTxnMarker, FetchedRecords, Limits, Parcel};
 
     const PRODUCER: ProducerState = ProducerState {
         id: ProducerId(7),
@@ -152,7 +153,7 @@ mod tests {
     };
 
     /// Three transactions of two records at offsets 0, 3 and 6. The second is aborted.
-    fn fetched() -> Fetched {
+    fn fetched() -> FetchedRecords {
         let spec = |offset| BatchSpec {
             base_offset: Offset(offset),
             producer: Some(PRODUCER),
@@ -175,10 +176,14 @@ mod tests {
             };
             log.extend(end_txn_marker(marker, 0, spec(offset + 2)).unwrap());
         }
-        Fetched {
-            batches: log.into(),
-            aborted: vec![(3, PRODUCER.id.0)],
+        FetchedRecords {
+            records: log.into(),
+            aborted: vec![Aborted {
+                producer_id: PRODUCER.id,
+                first_offset: Offset(3),
+            }],
             last_stable: Offset(9),
+            ..FetchedRecords::default()
         }
     }
 

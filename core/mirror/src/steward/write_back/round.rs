@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use chronik_client_core::calls;
+use chronik_client_core::calls::{ACKS_ALL, IsolationLevel};
 use chronik_model::batch::{ProducerState, batches};
 use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, mutant};
-use chronik_protocol::messages::ProduceRequest;
-use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
 use super::parcel::{Limits, Parcel};
 use super::route::Route;
 use super::{Position, topics_of};
-use crate::runtime::{Target, wire_name};
+use crate::runtime::{Failure, Target};
 use crate::steward::ends::{self, Key, Mark, Place};
-use crate::steward::{Done, State, Steward, fetch, topics};
+use crate::steward::{Done, State, Steward, topics};
 
 /// What a round has seen.
 #[derive(Debug, Default)]
@@ -131,11 +131,11 @@ impl Round {
         places.rotate_left(turn % pairs.len().max(1));
         let positions = steward.written.borrow().clone();
         let position = |key: &Key| positions.get(key).copied().unwrap_or_default();
-        let fetched = fetch::fetch(
+        let fetched = ends::fetch(
             &steward.here,
             &places,
             |it| Offset(position(&it.key()).here),
-            true,
+            IsolationLevel::ReadCommitted,
         )
         .await;
         let mut parcels = BTreeMap::new();
@@ -203,31 +203,11 @@ impl Round {
         let filled = parcels.iter().filter(|it| !it.1.batch.is_empty());
         let places: Vec<_> = filled.map(|it| pairs[it.0].there.clone()).collect();
         let ask = async |leader: Target, places: &[&Place]| {
-            let topics = ends::by_topic(places).map(|(name, places)| {
-                let partitions = places.iter().map(|it| {
-                    let batch = parcels[&it.key()].batch.clone();
-                    PartitionProduceData::default()
-                        .with_index(it.index().0)
-                        .with_records(Some(batch))
-                });
-                TopicProduceData::default()
-                    .with_name(wire_name(name))
-                    .with_partition_data(partitions.collect())
-            });
-            let request = ProduceRequest::default()
-                .with_acks(-1)
-                .with_timeout_ms(TIMEOUT_MS)
-                .with_topic_data(topics.collect());
-            let topics = steward.source.call(&leader, &request).await?.responses;
-            let answers = topics.iter().flat_map(|topic| {
-                let partitions = topic.partition_responses.iter();
-                partitions.map(|it| {
-                    (
-                        (topic.name.to_string(), it.index),
-                        Ok((it.error_code, it.base_offset)),
-                    )
-                })
-            });
+            let batch = |it: &&Place| (it.name(), parcels[&it.key()].batch.clone());
+            let batches = Vec::from_iter(places.iter().map(batch));
+            let call = calls::produce(&batches, ACKS_ALL, TIMEOUT_MS);
+            let answers = steward.source.call(&leader, &call).await?.into_iter();
+            let answers = answers.map(|(name, it)| (name, Ok((it.error_code, it.base_offset))));
             Ok(answers.collect())
         };
         let answers = ends::of_leaders(&places, ask).await;
@@ -244,7 +224,8 @@ impl Round {
                             true => NARROW_PARCELS,
                             false => at.narrow_parcels.saturating_sub(1),
                         };
-                        ends::answered((&key.0, key.1), code, "write back", base).1
+                        Failure::check(code, format_args!("write back {} [{}]", key.0, key.1))?;
+                        Ok(base)
                     });
             match stored {
                 Ok(base) if base == at.there => {
@@ -277,7 +258,7 @@ async fn find(steward: &Steward, pair: &Pair, end: Offset) -> Done {
     let starts =
         ends::all(ends::marks(&steward.source, std::slice::from_ref(place), Mark::Start).await)?;
     if end.0 > route.first && starts.iter().all(|it| *it < end) {
-        let bytes = fetch::one(&steward.source, place, Offset(end.0 - 1)).await?;
+        let bytes = ends::fetch_one(&steward.source, place, Offset(end.0 - 1)).await?;
         let last = batches(&bytes).map_while(Result::ok).next();
         let last =
             last.ok_or_else(|| format!("the source has not committed the last batch of {place}"))?;

@@ -1,0 +1,59 @@
+//! Quotas of users, client ids and addresses (KIP-546).
+
+use std::collections::BTreeMap;
+
+use chronik_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use chronik_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+
+use super::text;
+use crate::error::check;
+use crate::{Answer, BrokerError, TypedCall};
+
+/// Whose quota: names by type, where `None` is the default of its type.
+pub type QuotaEntity = BTreeMap<String, Option<String>>;
+
+/// Values by entity and key.
+pub type Quotas = BTreeMap<QuotaEntity, BTreeMap<String, f64>>;
+
+/// All quotas.
+pub fn describe_quotas() -> TypedCall<DescribeClientQuotasRequest, Answer<Quotas>> {
+    TypedCall::new(DescribeClientQuotasRequest::default(), |response| {
+        check(response.error_code, response.error_message.as_deref())?;
+        let mut all = Quotas::new();
+        for entry in response.entries.iter().flatten() {
+            let entity = entry.entity.iter().map(|it| {
+                let name = it.entity_name.as_ref().map(ToString::to_string);
+                (it.entity_type.to_string(), name)
+            });
+            let values = entry.values.iter().map(|it| (it.key.to_string(), it.value));
+            all.entry(entity.collect()).or_default().extend(values);
+        }
+        Ok(all)
+    })
+}
+
+/// Changes all of these keys, or none. A key without a value is removed.
+pub fn alter_quotas(
+    entity: &QuotaEntity,
+    values: &[(&str, Option<f64>)],
+) -> TypedCall<AlterClientQuotasRequest, Answer> {
+    let parts = entity.iter().map(|(kind, name)| {
+        EntityData::default()
+            .with_entity_type(text(kind))
+            .with_entity_name(name.as_deref().map(text))
+    });
+    let operations = values.iter().map(|(key, value)| {
+        OpData::default()
+            .with_key(text(key))
+            .with_value(value.unwrap_or_default())
+            .with_remove(value.is_none())
+    });
+    let entry = EntryData::default()
+        .with_entity(parts.collect())
+        .with_ops(operations.collect());
+    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+    TypedCall::new(request, |response| {
+        let entry = response.entries.first().ok_or(BrokerError::LEFT_OUT)?;
+        check(entry.error_code, entry.error_message.as_deref())
+    })
+}

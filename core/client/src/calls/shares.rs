@@ -1,0 +1,110 @@
+//! Where share groups stand in their partitions (KIP-932).
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use chronik_model::{LeaderEpoch, TopicId};
+use chronik_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use chronik_protocol::messages::read_share_group_state_request::{PartitionData, ReadStateData};
+pub use chronik_protocol::messages::read_share_group_state_response::PartitionResult as SharePartitionState;
+use chronik_protocol::messages::{
+    self, AlterShareGroupOffsetsRequest, ReadShareGroupStateRequest, ShareGroupDescribeRequest,
+};
+use chronik_protocol::share::{DescribeShareGroupOffsetsRequest, OffsetsGroup};
+
+use super::{by_topic, text, wire_group};
+use crate::error::check;
+use crate::{Answer, BrokerError, TypedCall};
+
+/// The new position of a share group in one partition.
+#[derive(Debug)]
+pub struct ShareStart<'a> {
+    /// The topic.
+    pub topic: &'a str,
+    /// The partition.
+    pub partition: i32,
+    /// The start offset.
+    pub offset: i64,
+    /// The encoded states of the records behind it. Only Chronik takes them.
+    pub ranges: Option<Bytes>,
+}
+
+/// The topics that the members of a share group subscribe to.
+pub fn share_subscriptions(
+    group: &str,
+) -> TypedCall<ShareGroupDescribeRequest, Answer<Vec<String>>> {
+    let request = ShareGroupDescribeRequest::default().with_group_ids(vec![wire_group(group)]);
+    TypedCall::new(request, |response| {
+        (response.groups.iter()).try_for_each(|it| check(it.error_code, None))?;
+        let members = response.groups.iter().flat_map(|it| &it.members);
+        let topics = members.flat_map(|it| &it.subscribed_topic_names);
+        Ok(topics.map(|it| it.to_string()).collect())
+    })
+}
+
+/// The start offset and the lag of each partition of a share group. This response consists of plain values already.
+#[must_use]
+pub fn describe_share_offsets(group: &str) -> DescribeShareGroupOffsetsRequest {
+    let groups = vec![OffsetsGroup {
+        group_id: group.to_owned(),
+        topics: None,
+    }];
+    DescribeShareGroupOffsetsRequest { groups }
+}
+
+/// Moves a share group without members, and makes it if it is missing. The answer has all errors, that of the group first.
+pub fn alter_share_offsets(
+    group: &str,
+    starts: &[ShareStart<'_>],
+) -> TypedCall<AlterShareGroupOffsetsRequest, Vec<BrokerError>> {
+    let partitions = starts.iter().map(|it| {
+        let tags = it.ranges.iter().map(|ranges| (RANGES_TAG, ranges.clone()));
+        let partition = AlterShareGroupOffsetsRequestPartition::default()
+            .with_partition_index(it.partition)
+            .with_start_offset(it.offset)
+            .with_unknown_tagged_fields(tags.collect());
+        (it.topic, partition)
+    });
+    let topics = by_topic(partitions, |name, all| {
+        AlterShareGroupOffsetsRequestTopic::default()
+            .with_topic_name(name)
+            .with_partitions(all)
+    });
+    let request = AlterShareGroupOffsetsRequest::default().with_group_id(wire_group(group));
+    TypedCall::new(request.with_topics(topics), |response| {
+        let of_group = check(response.error_code, response.error_message.as_deref()).err();
+        let all = response.responses.iter().flat_map(|it| &it.partitions);
+        let others = all.filter_map(|it| check(it.error_code, it.error_message.as_deref()).err());
+        of_group.into_iter().chain(others).collect()
+    })
+}
+
+/// The stored state of these partitions, as far as one broker keeps it. It fences no leader.
+pub fn read_share_state(
+    group: &str,
+    partitions: &[(TopicId, i32)],
+) -> TypedCall<ReadShareGroupStateRequest, BTreeMap<(TopicId, i32), SharePartitionState>> {
+    let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|same| {
+        let partitions = same.iter().map(|(_, index)| {
+            PartitionData::default()
+                .with_partition(*index)
+                .with_leader_epoch(LeaderEpoch::NONE.0)
+        });
+        ReadStateData::default()
+            .with_topic_id(messages::uuid(same[0].0))
+            .with_partitions(partitions.collect())
+    });
+    let request = ReadShareGroupStateRequest::default().with_group_id(text(group));
+    TypedCall::new(request.with_topics(topics.collect()), |response| {
+        let states = response.results.into_iter().flat_map(|topic| {
+            let id = messages::topic_id(topic.topic_id);
+            (topic.partitions.into_iter()).map(move |it| ((id, it.partition), it))
+        });
+        states.collect()
+    })
+}
+
+/// The tagged field of a partition in which Chronik takes its ranges.
+const RANGES_TAG: i32 = 10_000;
