@@ -100,7 +100,7 @@ pub const fn is_unknown_topic(code: i16) -> bool {
 }
 
 /// An error for any code but 0.
-pub(crate) fn check(code: i16, message: Option<&str>) -> Answer {
+pub fn check(code: i16, message: Option<&str>) -> Answer {
     if code == ErrorCode::None.code() {
         return Ok(());
     }

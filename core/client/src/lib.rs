@@ -21,7 +21,9 @@ mod versions;
 pub use address::BrokerAddress;
 pub use call::{Call, TypedCall};
 pub use client::{KafkaClient, Target};
-pub use error::{Answer, BrokerError, ErrorClass, RouteError, is_transient, is_unknown_topic};
+pub use error::{
+    Answer, BrokerError, ErrorClass, RouteError, check, is_transient, is_unknown_topic,
+};
 pub use retry::Backoff;
 pub use session::FetchSession;
 pub use transport::{Brokers, LocalMetadata, Transport};

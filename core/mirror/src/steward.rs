@@ -35,7 +35,6 @@ pub use self::settings::INHERITED_KEYS;
 pub use self::state::{Kind, Order, Outcome, Promotion, State, Step};
 use crate::document::Document;
 use crate::runtime::{Cluster, Failure, Handle, Target};
-pub use chronik_client_core::calls::Acl;
 
 /// A result, or one line that says what is in the way.
 type Done<T = ()> = Result<T, String>;

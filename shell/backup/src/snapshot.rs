@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use chronik_cli::report::count;
-use chronik_cli::transfer::state::{Acl, Committed, Quota, Settings, SharePartition};
+use chronik_cli::transfer::state::{Acl, CommittedOffset, Quota, Settings, SharePartition};
 use chronik_model::TopicName;
 use serde::{Deserialize, Serialize};
 
@@ -99,7 +99,7 @@ pub(crate) struct Partition {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Group {
     pub(crate) name: String,
-    pub(crate) offsets: Vec<Committed>,
+    pub(crate) offsets: Vec<CommittedOffset>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

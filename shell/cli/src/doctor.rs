@@ -8,10 +8,9 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use chronik_client::{
-    BrokerAddress, Client, ClientError, ClientResult, Connection, Login, ask_status,
-    name_transactions, now_ms, plain,
+    BrokerAddress, Client, ClientError, ClientResult, Connection, IfMissing, Login, ask_status,
+    calls, name_transactions, now_ms, plain,
 };
-use chronik_protocol::messages::MetadataRequest;
 use chronik_status::{ClusterStatus, Finding, Level, examine};
 
 use crate::args::GlobalArgs;
@@ -203,19 +202,16 @@ fn visit_all(addresses: &[BrokerAddress], login: &Login, timeout: Duration) -> V
 fn visit(address: &BrokerAddress, login: &Login, timeout: Duration) -> ClientResult<Visit> {
     let began = Instant::now();
     let mut connection = Connection::open(address, login, timeout)?;
-    let metadata = connection.call(
-        &MetadataRequest::default().with_topics(Some(Vec::new())),
-        timeout,
-    )?;
+    let metadata = connection.call(&calls::metadata(Some(&[]), IfMissing::Fail), timeout)?;
     let (took, asked_ms) = (began.elapsed(), now_ms());
     let status = ask_status(&mut connection, address, timeout)?;
     let theirs = status.as_ref().map_or(asked_ms, |it| it.at_ms);
     let brokers = metadata.brokers.iter();
     Ok(Visit {
         took,
-        cluster_id: metadata.cluster_id.unwrap_or_default().to_string(),
+        cluster_id: metadata.cluster_id,
         brokers: brokers
-            .map(|it| (it.node_id.0, it.host.to_string(), it.port))
+            .map(|(node, it)| (node.0, it.host.clone(), it.port.into()))
             .collect(),
         status,
         clock_distance_ms: theirs.abs_diff(theirs.max(asked_ms).min(now_ms())),

@@ -11,34 +11,27 @@ pub mod topics;
 pub mod users;
 pub mod words;
 
+use chronik_client_core::{Answer, Call, Target};
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::StrBytes;
 
-use crate::api::Api;
-use crate::client::{Client, Target};
-use crate::error::{ClientError, ClientResult, check};
+use crate::client::Client;
+use crate::error::{ClientError, ClientResult, OrRefused, check};
 use crate::retry::Retry;
 
 /// The name of each topic or group of a request, and what became of it.
 pub type Outcomes = Vec<(String, ClientResult<()>)>;
 
-/// An error code of an answer, and the broker's words about it.
-type Verdict = (i16, Option<StrBytes>);
-
-/// Asks any broker, and again while the controller is moving. The first error among the `verdicts` of the answer is a
+/// Asks any broker, and again while the controller is moving. An error that `read` finds in the answer is a
 /// refusal to do `what`. All requests take one connection, so a user may change its own login in several steps.
-fn settle<A: Api>(
+fn settle<C: Call, T>(
     client: &mut Client,
     what: &str,
-    request: &A,
-    verdicts: impl Fn(&A::Response) -> Vec<Verdict>,
-) -> ClientResult<A::Response> {
+    call: &C,
+    read: impl Fn(C::Answer) -> Answer<T>,
+) -> ClientResult<T> {
     Retry::within(client.timeout()).run(ClientError::is_transient, |_| {
-        let answer = client.call(Target::Any, request)?;
-        for (code, message) in verdicts(&answer) {
-            check(code, message.as_deref(), what)?;
-        }
-        Ok(answer)
+        read(client.call(Target::Any, call)?).or_refused(what)
     })
 }
 

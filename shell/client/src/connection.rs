@@ -2,25 +2,21 @@
 
 mod entry;
 
-use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use chronik_model::ErrorCode;
+use chronik_client_core::{BrokerAddress, BrokerVersions, Call};
 use chronik_protocol::ApiKey;
+use chronik_protocol::api::{Api, Versions};
 use chronik_protocol::header::response_header_version;
 use chronik_protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, Decodable, Encodable, HeaderVersion, RequestHeader,
-    ResponseHeader, StrBytes,
+    ApiVersionsRequest, Decodable, Encodable, HeaderVersion, RequestHeader, ResponseHeader,
 };
-use chronik_protocol::own::OWN_CLIENT;
 use chronik_protocol::throttle::throttle_time;
 
-use crate::api::{Api, Versions};
-use crate::args::BrokerAddress;
-use crate::error::{ClientError, ClientResult, check};
+use crate::error::{ClientError, ClientResult, OrRefused};
 use crate::login::Login;
 use crate::stream::Stream;
 use crate::system;
@@ -33,7 +29,7 @@ pub struct Connection {
     address: BrokerAddress,
     login: Login,
     stream: Stream,
-    broker_versions: BTreeMap<i16, Versions>,
+    broker_versions: BrokerVersions,
     correlation_id: i32,
     /// When a request was sent that is answered only by closing the connection, should it fail.
     trusted: Option<Instant>,
@@ -54,7 +50,7 @@ impl Connection {
             address: address.clone(),
             login: login.clone(),
             stream,
-            broker_versions: BTreeMap::new(),
+            broker_versions: BrokerVersions::default(),
             correlation_id: 0,
             trusted: None,
             is_served: false,
@@ -94,16 +90,12 @@ impl Connection {
     ///
     /// # Errors
     /// The connection is of no use after any error but [`ClientError::Unsupported`].
-    pub fn call<A: Api>(&mut self, request: &A, timeout: Duration) -> ClientResult<A::Response> {
-        let version = self.version_of::<A>()?;
+    pub fn call<C: Call>(&mut self, request: &C, timeout: Duration) -> ClientResult<C::Answer> {
+        let version = self.version_among::<C::Request>(request.versions())?;
         self.get_ready(timeout)?;
-        let deadline = system::now() + timeout;
-        let answer = self
-            .write_request(request, version, deadline)
-            .and_then(|()| self.read_answer(deadline))
-            .map_err(|error| self.broken::<A>(&error, timeout));
-        let answer = self.take_answer(answer, A::KEY, version)?;
-        self.decode::<A>(answer, version)
+        let answer = self.round_trip(request.request(), version, timeout);
+        let answer = self.take_answer(answer, C::Request::KEY, version)?;
+        Ok(request.answer(self.decode::<C::Request>(answer, version)?))
     }
 
     /// Sends the encoded body of a request, and returns that of its answer.
@@ -171,50 +163,32 @@ impl Connection {
             .map_err(|error| self.broken::<A>(&error, timeout))
     }
 
-    /// Asks with the newest form first; a broker that does not know it answers
-    /// `UNSUPPORTED_VERSION` in the oldest form, which every broker understands (KIP-511).
     fn learn_versions(&mut self, timeout: Duration) -> ClientResult<()> {
-        let newest = ApiVersionsRequest::VERSIONS.max;
-        let mut answer = self.ask_versions(newest, timeout)?;
-        if answer.error_code == ErrorCode::UnsupportedVersion.code() {
-            answer = self.ask_versions(ApiVersionsRequest::VERSIONS.min, timeout)?;
+        let call = BrokerVersions::ask();
+        let mut version = call.versions().max;
+        let mut answer = self.round_trip(call.request(), version, timeout)?;
+        // The header of this answer is a correlation id alone.
+        if BrokerVersions::is_too_new(&answer[CORRELATION_ID_BYTES..]) {
+            version = call.versions().min;
+            answer = self.round_trip(call.request(), version, timeout)?;
         }
-        let what = format_args!("agree on versions with {}", self.address);
-        check(answer.error_code, None, what)?;
-        let entry = |api: &chronik_protocol::messages::api_versions_response::ApiVersion| {
-            (
-                api.api_key,
-                Versions {
-                    min: api.min_version,
-                    max: api.max_version,
-                },
-            )
-        };
-        self.broker_versions = answer.api_keys.iter().map(entry).collect();
+        let versions = call.answer(self.decode::<ApiVersionsRequest>(answer, version)?);
+        let what = format!("agree on versions with {}", self.address);
+        self.broker_versions = versions.or_refused(what)?;
         Ok(())
     }
 
-    fn ask_versions(
+    /// Returns the answer from its header on.
+    fn round_trip<A: Api>(
         &mut self,
+        request: &A,
         version: i16,
         timeout: Duration,
-    ) -> ClientResult<ApiVersionsResponse> {
-        let mut request = ApiVersionsRequest::default();
-        if version >= 3 {
-            request.client_software_name = StrBytes::from_static_str(OWN_CLIENT);
-            request.client_software_version = StrBytes::from_static_str(env!("CARGO_PKG_VERSION"));
-        }
+    ) -> ClientResult<Bytes> {
         let deadline = system::now() + timeout;
-        let answer = self
-            .write_request(&request, version, deadline)
+        self.write_request(request, version, deadline)
             .and_then(|()| self.read_answer(deadline))
-            .map_err(|error| self.broken::<ApiVersionsRequest>(&error, timeout))?;
-        let version = if is_unsupported_version(&answer) {
-            0
-        } else {
-            version
-        };
-        self.decode::<ApiVersionsRequest>(answer, version)
+            .map_err(|error| self.broken::<A>(&error, timeout))
     }
 
     /// The version in which both sides speak an API.
@@ -222,14 +196,18 @@ impl Connection {
     /// # Errors
     /// [`ClientError::Unsupported`].
     pub fn version_of<A: Api>(&self) -> ClientResult<i16> {
-        let theirs = self.broker_versions.get(&A::KEY).copied();
-        theirs
-            .and_then(|theirs| A::VERSIONS.highest_common(theirs))
+        self.version_among::<A>(A::VERSIONS)
+    }
+
+    fn version_among<A: Api>(&self, ours: Versions) -> ClientResult<i16> {
+        let theirs = self.broker_versions.of::<A>();
+        self.broker_versions
+            .highest::<A>(ours)
             .ok_or_else(|| ClientError::Unsupported {
                 address: self.address.clone(),
                 api: A::NAME,
                 theirs: theirs.map_or_else(|| "none".to_owned(), |theirs| theirs.to_string()),
-                ours: A::VERSIONS.to_string(),
+                ours: ours.to_string(),
             })
     }
 
@@ -363,13 +341,6 @@ pub(crate) fn decode_answer<A: Api>(
             0 => Ok(body),
             left => Err(format!("{left} bytes left over")),
         })
-}
-
-/// Whether an answer to ApiVersions, of which the header is a correlation id alone, begins with
-/// `UNSUPPORTED_VERSION`.
-fn is_unsupported_version(answer: &[u8]) -> bool {
-    let body = answer.get(CORRELATION_ID_BYTES..).unwrap_or_default();
-    body.starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes())
 }
 
 /// Reads a length and that many bytes. Beyond [`TRUSTED_BYTES`], memory grows with what arrives, not with what is announced.

@@ -1,11 +1,10 @@
 use std::io::{ErrorKind, Read};
 
 use bytes::{Buf, Bytes};
+use chronik_client_core::BrokerVersions;
 use chronik_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 
-use super::{
-    MAX_RESPONSE_BYTES, decode_answer, encode_request, is_unsupported_version, read_frame,
-};
+use super::{MAX_RESPONSE_BYTES, decode_answer, encode_request, read_frame};
 
 #[test]
 fn requests_are_framed_with_their_length_and_header() {
@@ -51,7 +50,7 @@ fn an_announced_length_alone_takes_no_memory() {
 fn old_brokers_answer_version_3_in_the_form_of_version_0() {
     // Correlation id 9, error 35 and one key: ApiVersions 0 to 2.
     let answer = Bytes::from_static(&[0, 0, 0, 9, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 2]);
-    assert!(is_unsupported_version(&answer));
+    assert!(BrokerVersions::is_too_new(&answer[4..]));
     let answer = decode_answer::<ApiVersionsRequest>(answer, 0).unwrap();
     assert_eq!((answer.error_code, answer.api_keys.len()), (35, 1));
     assert_eq!(answer.api_keys[0].max_version, 2);

@@ -1,41 +1,32 @@
 //! The way to the coordinator of a group.
 
+use chronik_client_core::calls::{self, CoordinatorKind};
+use chronik_client_core::{Call, Target, is_transient};
 use chronik_model::NodeId;
-use chronik_protocol::messages::{
-    ConsumerProtocolAssignment, Decodable, FindCoordinatorRequest, GroupId, StrBytes,
-};
+use chronik_protocol::messages::{ConsumerProtocolAssignment, Decodable};
 
-use crate::api::Api;
-use crate::client::{Client, Target};
-use crate::error::{ClientError, ClientResult, check, is_transient};
+use crate::client::Client;
+use crate::error::{ClientError, ClientResult, OrRefused};
 use crate::retry::Retry;
-
-/// A group's name as the generated structs want it.
-pub fn wire_group(group: &str) -> GroupId {
-    GroupId(StrBytes::from_string(group.to_owned()))
-}
 
 /// The broker that coordinates the group.
 pub(crate) fn find_coordinator(client: &mut Client, group: &str) -> ClientResult<NodeId> {
-    let mut request = FindCoordinatorRequest::default();
-    request.key = StrBytes::from_string(group.to_owned());
+    let call = calls::find_coordinator(CoordinatorKind::Group, group);
     let what = format!("find the coordinator of group {group}");
     Retry::within(client.timeout()).run(ClientError::is_transient, |_| {
-        let answer = client.ask_any(&request)?;
-        check(answer.error_code, answer.error_message.as_deref(), &what)?;
-        Ok(NodeId(answer.node_id.0))
+        Ok(client.ask_any(&call)?.or_refused(&what)?.0)
     })
 }
 
 /// Asks the group's coordinator, and again while it is moving or loading; `codes` are those of the
 /// answer.
-pub fn call_coordinator<A: Api>(
+pub fn call_coordinator<C: Call>(
     client: &mut Client,
     group: &str,
-    request: &A,
-    codes: impl Fn(&A::Response) -> Vec<i16>,
-) -> ClientResult<A::Response> {
-    let is_moving = |outcome: &ClientResult<A::Response>| match outcome {
+    request: &C,
+    codes: impl Fn(&C::Answer) -> Vec<i16>,
+) -> ClientResult<C::Answer> {
+    let is_moving = |outcome: &ClientResult<C::Answer>| match outcome {
         Ok(answer) => codes(answer).into_iter().any(is_transient),
         Err(error) => error.nothing_was_sent(),
     };

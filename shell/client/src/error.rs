@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::fmt::Display;
 use std::io;
 
-use chronik_model::ErrorCode;
+use chronik_client_core::{BrokerAddress, BrokerError, ErrorClass, RouteError, is_transient};
+use chronik_model::{ErrorCode, NodeId};
 use chronik_runtime::waiting;
 
-use crate::args::BrokerAddress;
 use crate::connection::REFUSED;
 use crate::output::plain;
 use crate::system;
@@ -218,7 +218,13 @@ impl ClientError {
     /// Whether the cluster has refused with a code that [`is_transient`].
     #[must_use]
     pub fn is_transient(&self) -> bool {
-        self.code().is_some_and(|code| TRANSIENT.contains(&code))
+        self.code().is_some_and(|it| is_transient(it.code()))
+    }
+
+    /// Whether the cluster has refused with a code after which a request is worth repeating, if twice does no harm.
+    #[must_use]
+    pub fn is_retriable(&self) -> bool {
+        (self.code()).is_some_and(|it| ErrorClass::of(it.code()) != ErrorClass::Final)
     }
 
     /// Whether nothing was sent, so that the same request may be sent again without harm.
@@ -264,16 +270,38 @@ pub fn check(code: i16, message: Option<&str>, what: impl Display) -> ClientResu
     }
 }
 
-/// Codes that pass with time or after new metadata: the request was not carried out.
-#[must_use]
-pub fn is_transient(code: i16) -> bool {
-    ErrorCode::from_code(code).is_some_and(|code| TRANSIENT.contains(&code))
+/// [`check`] for the answers of [`crate::calls`].
+pub trait OrRefused<T> {
+    /// Turns the broker's error into [`ClientError::Refused`]. `what` ends the word "cannot".
+    fn or_refused(self, what: impl Display) -> ClientResult<T>;
 }
 
-/// Whether `code` says that the topic or partition is not there (yet).
-#[must_use]
-pub fn is_unknown_topic(code: i16) -> bool {
-    code == ErrorCode::UnknownTopicOrPartition.code() || code == ErrorCode::UnknownTopicId.code()
+impl<T> OrRefused<T> for Result<T, BrokerError> {
+    fn or_refused(self, what: impl Display) -> ClientResult<T> {
+        self.map_err(|it| ClientError::refused(what.to_string(), it.code, it.message.as_deref()))
+    }
+}
+
+impl From<RouteError> for ClientError {
+    fn from(error: RouteError) -> Self {
+        match error {
+            RouteError::NoController => Self::cannot("find the controller", "there is none"),
+            RouteError::NoLeader(name, index) => {
+                let what = format!("find the leader of {name} [{}]", index.0);
+                Self::refused(what, ErrorCode::LeaderNotAvailable.code(), None)
+            }
+            RouteError::NoCoordinator(key, error) => {
+                let what = format!("find the coordinator of {key}");
+                Self::refused(what, error.code, error.message.as_deref())
+            }
+            RouteError::UnknownBroker(NodeId(id), live) => {
+                let live = Vec::from_iter(live.iter().map(|it| it.0.to_string())).join(", ");
+                Self::Usage(format!(
+                    "broker {id} is not in the cluster; there are: {live}"
+                ))
+            }
+        }
+    }
 }
 
 fn advice(code: ErrorCode) -> &'static str {
@@ -285,25 +313,6 @@ fn advice(code: ErrorCode) -> &'static str {
 
 const NOBODY: &str = "Is the server running? A node of a cluster refuses clients until it has found the others, \
     and its log names them. Start a single server with: chronik standalone";
-
-const TRANSIENT: &[ErrorCode] = &[
-    ErrorCode::UnknownTopicOrPartition,
-    ErrorCode::LeaderNotAvailable,
-    ErrorCode::NotLeaderOrFollower,
-    ErrorCode::ReplicaNotAvailable,
-    ErrorCode::BrokerNotAvailable,
-    ErrorCode::NotEnoughReplicas,
-    ErrorCode::NotController,
-    ErrorCode::KafkaStorageError,
-    ErrorCode::FencedLeaderEpoch,
-    ErrorCode::UnknownLeaderEpoch,
-    ErrorCode::OffsetNotAvailable,
-    ErrorCode::UnknownTopicId,
-    ErrorCode::ThrottlingQuotaExceeded,
-    ErrorCode::CoordinatorLoadInProgress,
-    ErrorCode::CoordinatorNotAvailable,
-    ErrorCode::NotCoordinator,
-];
 
 const ADVICE: &[(ErrorCode, &str)] = &[
     (

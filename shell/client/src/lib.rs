@@ -1,4 +1,4 @@
-//! A Kafka client for any Kafka-compatible cluster. Blocking sockets with deadlines, and no threads.
+//! The Kafka client of [`chronik_client_core`] on blocking sockets, with TLS and logins. It has no threads.
 //!
 //! It serves the commands, the console, the search port, `backup`, and `chronik-bench` before and after its measurements.
 //!
@@ -24,26 +24,30 @@ mod socket;
 mod status;
 mod stream;
 pub mod system;
+mod transport;
 mod writer;
 
 pub use args::{
-    Acks, BrokerAddress, CompressionArg, Isolation, KeyValue, parse_duration, parse_node,
-    parse_offset, parse_partition, parse_rate, parse_topic,
+    Acks, CompressionArg, Isolation, KeyValue, parse_duration, parse_node, parse_offset,
+    parse_partition, parse_rate, parse_topic,
+};
+pub use chronik_client_core::calls::{
+    self, EARLIEST, IfMissing, LATEST, Partition, Topic, aborted_in, wire_group, wire_name,
+};
+pub use chronik_client_core::{
+    Answer, BrokerAddress, BrokerError, Call, ErrorClass, Target, is_transient, is_unknown_topic,
 };
 pub use chronik_model::batch::Aborted;
-use chronik_protocol::api;
 pub use chronik_protocol::api::{Api, Versions};
-pub use client::{Client, IfMissing, Partition, Target, Topic, no_such_partition, wire_name};
+pub use client::{Client, no_such_partition};
 pub use connection::{Connection, Opened};
-pub use coordinator::{call_coordinator, wire_group};
-pub use error::{ClientError, ClientResult, check, is_transient, is_unknown_topic};
+pub use coordinator::call_coordinator;
+pub use error::{ClientError, ClientResult, OrRefused, check};
 pub use login::{Login, LoginArgs, RegistryLogin, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
 pub use member::{Member, Standing};
-pub use offsets::{
-    EARLIEST, LATEST, ListedOffsets, LogMark, list_offset, list_offset_as, offsets_at_once,
-};
+pub use offsets::{ListedOffsets, LogMark, list_offset, list_offset_as, offsets_at_once};
 pub use output::{plain, plain_json, record_json};
-pub use reader::{Fetched, Reader, aborted_in};
+pub use reader::{Fetched, Reader};
 pub use retry::Retry;
 pub use share::{Lent, ShareMember};
 pub use status::{ask_status, ask_turn, name_transactions};

@@ -8,22 +8,19 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use chronik_client_core::calls::{self, CommittedOffset, wire_group, wire_name};
+use chronik_client_core::{Call, Target, is_transient};
 use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use chronik_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use chronik_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use chronik_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use chronik_protocol::messages::{
     ConsumerProtocolSubscription, Encodable, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
-    LeaveGroupRequest, OffsetCommitRequest, OffsetFetchRequest, StrBytes, SyncGroupRequest,
+    LeaveGroupRequest, StrBytes, SyncGroupRequest,
 };
 
-use crate::api::Api;
-use crate::client::{Client, Target, wire_name};
-use crate::coordinator::{assignment, find_coordinator, wire_group};
-use crate::error::{ClientError, ClientResult, is_transient};
+use crate::client::Client;
+use crate::coordinator::{assignment, find_coordinator};
+use crate::error::{ClientError, ClientResult, OrRefused};
 use crate::retry::Retry;
 
 /// A member of a group. Calls that name partitions without a topic mean the first of its topics.
@@ -239,25 +236,12 @@ impl Member {
         client: &mut Client,
         partitions: &[PartitionIndex],
     ) -> ClientResult<BTreeMap<PartitionIndex, Offset>> {
-        let mut topic = OffsetFetchRequestTopic::default();
-        topic.name = self.topics.first().map(wire_name).unwrap_or_default();
-        topic.partition_indexes = partitions.iter().map(|index| index.0).collect();
-        let mut request = OffsetFetchRequest::default();
-        request.group_id = wire_group(&self.group);
-        request.topics = Some(vec![topic]);
-        let answer = self.ask(client, &request)?;
-        let found = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        let errors = found.clone().map(|partition| partition.error_code);
-        let failed = [answer.error_code].into_iter().chain(errors);
-        if let Some(code) = failed.into_iter().find(|code| *code != 0) {
-            let what = format!("read the offsets of group {}", self.group);
-            return Err(ClientError::refused(what, code, None));
-        }
-        let found = found.filter(|partition| partition.committed_offset >= 0);
-        let offsets = found.map(|partition| {
-            let index = PartitionIndex(partition.partition_index);
-            (index, Offset(partition.committed_offset))
-        });
+        let named = |index: &PartitionIndex| Some((self.topics.first()?.clone(), *index));
+        let partitions: Vec<_> = partitions.iter().filter_map(named).collect();
+        let call = calls::fetch_offsets(&self.group, Some(&partitions));
+        let what = format!("read the offsets of group {}", self.group);
+        let found = self.ask(client, &call)?.committed().or_refused(what)?;
+        let offsets = (found.iter()).map(|it| (PartitionIndex(it.partition), Offset(it.offset)));
         Ok(offsets.collect())
     }
 
@@ -267,26 +251,16 @@ impl Member {
         client: &mut Client,
         offsets: &BTreeMap<PartitionIndex, Offset>,
     ) -> ClientResult<Standing> {
-        let mut topic = OffsetCommitRequestTopic::default();
-        topic.name = self.topics.first().map(wire_name).unwrap_or_default();
-        for (index, offset) in offsets {
-            let mut partition = OffsetCommitRequestPartition::default();
-            partition.partition_index = index.0;
-            partition.committed_offset = offset.0;
-            partition.committed_leader_epoch = -1;
-            partition.committed_metadata = Some(StrBytes::default());
-            topic.partitions.push(partition);
-        }
-        let mut request = OffsetCommitRequest::default();
-        request.group_id = wire_group(&self.group);
-        request.generation_id_or_member_epoch = self.generation;
-        request.member_id = self.member_id.clone();
-        request.retention_time_ms = -1;
-        request.topics = vec![topic];
-        let answer = self.ask(client, &request)?;
-        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        let failed = partitions.map(|partition| partition.error_code);
-        let code = failed.into_iter().find(|code| *code != 0).unwrap_or(0);
+        let topic = self.topics.first().map_or("", TopicName::as_str);
+        let offsets = offsets.iter().map(|(index, offset)| CommittedOffset {
+            topic: topic.to_owned(),
+            partition: index.0,
+            offset: offset.0,
+            metadata: String::new(),
+        });
+        let call =
+            calls::commit_offsets(&self.group, Some(self.identity()), &Vec::from_iter(offsets));
+        let code = self.ask(client, &call)?.first().copied().unwrap_or(0);
         self.standing("commit to", code)
     }
 
@@ -300,18 +274,18 @@ impl Member {
     }
 
     /// Asks the coordinator, which is looked up again when it can not be reached.
-    fn ask<A: Api>(&mut self, client: &mut Client, request: &A) -> ClientResult<A::Response> {
+    fn ask<C: Call>(&mut self, client: &mut Client, request: &C) -> ClientResult<C::Answer> {
         let timeout = client.timeout();
         self.ask_for(client, request, timeout)
     }
 
     /// The same, where the answer may take as long as `timeout`.
-    fn ask_for<A: Api>(
+    fn ask_for<C: Call>(
         &mut self,
         client: &mut Client,
-        request: &A,
+        request: &C,
         timeout: Duration,
-    ) -> ClientResult<A::Response> {
+    ) -> ClientResult<C::Answer> {
         let mut retry = Retry::within(client.timeout());
         loop {
             let began = Instant::now();
@@ -329,12 +303,12 @@ impl Member {
         }
     }
 
-    fn ask_once<A: Api>(
+    fn ask_once<C: Call>(
         &mut self,
         client: &mut Client,
-        request: &A,
+        request: &C,
         timeout: Duration,
-    ) -> ClientResult<A::Response> {
+    ) -> ClientResult<C::Answer> {
         let coordinator = match self.coordinator {
             Some(coordinator) => coordinator,
             None => find_coordinator(client, &self.group)?,

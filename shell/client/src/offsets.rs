@@ -2,23 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
-use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use chronik_protocol::messages::{BrokerId, ListOffsetsRequest};
+use chronik_client_core::Target;
+use chronik_client_core::calls::{self, IfMissing, Partition, ReadLimit};
+use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName};
 
 use crate::args::Isolation;
-use crate::client::{Client, IfMissing, Partition, Target, wire_name};
+use crate::client::Client;
 use crate::error::{ClientError, ClientResult};
-
-/// The high watermark.
-pub const LATEST: i64 = -1;
-/// The log start offset.
-pub const EARLIEST: i64 = -2;
 
 /// A place in a log, which its leader turns into an offset.
 #[derive(Debug, Clone, Copy)]
 pub struct LogMark {
-    /// A time in ms, or [`LATEST`] or [`EARLIEST`].
+    /// A time in ms, or [`calls::LATEST`] or [`calls::EARLIEST`].
     pub timestamp: i64,
     /// Under `read_committed`, the log ends at its last stable offset.
     pub isolation: Isolation,
@@ -57,31 +52,18 @@ impl LogMark {
         topic: &TopicName,
         indexes: &[PartitionIndex],
     ) -> ClientResult<ListedOffsets> {
-        let partitions = indexes.iter().map(|index| {
-            ListOffsetsPartition::default()
-                .with_partition_index(index.0)
-                .with_timestamp(self.timestamp)
-        });
-        let topic = ListOffsetsTopic::default()
-            .with_name(wire_name(topic))
-            .with_partitions(partitions.collect());
-        let request = ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_isolation_level(self.isolation.code())
-            .with_topics(vec![topic]);
-        let topics = client.call(leader, &request)?.topics.into_iter();
-        let told = topics.flat_map(|it| it.partitions).map(|it| {
-            let offset = (it.error_code == ErrorCode::None.code()).then_some(Offset(it.offset));
-            (
-                PartitionIndex(it.partition_index),
-                offset.ok_or(it.error_code),
-            )
-        });
-        Ok(told.collect())
+        let limit = match self.isolation {
+            Isolation::ReadCommitted => ReadLimit::LastStable,
+            Isolation::ReadUncommitted => ReadLimit::HighWatermark,
+        };
+        let asked = (indexes.iter()).map(|index| ((topic.clone(), *index), LeaderEpoch::NONE));
+        let call = calls::list_offsets(&Vec::from_iter(asked), self.timestamp, limit);
+        let told = client.call(leader, &call)?.into_iter();
+        Ok(told.map(|((_, index), offset)| (index, offset)).collect())
     }
 }
 
-/// The offset for a time in ms, or for [`LATEST`] or [`EARLIEST`]; -1 where no record is that young.
+/// The offset for a time in ms, or for [`calls::LATEST`] or [`calls::EARLIEST`]; -1 where no record is that young.
 ///
 /// # Errors
 /// Those of [`Client::leader`] and [`Client::call`].
@@ -94,7 +76,7 @@ pub fn list_offset(
     list_offset_as(client, topic, index, timestamp, Isolation::ReadUncommitted)
 }
 
-/// The same for a reader of this isolation level. Under `read_committed`, [`LATEST`] is the last stable offset.
+/// The same for a reader of this isolation level. Under `read_committed`, [`calls::LATEST`] is the last stable offset.
 ///
 /// # Errors
 /// As [`list_offset`].

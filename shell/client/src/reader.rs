@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client_core::Target;
+use chronik_client_core::calls::{self, FetchOptions, FetchPosition, FetchedRecords};
 use chronik_model::batch::Aborted;
-use chronik_model::{ErrorCode, Offset, PartitionIndex, ProducerId, TopicName};
-use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use chronik_protocol::messages::fetch_response::PartitionData;
-use chronik_protocol::messages::{BrokerId, FetchRequest};
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 
 use crate::args::Isolation;
-use crate::client::{Client, Target, wire_name};
+use crate::client::Client;
 use crate::error::ClientResult;
 
 /// How partitions are read. It asks once: how long to wait for another leader is its caller's choice.
@@ -69,60 +68,35 @@ impl Reader {
         topic: &TopicName,
         from: &[(PartitionIndex, Offset)],
     ) -> ClientResult<Vec<(PartitionIndex, Fetched)>> {
-        let partitions = from.iter().map(|(index, offset)| {
-            FetchPartition::default()
-                .with_partition(index.0)
-                .with_fetch_offset(offset.0)
-                .with_partition_max_bytes(self.max_bytes)
-        });
-        let topic = FetchTopic::default()
-            .with_topic(wire_name(topic))
-            .with_partitions(partitions.collect());
-        let request = FetchRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_max_wait_ms(i32::try_from(self.wait.as_millis()).unwrap_or(i32::MAX))
-            .with_min_bytes(1)
-            .with_max_bytes(FETCH_MAX_BYTES)
-            .with_isolation_level(self.isolation.code())
-            .with_session_epoch(NO_SESSION)
-            .with_topics(vec![topic]);
-        let answer = client.call(leader, &request)?;
+        let options = FetchOptions {
+            isolation: self.isolation.into(),
+            wait: self.wait,
+            ..FetchOptions::up_to(FETCH_MAX_BYTES)
+        };
+        let position =
+            |&(index, at)| FetchPosition::new((topic.clone(), index), at, self.max_bytes);
+        let positions: Vec<_> = from.iter().map(position).collect();
+        let mut answer = client.call(leader, &calls::fetch(options, &positions))?;
         if let Some((first, _)) = from.first()
             && answer.error_code != ErrorCode::None.code()
         {
             return Ok(vec![(*first, Fetched::Refused(answer.error_code))]);
         }
-        let answered = answer.responses.into_iter().flat_map(|it| it.partitions);
-        Ok(answered
-            .map(|it| (PartitionIndex(it.partition_index), fetched(it)))
-            .collect())
+        let answered = (positions.iter()).filter_map(|it| answer.partitions.remove_entry(&it.key));
+        Ok(answered.map(|(key, it)| (key.1, fetched(it))).collect())
     }
 }
 
-fn fetched(data: PartitionData) -> Fetched {
-    match ErrorCode::from_code(data.error_code) {
-        Some(ErrorCode::None) => Fetched::Batches {
-            aborted: aborted_in(&data),
-            stable_end: Offset(data.last_stable_offset),
-            bytes: data.records.unwrap_or_default(),
+fn fetched(answer: Result<FetchedRecords, i16>) -> Fetched {
+    match answer {
+        Ok(it) => Fetched::Batches {
+            bytes: it.records,
+            aborted: it.aborted,
+            stable_end: it.last_stable,
         },
-        Some(ErrorCode::OffsetOutOfRange) => Fetched::OutOfRange,
-        Some(_) | None => Fetched::Refused(data.error_code),
+        Err(code) if code == ErrorCode::OffsetOutOfRange.code() => Fetched::OutOfRange,
+        Err(code) => Fetched::Refused(code),
     }
 }
-
-/// The aborted transactions among the batches of a partition. Only a `read_committed` Fetch is told of any.
-#[must_use]
-pub fn aborted_in(data: &PartitionData) -> Vec<Aborted> {
-    let listed = data.aborted_transactions.iter().flatten();
-    let aborted = listed.map(|it| Aborted {
-        producer_id: ProducerId(it.producer_id.0),
-        first_offset: Offset(it.first_offset),
-    });
-    aborted.collect()
-}
-
-/// Fetch without a session (KIP-227): every request names its partitions.
-const NO_SESSION: i32 = -1;
 
 const FETCH_MAX_BYTES: i32 = 16 << 20;

@@ -2,14 +2,17 @@
 
 use std::time::{Duration, Instant};
 
+use chronik_client_core::Backoff;
+use chronik_model::Mono;
+
 use crate::error::{ClientError, ClientResult};
 use crate::system;
 
 /// The attempts of one operation.
 #[derive(Debug)]
 pub struct Retry {
-    deadline: Instant,
-    pause: Duration,
+    began: Instant,
+    backoff: Backoff,
 }
 
 impl Retry {
@@ -17,8 +20,8 @@ impl Retry {
     #[must_use]
     pub fn within(timeout: Duration) -> Self {
         Self {
-            deadline: system::now() + timeout,
-            pause: FIRST_PAUSE,
+            began: system::now(),
+            backoff: Backoff::until(Mono(0) + timeout),
         }
     }
 
@@ -49,16 +52,8 @@ impl Retry {
 
     /// Pauses before another attempt; `false`, without a pause, when the time is used up.
     pub fn again(&mut self) -> bool {
-        // Clients that fail together come back apart. As in Kafka, a pause varies by a fifth.
-        let pause = self.pause * (80 + u32::try_from(system::random() % 41).unwrap_or(20)) / 100;
-        if system::now() + pause >= self.deadline {
-            return false;
-        }
-        system::sleep(pause);
-        self.pause = (self.pause * 2).min(MAX_PAUSE);
-        true
+        let now = Mono(0) + system::since(self.began);
+        let pause = self.backoff.next_pause(now, system::random());
+        pause.map(system::sleep).is_some()
     }
 }
-
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const MAX_PAUSE: Duration = Duration::from_millis(500);

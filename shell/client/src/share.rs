@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_client_core::calls::{IfMissing, wire_group, wire_name};
+use chronik_client_core::{Target, is_transient};
 use chronik_model::ids::base64_url;
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::messages::{ShareGroupHeartbeatRequest, StrBytes};
@@ -12,9 +14,9 @@ use chronik_protocol::share::{
     RECORD_LIMIT, ShareAcknowledgeRequest, ShareFetchRequest, SharePartition, ShareTopic,
 };
 
-use crate::client::{Client, IfMissing, Target, wire_name};
-use crate::coordinator::{call_coordinator, wire_group};
-use crate::error::{ClientError, ClientResult, check, is_transient};
+use crate::client::Client;
+use crate::coordinator::call_coordinator;
+use crate::error::{ClientError, ClientResult, check};
 use crate::retry::Retry;
 use crate::system;
 

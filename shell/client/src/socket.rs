@@ -5,7 +5,8 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use crate::args::BrokerAddress;
+use chronik_client_core::BrokerAddress;
+
 use crate::system::{self, Simulation, SocketId};
 
 /// A connection whose reads and writes end at a deadline.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client_core::{BrokerAddress, Target};
 use chronik_model::ErrorCode;
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::{DescribeClusterRequest, ListTransactionsRequest, ProducerId};
@@ -10,8 +11,7 @@ use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::turn::{TurnRequest, TurnResponse};
 use chronik_status::{ClusterStatus, STATUS_TAG};
 
-use crate::args::BrokerAddress;
-use crate::client::{Client, Target};
+use crate::client::Client;
 use crate::connection::Connection;
 use crate::error::{ClientError, ClientResult, check};
 

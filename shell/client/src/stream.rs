@@ -5,8 +5,8 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
+use chronik_client_core::BrokerAddress;
 
-use crate::args::BrokerAddress;
 use crate::login::{Login, TLS_SCRATCH_BYTES, Tls};
 use crate::socket::Socket;
 use crate::system;

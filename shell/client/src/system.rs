@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::rc::Rc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::args::BrokerAddress;
+use chronik_client_core::BrokerAddress;
 
 /// Replaces the operating system for one thread. Its errors are those of a socket with a timeout.
 pub trait Simulation {

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use chronik_client_core::Call;
+use chronik_client_core::calls::{self, IfMissing, PartitionProduceResponse};
 use chronik_model::batch::{BatchBuilder, BatchSpec, BuildError, Header};
 use chronik_model::compression::Codec;
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
-use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use chronik_protocol::messages::{ProduceRequest, ProduceResponse};
+use chronik_model::{ErrorCode, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use crate::args::{Acks, CompressionArg, KeyValue};
-use crate::client::{Client, IfMissing, no_such_partition, wire_name};
+use crate::client::{Client, no_such_partition};
 use crate::error::{ClientError, ClientResult, check};
 use crate::partitioner::Partitioner;
 use crate::system::now_ms;
@@ -153,76 +153,40 @@ impl<'a> Writer<'a> {
             count: batch.record_count(),
         };
         let bytes = batch.finish().map_err(|error| not_built(&error))?;
-        let request = self.request(index, Bytes::from(bytes));
+        let acks = match self.options.acks {
+            Acks::All => calls::ACKS_ALL,
+            Acks::Leader => 1,
+            Acks::None => 0,
+        };
+        let batches = [((self.topic.clone(), index), bytes.into())];
+        let call = calls::produce(&batches, acks, self.client.broker_timeout_ms());
         self.partitioner.batch_sent();
         let (topic, acks) = (&self.topic, self.options.acks);
         let write = |client: &mut Client, leader| {
             if acks == Acks::None {
-                return client.send(leader, &request).map(|()| None);
+                return client.send(leader, call.request()).map(|()| None);
             }
-            let answer = client.call(leader, &request)?;
-            let answer = Acknowledged::of(&answer);
-            let what = format_args!("write to {topic} [{}]", index.0);
-            check(answer.code, answer.message, what).map(|()| Some(answer.base_offset.0))
+            let answer = client.call(leader, &call)?.into_values().next();
+            base_offset(answer, format!("write to {topic} [{}]", index.0)).map(Some)
         };
         let may_pass = ClientError::nothing_was_sent;
         written.base_offset = self.client.ask_leader(topic, index, may_pass, write)?;
         Ok(written)
     }
-
-    fn request(&self, index: PartitionIndex, batch: Bytes) -> ProduceRequest {
-        let mut partition = PartitionProduceData::default();
-        partition.index = index.0;
-        partition.records = Some(batch);
-        let mut topic = TopicProduceData::default();
-        topic.name = wire_name(&self.topic);
-        topic.partition_data = vec![partition];
-        let mut request = ProduceRequest::default();
-        request.acks = match self.options.acks {
-            Acks::All => -1,
-            Acks::Leader => 1,
-            Acks::None => 0,
-        };
-        request.timeout_ms = self.client.broker_timeout_ms();
-        request.topic_data = vec![topic];
-        request
-    }
 }
 
-/// The answer about the one batch of a request.
-#[derive(Debug)]
-struct Acknowledged<'a> {
-    code: i16,
-    message: Option<&'a str>,
-    base_offset: Offset,
-}
-
-impl<'a> Acknowledged<'a> {
-    fn of(answer: &'a ProduceResponse) -> Self {
-        let partition = answer
-            .responses
-            .first()
-            .and_then(|t| t.partition_responses.first());
-        let Some(partition) = partition else {
-            let code = ErrorCode::UnknownServerError.code();
-            let message = Some("the answer leaves the partition out");
-            return Self {
-                code,
-                message,
-                base_offset: Offset::ZERO,
-            };
-        };
-        // The message about a single record says more than the one about its batch.
-        let record = partition
-            .record_errors
-            .iter()
-            .find_map(|e| e.batch_index_error_message.as_deref());
-        Self {
-            code: partition.error_code,
-            message: record.or(partition.error_message.as_deref()),
-            base_offset: Offset(partition.base_offset),
-        }
-    }
+/// From the answer about the one batch of a request.
+fn base_offset(answer: Option<PartitionProduceResponse>, what: String) -> ClientResult<i64> {
+    let Some(answer) = answer else {
+        let code = ErrorCode::UnknownServerError.code();
+        let message = Some("the answer leaves the partition out");
+        return Err(ClientError::refused(what, code, message));
+    };
+    // The message about a single record says more than the one about its batch.
+    let mut records = answer.record_errors.iter();
+    let record = records.find_map(|it| it.batch_index_error_message.as_deref());
+    let message = record.or(answer.error_message.as_deref());
+    check(answer.error_code, message, what).map(|()| answer.base_offset)
 }
 
 /// All headers of a record.

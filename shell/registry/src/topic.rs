@@ -6,13 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_client::{
     BrokerAddress, Client, ClientError, EARLIEST, Fetched, Isolation, LogMark, Login, Reader,
-    Target, wire_group, wire_name,
+    Target, calls, wire_group,
 };
 use chronik_http::Node;
 use chronik_model::{ErrorCode, Offset, PartitionIndex, Principal, TopicName};
 use chronik_node::{ApiKey, ClusterView, OFFSETS_TOPIC};
-use chronik_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use chronik_protocol::messages::{CreateTopicsRequest, DescribeGroupsRequest};
+use chronik_protocol::messages::DescribeGroupsRequest;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::registry::{Append, End, EndAnswer, Field, RegistryRequest};
 use chronik_registry::{Appended, Log, Read};
@@ -163,28 +162,16 @@ impl Log for Topic {
         let (view, name) = self.view()?;
         let brokers = view.listed_brokers().unwrap_or_else(|| view.voters.len());
         let wanted = view.broker.groups.offsets_topic_replication_factor;
-        let settings = SETTINGS.map(|(key, value)| {
-            let setting = CreatableTopicConfig::default().with_name(key.into());
-            setting.with_value(Some(value.into()))
-        });
-        let topic = CreatableTopic::default()
-            .with_name(wire_name(&name))
-            .with_num_partitions(1)
-            .with_replication_factor(wanted.min(brokers.try_into().unwrap_or(i16::MAX)))
-            .with_configs(settings.into());
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]);
-        let request = request.with_timeout_ms(self.client.broker_timeout_ms());
-        let answer = self.client.call(Target::Any, &request).map_err(reason)?;
-        let created = answer.topics.first().ok_or("no controller answers")?;
-        match ErrorCode::from_code(created.error_code) {
-            Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => Ok(()),
-            Some(_) | None => Err(format!(
-                "the topic {name} can not be created: {}",
-                created
-                    .error_message
-                    .as_deref()
-                    .unwrap_or("the controller refuses")
-            )),
+        let replicas = Some(wanted.min(brokers.try_into().unwrap_or(i16::MAX)));
+        let (names, timeout_ms) = ([name], self.client.broker_timeout_ms());
+        let call = calls::create_topics(&names, Some(1), replicas, &SETTINGS, timeout_ms);
+        let mut answers = self.client.call(Target::Any, &call).map_err(reason)?;
+        match answers.pop().ok_or("no controller answers")? {
+            (name, Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => {
+                let why = error.message.as_deref().unwrap_or("the controller refuses");
+                Err(format!("the topic {name} can not be created: {why}"))
+            }
+            _ => Ok(()),
         }
     }
 

@@ -16,6 +16,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use chronik_client::Login;
+use chronik_client::calls::PartitionName;
 use chronik_http::{HttpCaller, Response};
 use chronik_model::{Offset, Principal, TopicName};
 use chronik_registry_client::escaped;
@@ -25,7 +26,6 @@ use serde_json::{Value, json};
 
 use crate::Call;
 use crate::raw::Fields;
-use crate::read::Place;
 use crate::refusal::{BUSY, Done, INSTANCE_EXISTS, NO_INSTANCE, Refusal};
 use settings::Settings;
 
@@ -63,11 +63,11 @@ struct State {
     member: Option<(String, i32)>,
     /// Why the last attempt to join has failed.
     failure: Option<Refusal>,
-    positions: BTreeMap<Place, Position>,
+    positions: BTreeMap<PartitionName, Position>,
     /// Counts the changes of the positions. A read that finds another count after its Fetch drops its records.
     moves: u64,
     /// The next read begins behind this partition, so that none starves.
-    read_last: Option<Place>,
+    read_last: Option<PartitionName>,
     /// Who has called last. Its login is for the thread, if that has an older one: a token expires.
     caller: HttpCaller,
     login: Option<Login>,
@@ -243,9 +243,9 @@ impl State {
     }
 
     /// Has these partitions from now on. Those that it had keep their positions.
-    fn assign(&mut self, places: Vec<Place>) {
+    fn assign(&mut self, places: Vec<PartitionName>) {
         let before = std::mem::take(&mut self.positions);
-        let position = |place: Place| {
+        let position = |place: PartitionName| {
             let known = before.get(&place).copied();
             (place, known.unwrap_or_default())
         };
@@ -254,7 +254,7 @@ impl State {
     }
 
     /// The positions that the group does not have.
-    fn uncommitted(&self) -> impl Iterator<Item = (&Place, Offset)> {
+    fn uncommitted(&self) -> impl Iterator<Item = (&PartitionName, Offset)> {
         let ahead = self
             .positions
             .iter()

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use base64::Engine;
-use chronik_client::{Aborted, IfMissing, Isolation, Target, aborted_in, is_transient, wire_name};
+use chronik_client::calls::{
+    self, FetchAnswer, FetchOptions, FetchPosition, FetchedRecords, PartitionName,
+};
+use chronik_client::{Aborted, Call as KafkaCall, ErrorClass, IfMissing, Isolation, Target};
 use chronik_http::Response;
 use chronik_model::batch::{BatchError, RecordView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
-use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use chronik_protocol::messages::fetch_response::PartitionData;
-use chronik_protocol::messages::{BrokerId, FetchRequest};
 use chronik_registry_client::Part;
 use chronik_runtime::sync::lock;
 use chronik_schema::json::RawJson;
@@ -45,9 +45,6 @@ const LARGE_BATCH: DecompressLimits = DecompressLimits {
     ..USUAL_BATCH
 };
 
-/// A partition of a topic.
-pub(crate) type Place = (TopicName, PartitionIndex);
-
 /// What a read asks for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reading {
@@ -68,9 +65,9 @@ pub(crate) struct Page {
     bytes: u64,
     is_full: bool,
     /// Where reading goes on. `None` if the partition does not have the offset that was asked for.
-    pub(crate) next: Vec<(Place, Option<Offset>)>,
+    pub(crate) next: Vec<(PartitionName, Option<Offset>)>,
     /// The partition of the last record.
-    pub(crate) last: Option<Place>,
+    pub(crate) last: Option<PartitionName>,
     /// The error code of a partition that can not be read for the moment.
     failure: Option<i16>,
     schemas: Schemas,
@@ -150,47 +147,34 @@ impl Reading {
     }
 
     /// Asks once. Earlier partitions come first. A record that can not be shown ends the page, and fails it if it is the first.
-    pub(crate) fn fetch(&self, call: &mut Call<'_>, from: &[(Place, Offset)]) -> Done<Page> {
+    pub(crate) fn fetch(
+        &self,
+        call: &mut Call<'_>,
+        from: &[(PartitionName, Offset)],
+    ) -> Done<Page> {
         let answer = call.client.call(Target::Any, &self.request(from))?;
-        let mut found = BTreeMap::new();
-        for topic in &answer.responses {
-            let all = topic.partitions.iter();
-            found.extend(all.map(|it| ((topic.topic.as_str(), it.partition_index), it)));
-        }
-        let bytes = found.values().filter_map(|it| it.records.as_ref());
-        let bytes: usize = bytes.map(bytes::Bytes::len).sum();
+        let fetched = answer.partitions.values().flatten();
+        let bytes: usize = fetched.map(|it| it.records.len()).sum();
         let _lease = call.rest.node.lease(bytes);
         let (mut page, mut has_failed) = (Page::default(), false);
         for (place, offset) in from {
             // A client above its quota gets no partitions.
-            let data = found.get(&(place.0.as_str(), place.1.0));
-            let code = data.map_or(answer.error_code, |it| it.error_code);
+            let left_out = Err(answer.error_code);
             let mut next = *offset;
-            let taken = match (ErrorCode::from_code(code), data) {
-                (Some(ErrorCode::None), Some(data)) => {
-                    page.take(self, call, (place, &mut next), data)
-                }
-                (Some(ErrorCode::OffsetOutOfRange), _) => {
+            let taken = match *answer.partitions.get(place).unwrap_or(&left_out) {
+                Ok(ref data) => page.take(self, call, (place, &mut next), data),
+                Err(code) if code == ErrorCode::OffsetOutOfRange.code() => {
                     page.next.push((place.clone(), None));
                     continue;
                 }
-                (known, _)
-                    if matches!(
-                        known,
-                        Some(
-                            ErrorCode::None
-                                | ErrorCode::RequestTimedOut
-                                | ErrorCode::NetworkException
-                        )
-                    ) || is_transient(code) =>
-                {
+                Err(code) if code == 0 || ErrorClass::of(code) != ErrorClass::Final => {
                     has_failed = true;
                     if code != 0 {
                         page.failure = Some(code);
                     }
                     continue;
                 }
-                _ => Err(Refusal::of_code(format!("read {}", place.0), code, None)),
+                Err(code) => Err(Refusal::of_code(format!("read {}", place.0), code, None)),
             };
             if next != *offset {
                 page.next.push((place.clone(), Some(next)));
@@ -208,32 +192,23 @@ impl Reading {
         Ok(page)
     }
 
-    fn request(&self, from: &[(Place, Offset)]) -> FetchRequest {
+    fn request(&self, from: &[(PartitionName, Offset)]) -> impl KafkaCall<Answer = FetchAnswer> {
         let max_bytes =
             i32::try_from(self.max_bytes).map_or(FETCH_BYTES, |it| it.clamp(1, FETCH_BYTES));
-        let mut topics: Vec<FetchTopic> = Vec::new();
-        for ((name, index), offset) in from {
-            let partition = FetchPartition::default()
-                .with_partition(index.0)
-                .with_fetch_offset(offset.0)
-                .with_partition_max_bytes(max_bytes);
-            match (topics.iter_mut().rev()).find(|it| it.topic.as_str() == name.as_str()) {
-                Some(topic) => topic.partitions.push(partition),
-                None => topics.push(
-                    (FetchTopic::default().with_topic(wire_name(name)))
-                        .with_partitions(vec![partition]),
-                ),
-            }
+        let options = FetchOptions {
+            isolation: self.isolation.into(),
+            min_bytes: self.min_bytes.clamp(1, max_bytes),
+            max_bytes,
+            wait: self.wait(),
+        };
+        // The request names each topic once, where its first partition stands.
+        let (mut ranks, mut positions) = (BTreeMap::new(), Vec::new());
+        for (name, offset) in from {
+            ranks.entry(&name.0).or_insert(positions.len());
+            positions.push(FetchPosition::new(name.clone(), *offset, max_bytes));
         }
-        FetchRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_max_wait_ms(i32::try_from(self.wait().as_millis()).unwrap_or(0))
-            .with_min_bytes(self.min_bytes.clamp(1, max_bytes))
-            .with_max_bytes(max_bytes)
-            .with_isolation_level(self.isolation.code())
-            // No session: every request names its partitions.
-            .with_session_epoch(-1)
-            .with_topics(topics)
+        positions.sort_by_key(|it| ranks.get(&it.key.0).copied());
+        calls::fetch(options, &positions)
     }
 }
 
@@ -253,8 +228,8 @@ impl Page {
         &mut self,
         reading: &Reading,
         call: &mut Call<'_>,
-        (place, next): (&Place, &mut Offset),
-        data: &PartitionData,
+        (place, next): (&PartitionName, &mut Offset),
+        data: &FetchedRecords,
     ) -> Done<()> {
         let (name, first) = (format!("{} [{}]", place.0, place.1.0), *next);
         let unreadable = |why: BatchError| {
@@ -263,8 +238,9 @@ impl Page {
                 format!("cannot read {name} from offset {first}: {why}"),
             )
         };
-        let (rest, mut aborted, mut scratch) = (call.rest, aborted_in(data), Decompressor::new());
-        for batch in batches(data.records.as_deref().unwrap_or_default()) {
+        let (rest, mut aborted, mut scratch) =
+            (call.rest, data.aborted.clone(), Decompressor::new());
+        for batch in batches(&data.records) {
             let batch = batch.map_err(unreadable)?;
             let header = batch.header();
             if Aborted::covers(&mut aborted, header) || header.is_control() {
@@ -308,7 +284,7 @@ impl Page {
         &mut self,
         format: Format,
         call: &mut Call<'_>,
-        (topic, index): &Place,
+        (topic, index): &PartitionName,
         record: &RecordView<'_>,
     ) -> Done<()> {
         let (partition, offset) = (index.0, record.offset.0);

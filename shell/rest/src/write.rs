@@ -5,12 +5,11 @@ use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use chronik_client::{Client, ClientError, Retry, Target, Topic, check, is_transient, wire_name};
+use bytes::Bytes;
+use chronik_client::calls::{self, PartitionProduceResponse};
+use chronik_client::{Client, ClientError, ErrorClass, OrRefused, Retry, Target, Topic};
 use chronik_model::batch::{BatchBuilder, BatchSpec, Header, ProducerState, partition_for_key};
 use chronik_model::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicName};
-use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use chronik_protocol::messages::produce_response::PartitionProduceResponse;
-use chronik_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use chronik_runtime::sync::lock;
 
 use crate::Call;
@@ -26,13 +25,6 @@ const REQUEST_BYTES: usize = 1 << 20;
 const RECORD_OVERHEAD_BYTES: usize = 32;
 /// A producer that has written to more partitions is not kept.
 const MAX_SEQUENCES: usize = 10_000;
-/// The batch may have been stored, and a repetition finds that out.
-const UNSURE: [ErrorCode; 4] = [
-    ErrorCode::UnknownServerError,
-    ErrorCode::RequestTimedOut,
-    ErrorCode::NotEnoughReplicasAfterAppend,
-    ErrorCode::NetworkException,
-];
 /// The partition knows the producer otherwise than it knows itself, as after a truncation.
 const FORGOTTEN: [ErrorCode; 3] = [
     ErrorCode::OutOfOrderSequenceNumber,
@@ -88,7 +80,7 @@ struct Writing<'a> {
 struct Batch {
     partition: PartitionIndex,
     places: Vec<usize>,
-    data: PartitionProduceData,
+    data: Bytes,
     /// The last one.
     answer: Done<PartitionProduceResponse>,
     attempts: u32,
@@ -139,7 +131,7 @@ impl Writing<'_> {
         let (mut batches, mut bytes) = (Vec::new(), 0);
         for (partition, queue) in &self.queues {
             let batch = self.batch(&producer, *partition, queue)?;
-            bytes += batch.data.records.as_ref().map_or(0, bytes::Bytes::len);
+            bytes += batch.data.len();
             batches.push(batch);
             if bytes >= REQUEST_BYTES {
                 break;
@@ -168,16 +160,15 @@ impl Writing<'_> {
     }
 
     fn new_producer(&mut self) -> Done<Producer> {
-        let request = InitProducerIdRequest::default().with_transactional_id(None);
+        let call = calls::init_producer();
         let what = format!("write to {}", self.topic.name);
         let may_pass = |error: &ClientError| error.is_transient() || error.is_nobody();
-        let answer = self.retry().run(may_pass, |_| {
-            let answer = self.client.call(Target::Any, &request)?;
-            check(answer.error_code, None, &what).map(|()| answer)
+        let (id, epoch) = self.retry().run(may_pass, |_| {
+            self.client.call(Target::Any, &call)?.or_refused(&what)
         })?;
         Ok(Producer {
-            id: ProducerId(answer.producer_id.0),
-            epoch: ProducerEpoch(answer.producer_epoch),
+            id,
+            epoch,
             sequences: BTreeMap::new(),
             is_new: true,
             is_spent: false,
@@ -217,11 +208,10 @@ impl Writing<'_> {
                 .map_err(unbuilt)?;
             places.push(at);
         }
-        let data = PartitionProduceData::default().with_index(partition.0);
         Ok(Batch {
             partition,
             places,
-            data: data.with_records(Some(builder.finish().map_err(unbuilt)?.into())),
+            data: builder.finish().map_err(unbuilt)?.into(),
             answer: Err(Refusal::new(
                 RETRIABLE,
                 "the answer leaves the partition out",
@@ -233,22 +223,13 @@ impl Writing<'_> {
     /// One attempt for the batches that are open.
     fn send(&mut self, batches: &mut [Batch]) {
         let mut open: Vec<_> = batches.iter_mut().filter(|it| it.is_open()).collect();
-        let topic = TopicProduceData::default()
-            .with_name(wire_name(&self.topic.name))
-            .with_partition_data(open.iter().map(|it| it.data.clone()).collect());
-        let request = ProduceRequest::default()
-            .with_acks(-1)
-            .with_timeout_ms(self.client.broker_timeout_ms())
-            .with_topic_data(vec![topic]);
-        let answered = self.client.call(Target::Any, &request).map(|answer| {
-            let all = answer.responses.into_iter();
-            let all = all.flat_map(|it| it.partition_responses);
-            all.map(|it| (it.index, it)).collect::<BTreeMap<_, _>>()
-        });
-        let mut answered = answered.map_err(Refusal::from);
+        let name = |batch: &Batch| (self.topic.name.clone(), batch.partition);
+        let named = Vec::from_iter(open.iter().map(|it| (name(it), it.data.clone())));
+        let call = calls::produce(&named, calls::ACKS_ALL, self.client.broker_timeout_ms());
+        let mut answered = self.client.call(Target::Any, &call).map_err(Refusal::from);
         for batch in &mut open {
             batch.attempts += 1;
-            let own = answered.as_mut().map(|it| it.remove(&batch.partition.0));
+            let own = answered.as_mut().map(|it| it.remove(&name(batch)));
             if let Some(answer) = own.map_err(|it| it.clone()).transpose() {
                 batch.answer = answer;
             }
@@ -278,7 +259,7 @@ impl Writing<'_> {
         }
         let too_large = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
         if too_large.iter().any(|it| it.code() == code) && batch.places.len() > 1 {
-            let bytes = batch.data.records.as_ref().map_or(0, bytes::Bytes::len);
+            let bytes = batch.data.len();
             self.batch_bytes = self.batch_bytes.min(bytes / 2);
             return;
         }
@@ -342,7 +323,9 @@ impl Batch {
     fn is_open(&self) -> bool {
         match &self.answer {
             Ok(PartitionProduceResponse { error_code, .. }) => {
-                is_transient(*error_code) || UNSURE.iter().any(|it| it.code() == *error_code)
+                // If the batch may have been stored, a repetition finds that out. A broker's own failure leaves that open too.
+                ErrorClass::of(*error_code) != ErrorClass::Final
+                    || *error_code == ErrorCode::UnknownServerError.code()
             }
             Err(refusal) => refusal.code == RETRIABLE,
         }
@@ -377,6 +360,7 @@ mod tests {
         let topic = Topic {
             name: TopicName::new("t").unwrap(),
             id: TopicId([1; 16]),
+            error_code: 0,
             internal: false,
             partitions: Vec::new(),
         };
@@ -399,7 +383,7 @@ mod tests {
         let batch = Batch {
             partition: PartitionIndex(0),
             places: vec![0, 1],
-            data: PartitionProduceData::default(),
+            data: Bytes::default(),
             answer,
             attempts,
         };

@@ -340,7 +340,7 @@ impl Logs for ClusterLogs<'_> {
         let request = OwnRequest::<{ ApiKey::Search.code() }>(question.encode().into());
         let target = self.target(leader);
         // The read that follows finds out what is wrong with a leader. A call that fails would end the connection.
-        let answer = match self.client.serves(target, &request).ok()? {
+        let answer = match self.client.serves(target.clone(), &request).ok()? {
             true => Answer::decode(&self.client.call(target, &request).ok()?.0),
             false => Answer::NoIndex,
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_cli::CommandError::{self, Usage};
 use chronik_cli::report::count;
 use chronik_cli::transfer::cluster::Cluster;
-use chronik_cli::transfer::state::{Committed, Settings, SharePartition};
+use chronik_cli::transfer::state::{CommittedOffset, Settings, SharePartition};
 use chronik_client::{ClientError, ClientResult};
 use chronik_mirror::document::matches;
 use chronik_model::{LeaderEpoch, TopicName};
@@ -194,7 +194,7 @@ impl<'a> Plan<'a> {
         for group in snapshot.groups.iter().filter(|it| is_wanted(&it.name)) {
             let offsets = group.offsets.iter().filter_map(|it| {
                 let topic = names.get(&it.topic)?.to_string();
-                Some(Committed {
+                Some(CommittedOffset {
                     topic,
                     ..it.clone()
                 })
@@ -232,7 +232,7 @@ impl<'a> Plan<'a> {
 }
 
 /// The offsets of a group that the cluster does not have.
-pub(super) fn lacking(group: &Group, cluster: &mut Cluster) -> ClientResult<Vec<Committed>> {
+pub(super) fn lacking(group: &Group, cluster: &mut Cluster) -> ClientResult<Vec<CommittedOffset>> {
     let present = cluster.committed(&group.name)?;
     let lacking = group
         .offsets

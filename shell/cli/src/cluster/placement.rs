@@ -13,6 +13,7 @@ mod tests;
 
 use std::time::{Duration, Instant};
 
+use chronik_client::calls::Election;
 use chronik_client::{Client, ClientError, ClientResult};
 use chronik_mirror::check::size;
 use chronik_model::NodeId;
@@ -21,7 +22,7 @@ use chronik_model::tier::Head;
 use crate::args::GlobalArgs;
 use crate::output::Output;
 use crate::table::Table;
-use admin::{Admin, Election};
+use admin::Admin;
 use args::{Costs, Pace};
 use layout::{Layout, Place, Placed, name_nodes, name_places};
 use plan::{Evacuation, Moves};

@@ -1,9 +1,9 @@
 //! `cluster upgrade`: shows the versions of the nodes, and raises `chronik.version`.
 
-use chronik_client::{Client, ClientError, ClientResult, Connection, Retry, Target, check, plain};
+use chronik_client::{
+    Client, ClientError, ClientResult, Connection, OrRefused, Retry, Target, calls, plain,
+};
 use chronik_model::{Level, NodeId};
-use chronik_protocol::messages::update_features_request::FeatureUpdateKey;
-use chronik_protocol::messages::{StrBytes, UpdateFeaturesRequest};
 use chronik_status::ClusterStatus;
 use clap::Args;
 use serde_json::json;
@@ -91,16 +91,9 @@ fn survey(client: &mut Client) -> ClientResult<(NodeId, ClusterStatus, u8)> {
 
 /// Asks again while the controller changes: a raise may be repeated.
 fn raise(client: &mut Client, node: NodeId, level: Level, dry_run: bool) -> ClientResult<()> {
-    let update = FeatureUpdateKey::default()
-        .with_feature(StrBytes::from_static_str(Level::FEATURE))
-        .with_max_version_level(level.0.into());
-    let request = UpdateFeaturesRequest::default()
-        .with_feature_updates(vec![update])
-        .with_timeout_ms(client.broker_timeout_ms())
-        .with_validate_only(dry_run);
+    let call = calls::raise_feature_level(level, dry_run, client.broker_timeout_ms());
     Retry::within(client.timeout()).run(ClientError::is_transient, |_| {
-        let answer = client.call(Target::Broker(node), &request)?;
-        let message = answer.error_message.as_deref();
-        check(answer.error_code, message, "finish the upgrade")
+        let answer = client.call(Target::Broker(node), &call)?;
+        answer.or_refused("finish the upgrade")
     })
 }

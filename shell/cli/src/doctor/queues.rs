@@ -1,9 +1,8 @@
 //! What `doctor` finds of share groups. A cluster without any has no finding.
 
 use chronik_client::admin::groups::{self, Group, Position};
-use chronik_client::{Client, is_unknown_topic};
-use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
-use chronik_protocol::messages::{MetadataRequest, StrBytes, TopicName};
+use chronik_client::{Client, IfMissing, calls, is_unknown_topic};
+use chronik_model::TopicName;
 use chronik_status::Finding;
 
 use crate::group::age;
@@ -48,13 +47,8 @@ pub(super) fn examine(client: &mut Client) -> Vec<Finding> {
 
 /// The first share group with a topic brings the topic of their state.
 fn may_have_state(client: &mut Client) -> bool {
-    let name = TopicName(StrBytes::from_static_str("__share_group_state"));
-    let request = MetadataRequest::default()
-        .with_topics(Some(vec![
-            MetadataRequestTopic::default().with_name(Some(name)),
-        ]))
-        .with_allow_auto_topic_creation(false);
-    let answer = client.ask_any(&request);
+    let name = TopicName::new("__share_group_state").expect("it is a valid name");
+    let answer = client.ask_any(&calls::metadata(Some(&[name]), IfMissing::Fail));
     answer.is_ok_and(|it| {
         it.topics
             .iter()

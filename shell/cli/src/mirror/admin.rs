@@ -150,7 +150,7 @@ fn may_pass(error: &ClientError) -> bool {
         error,
         ClientError::Lost { .. } | ClientError::Connect { .. }
     );
-    is_lost || error.is_transient() || error.code() == Some(ErrorCode::RequestTimedOut)
+    is_lost || error.is_retriable()
 }
 
 fn no_such_mirror(name: &str, mirrors: &[DescribedMirror]) -> CommandError {

@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{BrokerAddress, Login, Target, now_ms, parse_rate};
 use chronik_mirror::aside;
 use chronik_mirror::decision::Remedy;
 use chronik_mirror::document::{Document, Names, Source, matches};
 use chronik_mirror::steward::Rules;
 use chronik_model::TopicName;
-use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use chronik_protocol::messages::{DescribeConfigsRequest, StrBytes};
 use chronik_protocol::own::mirror::{DocumentChange, Phase};
 use clap::Args;
 use serde_json::json;
@@ -326,17 +325,10 @@ fn config_name(path: &Path, bootstrap: &[String]) -> Result<String, CommandError
 /// A node that can not be asked says what it lacks in the status.
 fn check_config_dir(admin: &mut Admin, file: &str) -> Result<(), CommandError> {
     for node in admin.client.nodes()? {
-        let resource = DescribeConfigsResource::default()
-            .with_resource_type(BROKER)
-            .with_resource_name(node.0.to_string().into())
-            .with_configuration_keys(Some(vec![StrBytes::from_static_str(CONFIG_DIR)]));
-        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-        let results = admin
-            .client
-            .call(Target::Broker(node), &request)
-            .map(|it| it.results);
-        let mut results = results.iter().flatten().filter(|it| it.error_code == 0);
-        if results.any(|it| it.configs.iter().all(|it| it.value.is_none())) {
+        let call = calls::describe_configs(&[ConfigResource::Broker(node)], &[CONFIG_DIR.into()]);
+        let answers = admin.client.call(Target::Broker(node), &call);
+        let mut told = answers.unwrap_or_default().into_values().flatten();
+        if told.any(|it| it.own.is_empty() && it.inherited.is_empty()) {
             return Err(Usage(format!(
                 "node {} has no {CONFIG_DIR}. On every node put {file} into a directory, name that in this setting, and restart the node",
                 node.0
@@ -363,8 +355,6 @@ fn parse_size(text: &str) -> Result<u64, String> {
 }
 
 const CONFIG_DIR: &str = "chronik.mirror.config.dir";
-/// Kafka's type of resource.
-const BROKER: i8 = 4;
 /// How long `create` waits for the nodes to reach the source.
 const FIRST_LOOK: Duration = Duration::from_secs(20);
 /// How long a decision waits for partitions that are being compared again.

@@ -8,7 +8,7 @@ use chronik_tier::inspect;
 use super::bucket::Bucket;
 use crate::error::CommandError;
 use crate::transfer::cluster::Cluster;
-use crate::transfer::state::Committed;
+use crate::transfer::state;
 
 /// Something for each partition, by topic and index.
 pub(super) type ByPartition<T> = BTreeMap<(String, i32), T>;
@@ -91,9 +91,12 @@ impl Stored {
 }
 
 /// An offset beyond the end would skip the records that are written there next.
-fn cut(offsets: &ByPartition<CommittedOffset>, ends: &ByPartition<i64>) -> ByPartition<Committed> {
+fn cut(
+    offsets: &ByPartition<CommittedOffset>,
+    ends: &ByPartition<i64>,
+) -> ByPartition<state::CommittedOffset> {
     let kept = offsets.iter().filter_map(|(key, it)| {
-        let committed = Committed {
+        let committed = state::CommittedOffset {
             topic: it.topic.clone(),
             partition: it.partition.0,
             offset: it.offset.0.min(*ends.get(key)?),

@@ -15,10 +15,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_client::{
-    BrokerAddress, Client, ClientError, ClientResult, Login, Retry, Target, Topic,
+    BrokerAddress, Client, ClientError, ClientResult, IfMissing, Login, Retry, Target, Topic, calls,
 };
-use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
-use chronik_protocol::messages::MetadataRequest;
+use chronik_model::{NodeId, TopicId, TopicName};
 
 pub use groups::Listed;
 pub use logs::Read;
@@ -58,12 +57,9 @@ impl Cluster {
 
     /// The cluster's id, and how many brokers serve. It is asked once only: a wrong address should fail at once.
     pub fn introduce(&mut self) -> ClientResult<(String, usize)> {
-        let request = MetadataRequest::default()
-            .with_topics(Some(Vec::new()))
-            .with_allow_auto_topic_creation(false);
-        let answer = self.client.call(Target::Any, &request)?;
-        let id = answer.cluster_id.unwrap_or_default().to_string();
-        Ok((id, answer.brokers.len()))
+        let call = calls::metadata(Some(&[]), IfMissing::Fail);
+        let metadata = self.client.call(Target::Any, &call)?;
+        Ok((metadata.cluster_id, metadata.brokers.len()))
     }
 
     /// Every topic, by name.
@@ -94,15 +90,8 @@ impl Cluster {
 
 /// Whether time or new metadata may help. A refusal without a code is about a leader or an answer that is missing.
 fn may_pass(error: &ClientError) -> bool {
-    const UNDECIDED: [ErrorCode; 2] = [
-        ErrorCode::RequestTimedOut,
-        ErrorCode::NotEnoughReplicasAfterAppend,
-    ];
-    if let ClientError::Refused {
-        code: Some(code), ..
-    } = error
-    {
-        return error.is_transient() || UNDECIDED.iter().any(|it| it.code() == *code);
+    if let ClientError::Refused { code: Some(_), .. } = error {
+        return error.is_retriable();
     }
     !matches!(
         error,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-pub use chronik_mirror::steward::Acl;
+pub use chronik_client::calls::{Acl, CommittedOffset};
 use chronik_model::Offset;
 use chronik_share::state::{DeliveryState, StoredRange};
 use serde::{Deserialize, Serialize};
@@ -17,19 +17,6 @@ pub struct Quota {
     pub entity: BTreeMap<String, Option<String>>,
     /// By key.
     pub values: BTreeMap<String, serde_json::Number>,
-}
-
-/// The offset of a group in one partition.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Committed {
-    /// The name of the topic.
-    pub topic: String,
-    /// The index of the partition.
-    pub partition: i32,
-    /// The next offset to read.
-    pub offset: i64,
-    /// What the consumer has committed with it.
-    pub metadata: String,
 }
 
 /// Where a share group stands in one partition.

@@ -2,13 +2,13 @@
 
 mod selection;
 
-use chronik_protocol::messages::create_acls_request::AclCreation;
-use chronik_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use chronik_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use std::convert::identity;
+
+use chronik_client_core::calls;
 use serde::Serialize;
 
 use super::words::{Word, Words};
-use super::{not_found, settle, text};
+use super::{not_found, settle};
 use crate::client::Client;
 use crate::error::{ClientError, ClientResult};
 pub use selection::Selection;
@@ -56,8 +56,6 @@ pub const OPERATIONS: Words = Words {
     ],
 };
 
-/// In a filter this number matches every type, pattern, operation and permission.
-const ANY: i8 = 1;
 /// Most ACLs of one request.
 const AT_ONCE: usize = 1_000;
 
@@ -87,36 +85,19 @@ pub struct Acl {
 /// or without Describe on the cluster.
 pub fn list(client: &mut Client, selection: &Selection) -> ClientResult<Vec<Acl>> {
     selection.check_principals().map_err(ClientError::Usage)?;
-    let answer = settle(client, "list the ACLs", &request_for_all(), |it| {
-        vec![(it.error_code, it.error_message.clone())]
-    })?;
-    let all = answer.resources.iter().flat_map(|resource| {
-        resource.acls.iter().map(|acl| Acl {
-            principal: acl.principal.to_string(),
-            resource_type: RESOURCE_TYPES.name(resource.resource_type),
-            name: resource.resource_name.to_string(),
-            pattern: PATTERNS.name(resource.pattern_type),
-            permission: PERMISSIONS.name(acl.permission_type),
-            operation: OPERATIONS.name(acl.operation),
-            host: acl.host.to_string(),
-        })
+    let all = settle(client, "list the ACLs", &calls::describe_acls(), identity)?;
+    let all = all.into_iter().map(|acl| Acl {
+        principal: acl.principal,
+        resource_type: RESOURCE_TYPES.name(acl.resource_type),
+        name: acl.name,
+        pattern: PATTERNS.name(acl.pattern),
+        permission: PERMISSIONS.name(acl.permission),
+        operation: OPERATIONS.name(acl.operation),
+        host: acl.host,
     });
     let mut found: Vec<_> = all.filter(|it| selection.finds(it)).collect();
     found.sort();
     Ok(found)
-}
-
-/// The request that lists every ACL.
-#[must_use]
-pub fn request_for_all() -> DescribeAclsRequest {
-    DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY)
 }
 
 /// Creates the ACLs that the selection spells out, and returns them. One that exists is no error.
@@ -127,23 +108,8 @@ pub fn request_for_all() -> DescribeAclsRequest {
 pub fn create(client: &mut Client, selection: &Selection) -> ClientResult<Vec<Acl>> {
     let acls = selection.acls().map_err(ClientError::Usage)?;
     for some in acls.chunks(AT_ONCE) {
-        let creations = some.iter().map(|acl| {
-            AclCreation::default()
-                .with_resource_type(RESOURCE_TYPES.code(acl.resource_type))
-                .with_resource_name(text(&acl.name))
-                .with_resource_pattern_type(PATTERNS.code(acl.pattern))
-                .with_principal(text(&acl.principal))
-                .with_host(text(&acl.host))
-                .with_operation(OPERATIONS.code(acl.operation))
-                .with_permission_type(PERMISSIONS.code(acl.permission))
-        });
-        let request = CreateAclsRequest::default().with_creations(creations.collect());
-        settle(client, "create the ACLs", &request, |answer| {
-            let results = answer.results.iter();
-            results
-                .map(|it| (it.error_code, it.error_message.clone()))
-                .collect()
-        })?;
+        let call = calls::create_acls(&Vec::from_iter(some.iter().map(numbered)));
+        settle(client, "create the ACLs", &call, Result::<(), _>::from_iter)?;
     }
     Ok(acls)
 }
@@ -165,24 +131,21 @@ pub fn delete(client: &mut Client, acls: &[Acl]) -> ClientResult<()> {
     let mut acls: Vec<_> = acls.iter().collect();
     acls.sort_by_key(|it| it.resource_type == "cluster");
     for some in acls.chunks(AT_ONCE) {
-        let filters = some.iter().map(|acl| {
-            DeleteAclsFilter::default()
-                .with_resource_type_filter(RESOURCE_TYPES.code(acl.resource_type))
-                .with_resource_name_filter(Some(text(&acl.name)))
-                .with_pattern_type_filter(PATTERNS.code(acl.pattern))
-                .with_principal_filter(Some(text(&acl.principal)))
-                .with_host_filter(Some(text(&acl.host)))
-                .with_operation(OPERATIONS.code(acl.operation))
-                .with_permission_type(PERMISSIONS.code(acl.permission))
-        });
-        let request = DeleteAclsRequest::default().with_filters(filters.collect());
-        settle(client, WHAT, &request, |answer| {
-            let results = answer.filter_results.iter();
-            let of_acls = results.clone().flat_map(|it| &it.matching_acls);
-            let of_acls = of_acls.map(|it| (it.error_code, it.error_message.clone()));
-            let of_filters = results.map(|it| (it.error_code, it.error_message.clone()));
-            of_filters.chain(of_acls).collect()
-        })?;
+        let call = calls::delete_acls(&Vec::from_iter(some.iter().copied().map(numbered)));
+        settle(client, WHAT, &call, Result::<(), _>::from_iter)?;
     }
     Ok(())
+}
+
+/// With Kafka's numbers for its words.
+fn numbered(acl: &Acl) -> calls::Acl {
+    calls::Acl {
+        permission: PERMISSIONS.code(acl.permission),
+        resource_type: RESOURCE_TYPES.code(acl.resource_type),
+        name: acl.name.clone(),
+        pattern: PATTERNS.code(acl.pattern),
+        principal: acl.principal.clone(),
+        host: acl.host.clone(),
+        operation: OPERATIONS.code(acl.operation),
+    }
 }

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_client_core::{Target, calls};
 use chronik_model::ids::base64_url;
 use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::ApiKey;
-use chronik_protocol::messages::ListConfigResourcesRequest;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::clients::{ClientInstance, ClientsRequest, ClientsResponse, Field};
 use serde::Serialize;
 
-use super::configs::{ConfigResource, resource_type};
-use crate::client::{Client, Target};
+use super::configs::ConfigResource;
+use crate::client::Client;
 use crate::described;
-use crate::error::{ClientError, ClientResult, check};
+use crate::error::{ClientError, ClientResult, OrRefused};
 
 /// A node answers from memory. One that takes longer is left out.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -86,15 +86,8 @@ pub fn list(
 /// # Errors
 /// Those of [`Client::call`], and [`ClientError::Refused`] without DescribeConfigs on the cluster.
 pub fn subscriptions(client: &mut Client) -> ClientResult<Vec<String>> {
-    let kind = resource_type(&ConfigResource::Subscription(String::new()));
-    let answer =
-        client.ask_any(&ListConfigResourcesRequest::default().with_resource_types(vec![kind]))?;
-    check(answer.error_code, None, "list the subscriptions")?;
-    Ok(answer
-        .config_resources
-        .iter()
-        .map(|it| it.resource_name.to_string())
-        .collect())
+    let call = calls::list_config_resources(ConfigResource::Subscription);
+    client.ask_any(&call)?.or_refused("list the subscriptions")
 }
 
 fn ask(client: &mut Client, request: &ClientsRequest) -> ClientResult<Vec<ClientInstance>> {

@@ -6,40 +6,19 @@ mod words;
 
 use std::collections::BTreeMap;
 
-use chronik_model::{ErrorCode, NodeId, TopicName};
-use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
+pub use chronik_client_core::calls::ConfigResource;
+use chronik_client_core::{BrokerError, Call, Target, calls};
+use chronik_model::ErrorCode;
 use chronik_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use chronik_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use chronik_protocol::messages::{
-    DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest, StrBytes,
-};
+use chronik_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use chronik_status::config::{Answer, CONFIG_TAG, Question};
 use serde::Serialize;
 
-use crate::client::{Client, Target};
+use crate::client::Client;
 use crate::described;
-use crate::error::{ClientError, ClientResult, check};
-use crate::retry::Retry;
-
+use crate::error::{ClientError, ClientResult, OrRefused, check};
 pub use dry_run::Forecast;
 pub use history::{HistoryEntry, history, reversal};
-
-/// Something that has configuration.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ConfigResource {
-    /// A topic.
-    Topic(TopicName),
-    /// One broker.
-    Broker(NodeId),
-    /// A group of the consumer protocol (KIP-848).
-    Group(String),
-    /// A subscription to client metrics (KIP-714).
-    Subscription(String),
-    /// What brokers without a value of their own use (KIP-226).
-    BrokerDefault,
-}
 
 /// A change of one resource.
 #[derive(Debug)]
@@ -142,12 +121,8 @@ fn question_about(
     keys: &[String],
     question: &Question,
 ) -> DescribeConfigsRequest {
-    let mut wanted = DescribeConfigsResource::default();
-    wanted.resource_type = resource_type(resource);
-    wanted.resource_name = resource_name(resource);
-    let names = keys.iter().map(|key| StrBytes::from_string(key.clone()));
-    wanted.configuration_keys = (!keys.is_empty()).then(|| names.collect());
-    asking(question).with_resources(vec![wanted])
+    let call = calls::describe_configs(std::slice::from_ref(resource), keys);
+    asking(question).with_resources(call.request().resources.clone())
 }
 
 fn asking(question: &Question) -> DescribeConfigsRequest {
@@ -166,7 +141,7 @@ impl Alteration {
     /// # Errors
     /// Those of [`Client::call`], and [`ClientError::Refused`].
     pub fn apply(&self, client: &mut Client) -> ClientResult<Vec<Altered>> {
-        send_alteration(&self.resource, &self.request(), client)?;
+        self.send(client, false)?;
         let altered = self.values.iter().map(|(key, value)| Altered {
             key: key.clone(),
             result: if value.is_some() { "set" } else { "at default" },
@@ -179,53 +154,27 @@ impl Alteration {
     /// # Errors
     /// As [`Self::apply`].
     pub fn dry_run(&self, client: &mut Client) -> ClientResult<Forecast> {
-        let request = self.request().with_validate_only(true);
-        send_alteration(&self.resource, &request, client)?;
+        self.send(client, true)?;
         Forecast::gather(self, client)
     }
 
-    fn request(&self) -> IncrementalAlterConfigsRequest {
-        let mut altered = AlterConfigsResource::default();
-        altered.resource_type = resource_type(&self.resource);
-        altered.resource_name = resource_name(&self.resource);
-        for (key, value) in &self.values {
-            let mut config = AlterableConfig::default();
-            config.name = StrBytes::from_string(key.clone());
-            config.config_operation = if value.is_some() {
-                OPERATION_SET
-            } else {
-                OPERATION_DELETE
-            };
-            config.value = value.clone().map(StrBytes::from_string);
-            altered.configs.push(config);
-        }
-        let mut request = IncrementalAlterConfigsRequest::default();
-        request.resources = vec![altered];
-        let condition = self
-            .reverts
-            .map(|change| (CONFIG_TAG, change.to_be_bytes().to_vec().into()));
-        request.unknown_tagged_fields.extend(condition);
-        request
+    /// Sends to the controller, or the broker concerned, and again while the controller is moving.
+    fn send(&self, client: &mut Client, validate_only: bool) -> ClientResult<()> {
+        let changes = [(self.resource.clone(), self.values.clone())];
+        let mut call = calls::alter_configs(&changes, validate_only);
+        let condition = (self.reverts).map(|it| (CONFIG_TAG, it.to_be_bytes().to_vec().into()));
+        call.request_mut().unknown_tagged_fields.extend(condition);
+        let answers = client.call_with_retries(target(&self.resource), &call, |outcome| {
+            let mut errors = outcome
+                .iter()
+                .flatten()
+                .filter_map(|it| it.1.as_ref().err());
+            errors.any(|it| it.is(ErrorCode::NotController))
+        })?;
+        let what = format!("change the configuration of {}", title(&self.resource));
+        let answer = answers.into_values().next();
+        (answer.unwrap_or(Err(BrokerError::LEFT_OUT))).or_refused(what)
     }
-}
-
-/// Sends to the controller, or the broker concerned, and again while the controller is moving.
-fn send_alteration(
-    resource: &ConfigResource,
-    request: &IncrementalAlterConfigsRequest,
-    client: &mut Client,
-) -> ClientResult<()> {
-    let what = format!("change the configuration of {}", title(resource));
-    let has_moved = |error: &ClientError| error.code() == Some(ErrorCode::NotController);
-    Retry::within(client.timeout()).run(has_moved, |is_repeat| {
-        if is_repeat {
-            client.forget_controller();
-        }
-        match client.call(target(resource), request)?.responses.first() {
-            Some(it) => check(it.error_code, it.error_message.as_deref(), &what),
-            None => check(ErrorCode::UnknownServerError.code(), None, &what),
-        }
-    })
 }
 
 fn entry_of(
@@ -253,27 +202,6 @@ const fn target(resource: &ConfigResource) -> Target {
         | ConfigResource::Group(_)
         | ConfigResource::Subscription(_)
         | ConfigResource::BrokerDefault => Target::Controller,
-    }
-}
-
-/// Kafka's number of its type.
-pub const fn resource_type(resource: &ConfigResource) -> i8 {
-    match resource {
-        ConfigResource::Topic(_) => 2,
-        ConfigResource::Broker(_) | ConfigResource::BrokerDefault => 4,
-        ConfigResource::Subscription(_) => 16,
-        ConfigResource::Group(_) => 32,
-    }
-}
-
-fn resource_name(resource: &ConfigResource) -> StrBytes {
-    match resource {
-        ConfigResource::Topic(name) => StrBytes::from_string(name.to_string()),
-        ConfigResource::Broker(node) => StrBytes::from_string(node.0.to_string()),
-        ConfigResource::Group(name) | ConfigResource::Subscription(name) => {
-            StrBytes::from_string(name.clone())
-        }
-        ConfigResource::BrokerDefault => StrBytes::new(),
     }
 }
 
@@ -308,7 +236,3 @@ const SOURCE_FILE: i8 = 4;
 const SOURCE_DEFAULT: i8 = 5;
 const SOURCE_SUBSCRIPTION: i8 = 7;
 const SOURCE_GROUP: i8 = 8;
-/// In IncrementalAlterConfigs: a key gets a value.
-pub const OPERATION_SET: i8 = 0;
-/// In IncrementalAlterConfigs: a key returns to its default.
-pub const OPERATION_DELETE: i8 = 1;

@@ -6,18 +6,17 @@ mod reset;
 mod shared;
 mod streams;
 
+use chronik_client_core::Target;
+use chronik_client_core::calls::{self, wire_group};
 use chronik_model::{ErrorCode, TopicName};
-use chronik_protocol::messages::{
-    DeleteGroupsRequest, ListGroupsRequest, OffsetFetchRequest, StrBytes,
-};
+use chronik_protocol::messages::DeleteGroupsRequest;
 use serde::Serialize;
 
-use super::{Outcomes, outcome, text};
-use crate::client::{Client, Target};
-use crate::coordinator::{call_coordinator, wire_group};
+use super::{Outcomes, outcome};
+use crate::client::Client;
+use crate::coordinator::call_coordinator;
 use crate::described;
-use crate::error::{ClientError, ClientResult, check};
-
+use crate::error::{ClientError, ClientResult, OrRefused};
 pub use describe::{Group, GroupMember, Position, describe};
 pub use redrive::{Redrive, Redriven};
 pub use reset::{Move, ResetTo, TopicSelection, reset, reset_shared};
@@ -44,19 +43,17 @@ described! {
 /// # Errors
 /// Those of [`Client::call`], and [`ClientError::Refused`] by any broker.
 pub fn list(client: &mut Client, states: &[String]) -> ClientResult<Vec<ListedGroup>> {
-    let request =
-        ListGroupsRequest::default().with_states_filter(states.iter().map(|it| text(it)).collect());
-    let told = |cell: &StrBytes| (!cell.is_empty()).then(|| cell.to_string());
+    let call = calls::list_groups(states);
+    let told = |cell: String| (!cell.is_empty()).then_some(cell);
     let mut groups = Vec::new();
     for node in client.nodes()? {
-        let answer = client.call(Target::Broker(node), &request)?;
         let what = format!("list the groups of broker {}", node.0);
-        check(answer.error_code, None, what)?;
-        groups.extend(answer.groups.iter().map(|it| ListedGroup {
-            group: it.group_id.to_string(),
-            r#type: told(&it.group_type),
-            protocol: told(&it.protocol_type),
-            state: told(&it.group_state),
+        let listed = client.call(Target::Broker(node), &call)?.or_refused(what)?;
+        groups.extend(listed.into_iter().map(|it| ListedGroup {
+            group: it.id,
+            r#type: told(it.kind),
+            protocol: told(it.protocol),
+            state: told(it.state),
         }));
     }
     groups.sort();
@@ -105,26 +102,15 @@ struct Committed {
 
 /// Everything that a group has committed, by topic and partition.
 fn committed(client: &mut Client, group: &str) -> ClientResult<Vec<Committed>> {
-    let mut request = OffsetFetchRequest::default();
-    request.group_id = wire_group(group);
-    request.topics = None;
+    let request = calls::fetch_offsets(group, None);
     let answer = call_coordinator(client, group, &request, |answer| vec![answer.error_code])?;
     let what = &format!("read the offsets of group {group}");
-    check(answer.error_code, None, what)?;
-    let mut found = Vec::new();
-    for topic in &answer.topics {
-        let name = TopicName::new(&topic.name).map_err(|error| ClientError::cannot(what, error))?;
-        for partition in &topic.partitions {
-            check(partition.error_code, None, what)?;
-            if partition.committed_offset >= 0 {
-                found.push(Committed {
-                    topic: name.clone(),
-                    partition: partition.partition_index,
-                    offset: partition.committed_offset,
-                });
-            }
-        }
-    }
-    found.sort();
-    Ok(found)
+    let found = answer.committed().or_refused(what)?.into_iter().map(|it| {
+        Ok(Committed {
+            topic: TopicName::new(&it.topic).map_err(|error| ClientError::cannot(what, error))?,
+            partition: it.partition,
+            offset: it.offset,
+        })
+    });
+    found.collect()
 }

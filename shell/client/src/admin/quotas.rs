@@ -1,17 +1,15 @@
 //! Quotas of users, client ids and addresses (KIP-546).
 
 use std::collections::BTreeMap;
+use std::convert::identity;
 use std::fmt;
 
-use chronik_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use chronik_protocol::messages::{
-    AlterClientQuotasRequest, DescribeClientQuotasRequest, describe_client_quotas_response,
-};
+use chronik_client_core::calls;
 use chronik_security::quotas::{EntityType, Key, Name};
 use serde::Serialize;
 use serde_json::Number;
 
-use super::{not_found, settle, text};
+use super::{not_found, settle};
 use crate::args::{KeyValue, parse_rate};
 use crate::client::Client;
 use crate::described;
@@ -41,24 +39,20 @@ described! {
 /// # Errors
 /// Those of [`Client::call`], and [`ClientError::Refused`] without DescribeConfigs on the cluster.
 pub fn list(client: &mut Client, wanted: &Entity) -> ClientResult<Vec<Quota>> {
-    let request = DescribeClientQuotasRequest::default();
-    let answer = settle(client, "list the quotas", &request, |it| {
-        vec![(it.error_code, it.error_message.clone())]
-    })?;
+    let call = calls::describe_quotas();
+    let all = settle(client, "list the quotas", &call, identity)?;
     let (wanted, mut found) = (wanted.canonical(), Vec::new());
-    for entry in answer.entries.into_iter().flatten() {
-        let entity = Entity::of(&entry);
+    for (entity, values) in all {
+        let entity = Entity(entity);
         let known = entity.canonical();
         if wanted
             .0
             .iter()
             .all(|(kind, name)| known.0.get(kind) == Some(name))
         {
-            let values = entry.values.iter();
-            found.extend(values.filter_map(|it| entity.quota(&it.key, it.value)));
+            found.extend((values.iter()).filter_map(|(key, value)| entity.quota(key, *value)));
         }
     }
-    found.sort_by(|a, b| (&a.entity, &a.key).cmp(&(&b.entity, &b.key)));
     Ok(found)
 }
 
@@ -88,14 +82,11 @@ pub fn set(client: &mut Client, entity: &Entity, values: &[KeyValue]) -> ClientR
         let number = number
             .map_err(|why| ClientError::Usage(format!("{}={}: {why}", plain(key), plain(value))))?;
         quotas.extend(entity.quota(key, number));
-        changes.push(OpData::default().with_key(text(key)).with_value(number));
+        changes.push((key.as_str(), Some(number)));
     }
-    alter(
-        client,
-        &format!("set the quotas of {entity}"),
-        entity,
-        changes,
-    )?;
+    let what = format!("set the quotas of {entity}");
+    let call = calls::alter_quotas(&entity.0, &changes);
+    settle(client, &what, &call, identity)?;
     Ok(quotas)
 }
 
@@ -124,53 +115,13 @@ pub fn delete(client: &mut Client, entity: &Entity, keys: &[String]) -> ClientRe
             ". See those that are with: quota list",
         ));
     };
-    let changes = old
-        .iter()
-        .map(|it| OpData::default().with_key(text(&it.key)).with_remove(true));
-    alter(client, &what, &first.entity, changes.collect())?;
+    let changes = Vec::from_iter(old.iter().map(|it| (it.key.as_str(), None)));
+    let call = calls::alter_quotas(&first.entity.0, &changes);
+    settle(client, &what, &call, identity)?;
     Ok(old)
 }
 
-fn alter(
-    client: &mut Client,
-    what: &str,
-    entity: &Entity,
-    changes: Vec<OpData>,
-) -> ClientResult<()> {
-    let answer = settle(client, what, &entity.request(changes), |answer| {
-        let entries = answer.entries.iter();
-        entries
-            .map(|it| (it.error_code, it.error_message.clone()))
-            .collect()
-    });
-    answer.map(drop)
-}
-
 impl Entity {
-    /// The entity of one entry of an answer.
-    #[must_use]
-    pub fn of(entry: &describe_client_quotas_response::EntryData) -> Self {
-        let parts = entry.entity.iter().map(|it| {
-            let name = it.entity_name.as_ref().map(ToString::to_string);
-            (it.entity_type.to_string(), name)
-        });
-        Self(parts.collect())
-    }
-
-    /// The request that makes all of these changes, or none.
-    #[must_use]
-    pub fn request(&self, changes: Vec<OpData>) -> AlterClientQuotasRequest {
-        let parts = self.0.iter().map(|(kind, name)| {
-            EntityData::default()
-                .with_entity_type(text(kind))
-                .with_entity_name(name.as_deref().map(text))
-        });
-        let entry = EntryData::default()
-            .with_entity(parts.collect())
-            .with_ops(changes);
-        AlterClientQuotasRequest::default().with_entries(vec![entry])
-    }
-
     fn check(&self) -> ClientResult<()> {
         if self.0.is_empty() {
             let why = "say whose quota it is, such as --user, --client-id or --ip";

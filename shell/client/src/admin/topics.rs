@@ -2,24 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_client_core::calls::{self, EARLIEST, LATEST, Topic, wire_name};
+use chronik_client_core::{Call, Target};
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicName};
 use chronik_protocol::ApiKey;
-use chronik_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use chronik_protocol::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, DescribeLogDirsRequest, StrBytes,
-};
+use chronik_protocol::messages::{DeleteTopicsRequest, DescribeLogDirsRequest};
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::remote::{Field, RemoteRequest, RemoteResponse};
 use clap::Args;
 
 use super::{Outcomes, outcome};
-use crate::api::Api;
 use crate::args::KeyValue;
-use crate::client::{Client, Target, Topic, wire_name};
-use crate::error::{ClientError, ClientResult};
-use crate::offsets::{EARLIEST, LATEST, list_offset};
-use crate::retry::Retry;
+use crate::client::Client;
+use crate::error::{ClientError, ClientResult, OrRefused};
+use crate::offsets::list_offset;
 
 /// What a new topic is like.
 #[derive(Debug, Clone, Args)]
@@ -40,19 +37,16 @@ pub struct NewTopic {
 /// # Errors
 /// Those of [`Client::call`].
 pub fn create(client: &mut Client, names: &[TopicName], new: &NewTopic) -> ClientResult<Outcomes> {
-    let request = CreateTopicsRequest::default()
-        .with_topics(names.iter().map(|name| creatable(name, new)).collect())
-        .with_timeout_ms(client.broker_timeout_ms());
-    let answer = call_controller(client, &request, |answer| {
-        answer.topics.iter().map(|topic| topic.error_code).collect()
+    let configs = Vec::from_iter(new.config.iter().map(|it| (&*it.key, &*it.value)));
+    let timeout_ms = client.broker_timeout_ms();
+    let call = calls::create_topics(names, new.partitions, new.replicas, &configs, timeout_ms);
+    let answers = call_controller(client, &call, |answers| {
+        let errors = answers.iter().filter_map(|it| it.1.as_ref().err());
+        errors.map(|it| it.code).collect()
     })?;
-    let outcomes = answer.topics.iter().map(|it| {
-        outcome(
-            "create topic",
-            &it.name,
-            it.error_code,
-            it.error_message.as_deref(),
-        )
+    let outcomes = answers.into_iter().map(|(name, answer)| {
+        let outcome = answer.or_refused(format_args!("create topic {name}"));
+        (name, outcome)
     });
     Ok(outcomes.collect())
 }
@@ -169,37 +163,15 @@ fn sizes_at(topic: &Topic, node: NodeId, client: &mut Client) -> ClientResult<Si
     Ok(sizes.collect())
 }
 
-fn creatable(name: &TopicName, new: &NewTopic) -> CreatableTopic {
-    let mut topic = CreatableTopic::default();
-    topic.name = wire_name(name);
-    topic.num_partitions = new.partitions.unwrap_or(BROKER_DEFAULT);
-    topic.replication_factor = new.replicas.unwrap_or(-1);
-    for entry in &new.config {
-        let mut config = CreatableTopicConfig::default();
-        config.name = StrBytes::from_string(entry.key.clone());
-        config.value = Some(StrBytes::from_string(entry.value.clone()));
-        topic.configs.push(config);
-    }
-    topic
-}
-
 /// Sends to the controller, and again while it is moving; `codes` are those of the answer.
-fn call_controller<A: Api>(
+fn call_controller<C: Call>(
     client: &mut Client,
-    request: &A,
-    codes: impl Fn(&A::Response) -> Vec<i16>,
-) -> ClientResult<A::Response> {
-    let has_moved = |outcome: &ClientResult<A::Response>| match outcome {
+    request: &C,
+    codes: impl Fn(&C::Answer) -> Vec<i16>,
+) -> ClientResult<C::Answer> {
+    let has_moved = |outcome: &ClientResult<C::Answer>| match outcome {
         Ok(answer) => codes(answer).contains(&ErrorCode::NotController.code()),
         Err(error) => error.nothing_was_sent(),
     };
-    Retry::within(client.timeout()).repeat(has_moved, |is_repeat| {
-        if is_repeat {
-            client.forget_controller();
-        }
-        client.call(Target::Controller, request)
-    })
+    client.call_with_retries(Target::Controller, request, has_moved)
 }
-
-/// Lets the broker choose the number of partitions or replicas (KIP-464).
-const BROKER_DEFAULT: i32 = -1;

@@ -5,6 +5,7 @@ mod import;
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
+use chronik_client_core::check;
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -69,7 +70,7 @@ pub fn list(client: &mut Client) -> ClientResult<Vec<Credential>> {
     // Null also means all users, but Kafka does not answer when it refuses that.
     let request = DescribeUserScramCredentialsRequest::default().with_users(Some(Vec::new()));
     let answer = settle(client, "list the users", &request, |it| {
-        vec![(it.error_code, it.error_message.clone())]
+        check(it.error_code, it.error_message.as_deref()).map(|()| it)
     })?;
     let all = answer.results.iter().flat_map(|result| {
         result.credential_infos.iter().map(|it| Credential {
@@ -243,15 +244,13 @@ fn alter(
     what: &str,
     request: &AlterUserScramCredentialsRequest,
 ) -> ClientResult<()> {
-    let answer = settle(client, what, request, |answer| {
+    settle(client, what, request, |answer| {
         let results = answer.results.iter();
         results
             // A deletion may have taken effect in an attempt whose answer was lost.
             .filter(|it| it.error_code != ErrorCode::ResourceNotFound.code())
-            .map(|it| (it.error_code, it.error_message.clone()))
-            .collect()
-    });
-    answer.map(drop)
+            .try_for_each(|it| check(it.error_code, it.error_message.as_deref()))
+    })
 }
 
 #[cfg(test)]

@@ -4,10 +4,10 @@ use std::io::{self, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use chronik_client_core::BrokerAddress;
 use chronik_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest, StrBytes};
 
 use super::{Connection, describe, is_timeout, read_frame};
-use crate::args::BrokerAddress;
 use crate::error::{ClientError, ClientResult};
 use crate::login::{Login, SaslExchange, SaslStep, Tls, explain, failure_of, protocol_name};
 use crate::stream::Stream;

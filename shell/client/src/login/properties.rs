@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use chronik_client_core::BrokerAddress;
 use chronik_runtime::java::read_properties;
 
 use super::read_file;
-use crate::args::BrokerAddress;
 
 /// Keys and values. It has passwords, so it has no `Debug`. Keys that say nothing about the way in are passed over.
 pub(super) struct Properties(pub(super) BTreeMap<String, String>);

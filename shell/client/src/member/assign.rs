@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use chronik_client_core::calls::IfMissing;
 use chronik_model::TopicName;
 use chronik_protocol::messages::consumer_protocol_assignment::TopicPartition;
 use chronik_protocol::messages::join_group_response::JoinGroupResponseMember;
@@ -11,7 +12,7 @@ use chronik_protocol::messages::{
     self, ConsumerProtocolAssignment, ConsumerProtocolSubscription, Decodable, Encodable, StrBytes,
 };
 
-use crate::client::{Client, IfMissing};
+use crate::client::Client;
 use crate::error::{ClientError, ClientResult};
 
 type Assignment = BTreeMap<String, Vec<i32>>;

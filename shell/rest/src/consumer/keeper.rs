@@ -5,11 +5,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronik_client::{Client, Member, is_transient, wire_name};
+use chronik_client::{Client, IfMissing, Member, calls, is_transient};
 use chronik_http::Node;
 use chronik_model::{ErrorCode, TopicName};
-use chronik_protocol::messages::MetadataRequest;
-use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
 use chronik_runtime::sync::lock;
 
 use super::{Instance, Phase, Source};
@@ -80,20 +78,15 @@ pub(super) fn start(call: &Call<'_>, instance: &Arc<Instance>) -> Done<()> {
 
 /// The topics of a subscription that exist, each with its count of partitions. A pattern matches no internal topic.
 pub(super) fn partition_counts(client: &mut Client, source: &Source) -> Done<Counts> {
-    let wanted = |name| MetadataRequestTopic::default().with_name(Some(wire_name(name)));
     let (topics, pattern) = match source {
         Source::Nothing | Source::Assigned => return Ok(Counts::new()),
-        Source::Topics(names) => (Some(names.iter().map(wanted).collect()), None),
+        Source::Topics(names) => (Some(Vec::from_iter(names.iter().cloned())), None),
         Source::Pattern(pattern) => (None, Some(pattern)),
     };
-    let request = MetadataRequest::default()
-        .with_topics(topics)
-        .with_allow_auto_topic_creation(false);
+    let request = calls::metadata(topics.as_deref(), IfMissing::Fail);
     let mut counts = Counts::new();
     for topic in client.ask_any(&request)?.topics {
-        let Some(Ok(name)) = topic.name.map(|it| TopicName::new(&it)) else {
-            continue;
-        };
+        let name = topic.name;
         if topic.error_code == ErrorCode::TopicAuthorizationFailed.code() {
             return Err(Refusal::of_code(
                 format!("read {name}"),
@@ -101,7 +94,7 @@ pub(super) fn partition_counts(client: &mut Client, source: &Source) -> Done<Cou
                 None,
             ));
         }
-        let is_wanted = pattern.is_none_or(|it| !topic.is_internal && it.is_match(name.as_str()));
+        let is_wanted = pattern.is_none_or(|it| !topic.internal && it.is_match(name.as_str()));
         if is_wanted && !topic.partitions.is_empty() {
             counts.insert(name, topic.partitions.len());
         }

@@ -2,19 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::{Client, call_coordinator, check, wire_group, wire_name};
+use chronik_client::calls::{self, CommittedOffset, GroupOffsets, PartitionName};
+use chronik_client::{Client, OrRefused, call_coordinator};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
-use chronik_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use chronik_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use chronik_protocol::messages::{
-    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, StrBytes,
-};
 use chronik_runtime::sync::lock;
 
 use super::Instance;
-use crate::read::Place;
 use crate::refusal::{Done, Refusal, WRONG_STATE};
 
 /// The group has gone on without the member, or is about to.
@@ -25,40 +18,24 @@ const OUTDATED: [ErrorCode; 3] = [
 ];
 
 /// For each partition the offset of the next record, and metadata.
-pub(super) type Offsets = BTreeMap<Place, (Offset, String)>;
+pub(super) type Offsets = BTreeMap<PartitionName, (Offset, String)>;
 
 /// Those of these partitions that the group has.
-pub(super) fn committed(client: &mut Client, group: &str, places: &[Place]) -> Done<Offsets> {
-    let topics = places.chunk_by(|a, b| a.0 == b.0).filter_map(|same| {
-        let topic = OffsetFetchRequestTopic::default().with_name(wire_name(&same.first()?.0));
-        Some(topic.with_partition_indexes(same.iter().map(|it| it.1.0).collect()))
-    });
-    let request = OffsetFetchRequest::default()
-        .with_group_id(wire_group(group))
-        .with_topics(Some(topics.collect()));
-    let codes = |answer: &OffsetFetchResponse| {
-        let partitions = answer.topics.iter().flat_map(|it| &it.partitions);
-        Vec::from_iter((partitions.map(|it| it.error_code)).chain([answer.error_code]))
-    };
-    let answer = call_coordinator(client, group, &request, codes)?;
+pub(super) fn committed(
+    client: &mut Client,
+    group: &str,
+    places: &[PartitionName],
+) -> Done<Offsets> {
+    let call = calls::fetch_offsets(group, Some(places));
+    let answer = call_coordinator(client, group, &call, GroupOffsets::codes)?;
     let what = format!("read the offsets of group {group}");
-    (codes(&answer).into_iter()).try_for_each(|code| check(code, None, &what))?;
-    let mut found = Offsets::new();
-    for topic in &answer.topics {
-        let Ok(name) = TopicName::new(&topic.name) else {
-            continue;
-        };
-        for it in topic
-            .partitions
-            .iter()
-            .filter(|it| it.committed_offset >= 0)
-        {
-            let metadata = it.metadata.as_deref().unwrap_or_default().to_owned();
-            let place = (name.clone(), PartitionIndex(it.partition_index));
-            found.insert(place, (Offset(it.committed_offset), metadata));
-        }
-    }
-    Ok(found)
+    let found = answer.committed().or_refused(what)?;
+    let offsets = found.into_iter().filter_map(|it| {
+        let topic = TopicName::new(&it.topic).ok()?;
+        let place = (topic, PartitionIndex(it.partition));
+        Some((place, (Offset(it.offset), it.metadata)))
+    });
+    Ok(offsets.collect())
 }
 
 impl Instance {
@@ -72,32 +49,14 @@ impl Instance {
         if offsets.is_empty() {
             return Ok(());
         }
-        let all = Vec::from_iter(offsets);
-        let topics = all.chunk_by(|a, b| a.0.0 == b.0.0).filter_map(|same| {
-            let partitions = same.iter().map(|((_, index), (offset, metadata))| {
-                OffsetCommitRequestPartition::default()
-                    .with_partition_index(index.0)
-                    .with_committed_offset(offset.0)
-                    .with_committed_leader_epoch(-1)
-                    .with_committed_metadata(Some(StrBytes::from_string(metadata.clone())))
-            });
-            let topic =
-                OffsetCommitRequestTopic::default().with_name(wire_name(&same.first()?.0.0));
-            Some(topic.with_partitions(partitions.collect()))
+        let all = (offsets.iter()).map(|((topic, index), (offset, metadata))| CommittedOffset {
+            topic: topic.to_string(),
+            partition: index.0,
+            offset: offset.0,
+            metadata: metadata.clone(),
         });
-        let (id, generation) = member.unwrap_or((String::new(), -1));
-        let request = OffsetCommitRequest::default()
-            .with_group_id(wire_group(&self.group))
-            .with_member_id(StrBytes::from_string(id))
-            .with_generation_id_or_member_epoch(generation)
-            .with_retention_time_ms(-1)
-            .with_topics(topics.collect());
-        let codes = |answer: &OffsetCommitResponse| {
-            let partitions = answer.topics.iter().flat_map(|it| &it.partitions);
-            Vec::from_iter(partitions.map(|it| it.error_code))
-        };
-        let answer = call_coordinator(client, &self.group, &request, codes)?;
-        if let Some(code) = codes(&answer).into_iter().find(|it| *it != 0) {
+        let call = calls::commit_offsets(&self.group, member, &Vec::from_iter(all));
+        if let Some(&code) = call_coordinator(client, &self.group, &call, Vec::clone)?.first() {
             let refusal = Refusal::of_code(format!("commit to group {}", self.group), code, None);
             let why = ". The group has other members, and the partitions may be theirs: subscribe, and read again";
             return Err(match OUTDATED.iter().any(|it| it.code() == code) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use chronik_client::calls::PartitionName;
 use chronik_client::{EARLIEST, IfMissing, LATEST, list_offset_as};
 use chronik_http::Response;
 use chronik_model::{Offset, PartitionIndex};
@@ -17,7 +18,6 @@ use crate::Call;
 use crate::format::{V2, answer};
 use crate::lists::check_partition;
 use crate::raw::{Field, Fields};
-use crate::read::Place;
 use crate::refusal::{Done, Refusal, WRONG_STATE};
 use crate::route::topic_name;
 use crate::stream::time_ms;
@@ -176,7 +176,7 @@ fn switch(
     call: &mut Call<'_>,
     instance: &Instance,
     source: Source,
-    places: Vec<Place>,
+    places: Vec<PartitionName>,
 ) -> Done<()> {
     instance.commit_by_itself(call.client);
     instance.change(|state: &mut State| {
@@ -259,8 +259,8 @@ fn seek(call: &mut Call<'_>, instance: &Instance, body: Fields<'_>) -> Done<()> 
 fn move_to(
     call: &mut Call<'_>,
     instance: &Instance,
-    mut targets: Vec<(Place, Offset)>,
-    marks: Vec<(Place, i64)>,
+    mut targets: Vec<(PartitionName, Offset)>,
+    marks: Vec<(PartitionName, i64)>,
 ) -> Done<()> {
     check_places(call, &Vec::from_iter(marks.iter().map(|it| it.0.clone())))?;
     let isolation = instance.settings.isolation;
@@ -291,7 +291,7 @@ fn move_to(
 }
 
 /// In their order, each once.
-fn places(list: Field<'_>) -> Done<Vec<Place>> {
+fn places(list: Field<'_>) -> Done<Vec<PartitionName>> {
     let places = list.items(MAX_PARTITIONS)?.into_iter().map(place);
     let mut places = places.collect::<Done<Vec<_>>>()?;
     places.sort();
@@ -299,7 +299,7 @@ fn places(list: Field<'_>) -> Done<Vec<Place>> {
     Ok(places)
 }
 
-fn place(item: RawJson<'_>) -> Done<Place> {
+fn place(item: RawJson<'_>) -> Done<PartitionName> {
     let [topic, partition] = Fields::of(item)?.take(["topic", "partition"]);
     let name = topic_name(&topic.text()?.ok_or_else(|| topic.must_be("given"))?)?;
     let index = partition.int()?.ok_or_else(|| partition.must_be("given"))?;
@@ -307,7 +307,7 @@ fn place(item: RawJson<'_>) -> Done<Place> {
 }
 
 /// Whether the cluster has them.
-fn check_places(call: &mut Call<'_>, places: &[Place]) -> Done<()> {
+fn check_places(call: &mut Call<'_>, places: &[PartitionName]) -> Done<()> {
     let mut highest = BTreeMap::new();
     for (topic, index) in places {
         let known = highest.entry(topic).or_insert(*index);
@@ -317,6 +317,6 @@ fn check_places(call: &mut Call<'_>, places: &[Place]) -> Done<()> {
     all.try_for_each(|(name, index)| check_partition(&call.topic(name, IfMissing::Fail)?, index))
 }
 
-fn named((topic, index): &Place) -> Value {
+fn named((topic, index): &PartitionName) -> Value {
     json!({"topic": topic.as_str(), "partition": index.0})
 }

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use chronik_client::calls::PartitionName;
 use chronik_client::{LogMark, Target, is_transient};
 use chronik_http::Response;
 use chronik_model::Offset;
@@ -9,12 +10,12 @@ use chronik_runtime::sync::lock;
 
 use super::{Instance, Phase, Position, Source, not_found, offsets};
 use crate::Call;
-use crate::read::{Page, Place, Reading, deadline};
+use crate::read::{Page, Reading, deadline};
 use crate::refusal::{Done, KAFKA, OTHER_FORMAT, Refusal, WRONG_STATE};
 
 /// The positions at one moment, in the order in which they are read.
 struct Plan {
-    positions: Vec<(Place, Position)>,
+    positions: Vec<(PartitionName, Position)>,
     moves: u64,
 }
 
@@ -139,7 +140,11 @@ fn find_starts(call: &mut Call<'_>, instance: &Instance, plan: &mut Plan) -> Don
 }
 
 /// Where `auto.offset.reset` begins these partitions of one topic.
-fn reset(call: &mut Call<'_>, instance: &Instance, places: &[Place]) -> Done<Vec<(Place, Offset)>> {
+fn reset(
+    call: &mut Call<'_>,
+    instance: &Instance,
+    places: &[PartitionName],
+) -> Done<Vec<(PartitionName, Offset)>> {
     let Some((topic, first)) = places.first() else {
         return Ok(Vec::new());
     };

@@ -6,27 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_client::admin::configs::{
-    ConfigResource, OPERATION_DELETE, OPERATION_SET, entries, resource_type,
-};
+use chronik_client::admin::configs::entries;
 use chronik_client::admin::topics::tiers;
-use chronik_client::{Client, ClientError, ClientResult, Retry, Target, check};
+use chronik_client::calls::{self, ConfigResource, Election, PartitionName};
+use chronik_client::{Client, ClientError, ClientResult, IfMissing, OrRefused, Retry, Target};
 use chronik_model::tier::Head;
 use chronik_model::{ErrorCode, NodeId};
-use chronik_protocol::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
-use chronik_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use chronik_protocol::messages::elect_leaders_request::TopicPartitions;
-use chronik_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use chronik_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, DescribeLogDirsRequest,
-    DescribeQuorumRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
-    ListPartitionReassignmentsRequest, MetadataRequest, StrBytes, THROTTLE_TAG, TopicName,
-    UnregisterBrokerRequest,
-};
 
 use super::layout::{Layout, Node, Place, Placed};
 use super::plan::Moves;
@@ -37,13 +22,6 @@ const CORDON: &str = "cordoned.log.dirs";
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The records of one request have to fit in one entry of the metadata log.
 const PARTITIONS_PER_REQUEST: usize = 1_000;
-
-/// Kafka's election types.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Election {
-    Preferred = 0,
-    Unclean = 1,
-}
 
 /// The client of the placement commands.
 pub(super) struct Admin<'a> {
@@ -80,7 +58,7 @@ impl<'a> Admin<'a> {
 
     pub(super) fn layout(&mut self) -> ClientResult<Layout> {
         let (mut nodes, partitions) =
-            self.attempt(|client, to| Ok((nodes(client, to)?, partitions(client, to)?)))?;
+            self.attempt(|client, to| Ok((nodes(client, to.clone())?, partitions(client, to)?)))?;
         for (id, node) in &mut nodes {
             node.is_cordoned = node
                 .is_cordoned
@@ -91,21 +69,12 @@ impl<'a> Admin<'a> {
 
     /// The sizes that the nodes tell at the first attempt.
     pub(super) fn sizes(&mut self, layout: &Layout) -> Sizes {
-        let request = DescribeLogDirsRequest::default().with_topics(None);
+        let call = calls::describe_log_dirs(None);
         let mut sizes = Sizes::new();
         for node in layout.nodes.keys().filter(|it| layout.is_live(**it)) {
-            let answer = self.client.call(Target::Broker(*node), &request);
-            for topic in answer
-                .iter()
-                .flat_map(|it| &it.results)
-                .flat_map(|it| &it.topics)
-            {
-                sizes.extend(topic.partitions.iter().map(|it| {
-                    (
-                        (*node, place(&topic.name, it.partition_index)),
-                        u64::try_from(it.partition_size).unwrap_or(0),
-                    )
-                }));
+            if let Ok(Ok(directories)) = self.client.call(Target::Broker(*node), &call) {
+                let all = directories.into_iter().flat_map(|it| it.sizes);
+                sizes.extend(all.map(|(name, bytes)| ((*node, place(name)), bytes)));
             }
         }
         sizes
@@ -127,26 +96,13 @@ impl<'a> Admin<'a> {
     }
 
     pub(super) fn set_cordon(&mut self, nodes: &[NodeId], is_cordoned: bool) -> ClientResult<()> {
-        let change = AlterableConfig::default()
-            .with_name(StrBytes::from_static_str(CORDON))
-            .with_config_operation(if is_cordoned {
-                OPERATION_SET
-            } else {
-                OPERATION_DELETE
-            })
-            .with_value(is_cordoned.then(|| StrBytes::from_static_str("*")));
         for node in nodes {
-            let resource = AlterConfigsResource::default()
-                .with_resource_type(resource_type(&ConfigResource::Broker(*node)))
-                .with_resource_name(StrBytes::from_string(node.0.to_string()))
-                .with_configs(vec![change.clone()]);
-            let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+            let edits = vec![(CORDON.to_owned(), is_cordoned.then(|| "*".to_owned()))];
+            let call = calls::alter_configs(&[(ConfigResource::Broker(*node), edits)], false);
             let what = format!("change the cordon of node {}", node.0);
             self.attempt(|client, to| {
-                let results = client.call(to, &request)?.responses;
-                results
-                    .iter()
-                    .try_for_each(|it| check(it.error_code, it.error_message.as_deref(), &what))
+                let mut answers = client.call(to, &call)?.into_values();
+                answers.try_for_each(|it| it.or_refused(&what))
             })?;
             self.await_cordon(*node, is_cordoned);
         }
@@ -170,13 +126,16 @@ impl<'a> Admin<'a> {
         let changes_factor = moves
             .iter()
             .any(|(place, it)| it.len() != layout.partitions[place].target().len());
+        let moves = moves.iter().map(|(it, to)| (&*it.topic, it.index, &to[..]));
         for chunk in Vec::from_iter(moves).chunks(PARTITIONS_PER_REQUEST) {
-            let mut request =
-                reassignments(chunk).with_allow_replication_factor_change(changes_factor);
-            request
-                .unknown_tagged_fields
-                .extend(throttle.map(|rate| (THROTTLE_TAG, rate.to_be_bytes().to_vec().into())));
-            self.attempt(|client, to| reassign(client, to, &request))?;
+            let call = calls::reassign(chunk, changes_factor, throttle);
+            self.attempt(|client, to| {
+                let answers = client.call(to, &call)?.or_refused("move replicas")?;
+                (answers.into_iter()).try_for_each(|(name, answer)| match answer {
+                    Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(()),
+                    answer => answer.or_refused(format_args!("move {}", place(name))),
+                })
+            })?;
         }
         Ok(())
     }
@@ -184,50 +143,26 @@ impl<'a> Admin<'a> {
     /// Asks for elections. A partition that has no candidate at the moment keeps its leader.
     pub(super) fn elect(&mut self, election: Election, places: &[Place]) -> ClientResult<()> {
         for chunk in places.chunks(PARTITIONS_PER_REQUEST) {
-            let topics = chunk.chunk_by(|a, b| a.topic == b.topic).map(|places| {
-                TopicPartitions::default()
-                    .with_topic(topic_of(&places[0]))
-                    .with_partitions(places.iter().map(|it| it.index).collect())
-            });
-            let request = ElectLeadersRequest::default()
-                .with_election_type(election as i8)
-                .with_topic_partitions(Some(topics.collect()));
-            self.attempt(|client, to| {
-                check(client.call(to, &request)?.error_code, None, "elect leaders")
-            })?;
+            let partitions = Vec::from_iter(chunk.iter().map(|it| (&*it.topic, it.index)));
+            let call = calls::elect_leaders(election, &partitions);
+            self.attempt(|client, to| client.call(to, &call)?.or_refused("elect leaders"))?;
         }
         Ok(())
     }
 
     pub(super) fn unregister(&mut self, node: NodeId) -> ClientResult<()> {
-        let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node.0));
-        let what = format!("remove node {}", node.0);
-        self.attempt(|client, to| {
-            let answer = client.call(to, &request)?;
-            if answer.error_code == ErrorCode::BrokerIdNotRegistered.code() {
-                return Ok(());
-            }
-            check(answer.error_code, answer.error_message.as_deref(), &what)
+        let call = calls::unregister_broker(node);
+        self.attempt(|client, to| match client.call(to, &call)? {
+            Err(error) if error.is(ErrorCode::BrokerIdNotRegistered) => Ok(()),
+            answer => answer.or_refused(format_args!("remove node {}", node.0)),
         })
     }
 
     /// Whether the node still votes on the metadata, or copies it.
     pub(super) fn is_in_quorum(&mut self, node: NodeId) -> ClientResult<bool> {
-        let name = StrBytes::from_static_str(chronik_model::TopicName::CLUSTER_METADATA);
-        let topic = TopicData::default()
-            .with_topic_name(TopicName(name))
-            .with_partitions(vec![PartitionData::default()]);
-        let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
         self.attempt(|client, to| {
-            let answer = client.call(to, &request)?;
-            let quorums = answer.topics.iter().flat_map(|it| &it.partitions);
-            let mut codes = quorums
-                .clone()
-                .map(|it| it.error_code)
-                .chain([answer.error_code]);
-            codes.try_for_each(|code| check(code, None, "describe the quorum"))?;
-            let mut members = quorums.flat_map(|it| it.current_voters.iter().chain(&it.observers));
-            Ok(members.any(|it| it.replica_id.0 == node.0))
+            let members = client.call(to, &calls::quorum_members())?;
+            Ok(members.or_refused("describe the quorum")?.contains(&node))
         })
     }
 
@@ -255,14 +190,9 @@ impl<'a> Admin<'a> {
 }
 
 fn nodes(client: &mut Client, to: Target) -> ClientResult<BTreeMap<NodeId, Node>> {
-    let answer = client.call(
-        to,
-        &DescribeClusterRequest::default().with_include_fenced_brokers(true),
-    )?;
-    let message = answer.error_message.as_deref();
-    check(answer.error_code, message, "describe the cluster")?;
+    let brokers = client.call(to, &calls::describe_cluster())?;
     let mut nodes = BTreeMap::new();
-    for broker in answer.brokers {
+    for broker in brokers.or_refused("describe the cluster")? {
         let (id, is_live) = (NodeId(broker.broker_id.0), !broker.is_fenced);
         let is_cordoned = is_live.then(|| is_cordoned(client, id)).transpose()?;
         let rack = broker.rack.map(|rack| rack.to_string());
@@ -291,91 +221,43 @@ fn is_cordoned(client: &mut Client, node: NodeId) -> ClientResult<bool> {
 /// ends or begins in between.
 fn partitions(client: &mut Client, to: Target) -> ClientResult<BTreeMap<Place, Placed>> {
     let list = |client: &mut Client| {
-        let answer = client.call(
-            to,
-            &ListPartitionReassignmentsRequest::default().with_topics(None),
-        )?;
-        let message = answer.error_message.as_deref();
-        check(answer.error_code, message, "list the moves").map(|()| answer.topics)
+        let moves = client.call(to.clone(), &calls::list_reassignments())?;
+        moves.or_refused("list the moves")
     };
-    let ids = |brokers: &[BrokerId]| brokers.iter().map(|it| NodeId(it.0)).collect();
     let before = list(client)?;
+    let metadata = client.call(to.clone(), &calls::metadata(None, IfMissing::Fail))?;
     let mut partitions = BTreeMap::new();
-    for topic in client
-        .call(to, &MetadataRequest::default().with_topics(None))?
-        .topics
-    {
-        let name = topic.name.unwrap_or_default();
+    for topic in metadata.topics {
         for partition in topic.partitions {
             let placed = Placed {
-                leader: Some(NodeId(partition.leader_id.0)).filter(|it| it.0 >= 0),
-                replicas: ids(&partition.replica_nodes),
-                isr: ids(&partition.isr_nodes),
+                leader: partition.leader,
+                replicas: partition.replicas,
+                isr: partition.isr,
                 ..Placed::default()
             };
-            partitions.insert(place(&name, partition.partition_index), placed);
+            partitions.insert(place((topic.name.clone(), partition.index)), placed);
         }
     }
-    for topic in before.into_iter().chain(list(client)?) {
-        for moving in topic.partitions {
-            if let Some(placed) = partitions.get_mut(&place(&topic.name, moving.partition_index)) {
-                placed.replicas = ids(&moving.replicas);
-                placed.adding = ids(&moving.adding_replicas);
-                placed.removing = ids(&moving.removing_replicas);
-            }
+    for (name, moving) in before.into_iter().chain(list(client)?) {
+        if let Some(placed) = partitions.get_mut(&place(name)) {
+            placed.replicas = moving.replicas;
+            placed.adding = moving.adding;
+            placed.removing = moving.removing;
         }
     }
     Ok(partitions)
-}
-
-fn reassignments(moves: &[(&Place, &Vec<NodeId>)]) -> AlterPartitionReassignmentsRequest {
-    let topics = moves.chunk_by(|a, b| a.0.topic == b.0.topic).map(|moves| {
-        let partitions = moves.iter().map(|(place, target)| {
-            ReassignablePartition::default()
-                .with_partition_index(place.index)
-                .with_replicas(Some(target.iter().map(|it| BrokerId(it.0)).collect()))
-        });
-        ReassignableTopic::default()
-            .with_name(topic_of(moves[0].0))
-            .with_partitions(partitions.collect())
-    });
-    AlterPartitionReassignmentsRequest::default().with_topics(topics.collect())
-}
-
-fn reassign(
-    client: &mut Client,
-    to: Target,
-    request: &AlterPartitionReassignmentsRequest,
-) -> ClientResult<()> {
-    let answer = client.call(to, request)?;
-    let message = answer.error_message.as_deref();
-    check(answer.error_code, message, "move replicas")?;
-    for topic in answer.responses {
-        for result in topic.partitions {
-            let what = format!("move {}", place(&topic.name, result.partition_index));
-            if result.error_code != ErrorCode::UnknownTopicOrPartition.code() {
-                check(result.error_code, result.error_message.as_deref(), what)?;
-            }
-        }
-    }
-    Ok(())
 }
 
 fn may_pass(error: &ClientError) -> bool {
     // `Usage` is the client's word for a node that has just left the metadata.
     matches!(error, ClientError::TimedOut { .. } | ClientError::Usage(_))
         || error.is_nobody()
-        || error.is_transient()
-        || error.code() == Some(ErrorCode::RequestTimedOut)
+        || error.is_retriable()
 }
 
-fn place(topic: &TopicName, index: i32) -> Place {
+fn place((topic, index): PartitionName) -> Place {
     Place {
         topic: topic.to_string(),
-        index,
+        index: index.0,
     }
-}
-
-fn topic_of(place: &Place) -> TopicName {
-    TopicName(StrBytes::from_string(place.topic.clone()))
 }

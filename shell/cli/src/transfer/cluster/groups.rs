@@ -2,18 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::{ClientError, ClientResult, Target, call_coordinator, check, wire_group};
+use chronik_client::{
+    ClientError, ClientResult, OrRefused, Target, call_coordinator, calls, check,
+};
 use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, PartitionIndex};
-use chronik_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use chronik_protocol::messages::{
-    self, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, StrBytes,
-};
 
 use super::{Cluster, OFFSETS_TOPIC};
-use crate::transfer::state::Committed;
+use crate::transfer::state::CommittedOffset;
 
 /// Most offsets of one commit, which becomes one batch.
 const OFFSETS_AT_ONCE: usize = 200;
@@ -76,7 +72,7 @@ impl Cluster {
                 .ok_or_else(|| ClientError::cannot(what, "it has no leader"))?;
             let answer = self
                 .client
-                .call(Target::Broker(leader), &all_offsets_of(group))?;
+                .call(Target::Broker(leader), &calls::fetch_offsets(group, None))?;
             check(answer.error_code, None, what)?;
         }
         Ok(topic
@@ -95,86 +91,43 @@ impl Cluster {
     }
 
     fn groups_of(&mut self, broker: Target) -> ClientResult<Vec<(String, Listed)>> {
-        let answer = self.client.call(broker, &ListGroupsRequest::default())?;
-        check(answer.error_code, None, "list the groups")?;
-        let groups = answer.groups.into_iter().map(|group| {
+        let answer = self.client.call(broker, &calls::list_groups(&[]))?;
+        let groups = answer.or_refused("list the groups")?.into_iter().map(|it| {
             let listed = Listed {
-                has_members: !matches!(&*group.group_state, "Empty" | "Dead"),
-                is_share: group.group_type.eq_ignore_ascii_case("share"),
+                has_members: it.has_members(),
+                is_share: it.kind.eq_ignore_ascii_case("share"),
             };
-            (group.group_id.to_string(), listed)
+            (it.id, listed)
         });
         Ok(groups.collect())
     }
 
     /// Everything that a group has committed, by topic and partition.
-    pub fn committed(&mut self, group: &str) -> ClientResult<Vec<Committed>> {
+    pub fn committed(&mut self, group: &str) -> ClientResult<Vec<CommittedOffset>> {
         let what = &format!("read the offsets of group {group}");
-        let request = all_offsets_of(group);
+        let request = calls::fetch_offsets(group, None);
         self.patiently(None, |it| {
-            let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
+            let mut answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
             // Share groups have no offsets of this kind.
-            if answer.error_code != ErrorCode::GroupIdNotFound.code() {
-                check(answer.error_code, None, what)?;
+            if answer.error_code == ErrorCode::GroupIdNotFound.code() {
+                answer.error_code = 0;
             }
-            let mut found = Vec::new();
-            for topic in &answer.topics {
-                for partition in &topic.partitions {
-                    check(partition.error_code, None, what)?;
-                    found.extend((partition.committed_offset >= 0).then(|| Committed {
-                        topic: topic.name.to_string(),
-                        partition: partition.partition_index,
-                        offset: partition.committed_offset,
-                        metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
-                    }));
-                }
-            }
-            found.sort();
-            Ok(found)
+            answer.committed().or_refused(what)
         })
     }
 
     /// Commits for a group without members. The offsets have no leader epoch: it would be another cluster's.
-    pub fn commit(&mut self, group: &str, offsets: &[Committed]) -> ClientResult<()> {
-        let partition = |it: &Committed| {
-            OffsetCommitRequestPartition::default()
-                .with_partition_index(it.partition)
-                .with_committed_offset(it.offset)
-                .with_committed_leader_epoch(-1)
-                .with_committed_metadata(Some(StrBytes::from_string(it.metadata.clone())))
-        };
-        let topic = |of_topic: &[Committed]| {
-            let name = StrBytes::from_string(of_topic[0].topic.clone());
-            OffsetCommitRequestTopic::default()
-                .with_name(messages::TopicName(name))
-                .with_partitions(of_topic.iter().map(partition).collect())
-        };
+    pub fn commit(&mut self, group: &str, offsets: &[CommittedOffset]) -> ClientResult<()> {
+        let what = &format!("restore the offsets of group {group}");
         for offsets in offsets.chunks(OFFSETS_AT_ONCE) {
-            let request = OffsetCommitRequest::default()
-                .with_group_id(wire_group(group))
-                .with_generation_id_or_member_epoch(-1)
-                .with_retention_time_ms(-1)
-                .with_topics(
-                    offsets
-                        .chunk_by(|a, b| a.topic == b.topic)
-                        .map(topic)
-                        .collect(),
-                );
+            let call = calls::commit_offsets(group, None, offsets);
             self.patiently(None, |it| {
-                let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
-                let mut partitions = answer.topics.iter().flat_map(|it| &it.partitions);
-                let what = &format!("restore the offsets of group {group}");
-                partitions.try_for_each(|it| check(it.error_code, None, what))
+                let codes = call_coordinator(&mut it.client, group, &call, |_| Vec::new())?;
+                codes.iter().try_for_each(|code| check(*code, None, what))
             })?;
         }
         Ok(())
     }
-}
-
-fn all_offsets_of(group: &str) -> OffsetFetchRequest {
-    OffsetFetchRequest::default()
-        .with_group_id(wire_group(group))
-        .with_topics(None)
 }
 
 /// For each of so many partitions of the offsets, the name of a group that belongs to it.

@@ -4,18 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::calls::{self, ByPartition};
 use chronik_client::{
-    Aborted, ClientError, ClientResult, Fetched, IfMissing, Isolation, LogMark, Reader, Target,
-    Topic, check, wire_name,
+    Aborted, Call, ClientError, ClientResult, Fetched, IfMissing, Isolation, LogMark, Reader,
+    Target, Topic, check,
 };
-use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
-use chronik_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
-use chronik_protocol::messages::offset_for_leader_epoch_request::{
-    OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
-use chronik_protocol::messages::{BrokerId, DeleteRecordsRequest, OffsetForLeaderEpochRequest};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName};
 
 use super::Cluster;
 
@@ -181,25 +175,12 @@ impl Cluster {
         (epoch, end): (i32, i64),
     ) -> ClientResult<bool> {
         let what = &format!("compare {topic} [{index}] with its backup");
-        let partition = OffsetForLeaderPartition::default()
-            .with_partition(index)
-            .with_current_leader_epoch(-1)
-            .with_leader_epoch(epoch);
-        let wanted = OffsetForLeaderTopic::default()
-            .with_topic(wire_name(topic))
-            .with_partitions(vec![partition]);
-        let request = OffsetForLeaderEpochRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_topics(vec![wanted]);
-        self.patiently(Some(topic), |it| {
-            let leader = it.leader((topic, index))?;
-            let answer = it.client.call(leader, &request)?;
-            let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
-            let found =
-                found.ok_or_else(|| ClientError::cannot(what, "its leader leaves it out"))?;
-            check(found.error_code, None, what)?;
-            Ok(found.leader_epoch == epoch && found.end_offset >= end)
-        })
+        let name = (topic.clone(), PartitionIndex(index));
+        let call = calls::epoch_ends(&[(name, LeaderEpoch::NONE, LeaderEpoch(epoch))]);
+        let (found, found_end) = self.patiently(Some(topic), |it| {
+            it.call_leader((topic, index), &call, what)
+        })?;
+        Ok(found.0 == epoch && found_end.0 >= end)
     }
 
     /// Whether the leader has batches for an offset below the stable end. It is false at the first KAFKA_STORAGE_ERROR.
@@ -225,28 +206,28 @@ impl Cluster {
         before: Offset,
     ) -> ClientResult<()> {
         let what = &format!("delete the records of {topic} [{index}] before offset {before}");
-        let partition = DeleteRecordsPartition::default()
-            .with_partition_index(index)
-            .with_offset(before.0);
-        let wanted = DeleteRecordsTopic::default()
-            .with_name(wire_name(topic))
-            .with_partitions(vec![partition]);
-        let request = DeleteRecordsRequest::default().with_topics(vec![wanted]);
+        let call = calls::delete_records(&(topic.clone(), PartitionIndex(index)), before);
         self.patiently(Some(topic), |it| {
-            let leader = it.leader((topic, index))?;
-            let answer = it.client.call(leader, &request)?;
-            match answer.topics.iter().flat_map(|it| &it.partitions).next() {
-                Some(found) => check(found.error_code, None, what),
-                None => Err(ClientError::cannot(what, "its leader leaves it out")),
-            }
+            it.call_leader((topic, index), &call, what)
         })
+    }
+
+    /// Sends a call about one partition once. A refusal says "cannot `what`".
+    pub(super) fn call_leader<T>(
+        &mut self,
+        named: Named<'_>,
+        call: &impl Call<Answer = ByPartition<T>>,
+        what: &str,
+    ) -> ClientResult<T> {
+        let leader = self.leader(named)?;
+        let found = self.client.call(leader, call)?.into_values().next();
+        let found = found.ok_or_else(|| ClientError::cannot(what, "its leader leaves it out"))?;
+        found.map_err(|code| ClientError::refused(what, code, None))
     }
 
     pub(super) fn leader(&mut self, (topic, index): Named<'_>) -> ClientResult<Target> {
         let known = self.client.topic(topic, IfMissing::Fail)?;
-        let partition = usize::try_from(index)
-            .ok()
-            .and_then(|it| known.partitions.get(it));
+        let partition = known.partition(PartitionIndex(index));
         let leader = partition.and_then(|it| it.leader).map(Target::Broker);
         leader.ok_or_else(|| {
             ClientError::cannot(format!("read {topic} [{index}]"), "it has no leader")

@@ -2,12 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::{ClientResult, Target, Topic, wire_name};
+use chronik_client::{ClientResult, Target, Topic, calls};
 use chronik_model::tier::ReturnStep;
-use chronik_model::{Form, Level, NodeId, TopicId, TopicName};
-use chronik_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use chronik_protocol::messages::{ApiVersionsRequest, DescribeLogDirsRequest};
-use chronik_protocol::own::OWN_CLIENT;
+use chronik_model::{Form, NodeId, TopicId, TopicName};
 use chronik_protocol::own::remote::RemoteRequest;
 
 use super::Cluster;
@@ -38,35 +35,20 @@ impl Cluster {
 
     /// Whether the cluster's level has [`ReturnStep::Trim`]. An older node would close the connection.
     pub(crate) fn takes_trims(&mut self) -> ClientResult<bool> {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(OWN_CLIENT.into())
-            .with_client_software_version(env!("CARGO_PKG_VERSION").into());
-        let features = self
-            .patiently(None, |it| it.client.call(Target::Any, &request))?
-            .finalized_features;
-        let level = features.iter().find(|it| &*it.name == Level::FEATURE);
-        let level = level.and_then(|it| it.max_version_level.try_into().ok());
-        Ok(level.map(Level) >= Some(Form::Field("trim").level()))
+        let call = calls::feature_level();
+        let level = self.patiently(None, |it| it.client.call(Target::Any, &call))?;
+        Ok(level >= Some(Form::Field("trim").level()))
     }
 
     /// `None` if the node does not tell.
     pub(crate) fn disk(&mut self, node: NodeId, topic: &Topic) -> Option<Disk> {
-        let wanted = DescribableLogDirTopic::default()
-            .with_topic(wire_name(&topic.name))
-            .with_partitions(topic.partitions.iter().map(|it| it.index.0).collect());
-        let request = DescribeLogDirsRequest::default().with_topics(Some(vec![wanted]));
-        let answer = self.client.call(Target::Broker(node), &request).ok()?;
-        let directory = answer.results.first()?;
-        let partitions = directory.topics.iter().flat_map(|it| &it.partitions);
-        let sizes = partitions.map(|it| {
-            (
-                it.partition_index,
-                it.partition_size.try_into().unwrap_or(0),
-            )
-        });
+        let call = calls::describe_log_dirs(Some(&[topic]));
+        let directories = self.client.call(Target::Broker(node), &call).ok()?.ok()?;
+        let directory = directories.first()?;
+        let sizes = directory.sizes.iter().map(|(name, size)| (name.1.0, *size));
         Some(Disk {
-            total_bytes: directory.total_bytes.try_into().ok()?,
-            free_bytes: directory.usable_bytes.try_into().ok()?,
+            total_bytes: directory.total_bytes?,
+            free_bytes: directory.free_bytes?,
             sizes: sizes.collect(),
         })
     }

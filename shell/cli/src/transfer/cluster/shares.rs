@@ -2,23 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::{ClientResult, Target, call_coordinator, check, wire_group};
-use chronik_model::{ErrorCode, LeaderEpoch, TopicId};
-use chronik_protocol::messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
-use chronik_protocol::messages::read_share_group_state_request::{PartitionData, ReadStateData};
-use chronik_protocol::messages::{
-    self, AlterShareGroupOffsetsRequest, ReadShareGroupStateRequest, StrBytes, topic_id, uuid,
-};
-use chronik_protocol::share::{DescribeShareGroupOffsetsRequest, OffsetsGroup};
+use chronik_client::{ClientResult, OrRefused, Target, call_coordinator, calls, check};
+use chronik_model::{ErrorCode, TopicId};
 use chronik_share::state::encode_ranges;
 
 use super::Cluster;
 use crate::transfer::state::{SharePartition, ShareRange};
 
-/// The tagged field of a partition in which Chronik takes its ranges.
-const RANGES_TAG: i32 = 10_000;
 /// Most partitions and ranges of one request together, unless a single partition has more.
 const PARTS_AT_ONCE: usize = 2_000;
 
@@ -29,11 +19,7 @@ impl Cluster {
     /// The start offsets of a share group. That of a partition from which it has never fetched is negative.
     pub fn share_starts(&mut self, group: &str) -> ClientResult<Positions> {
         let what = &format!("read the offsets of share group {group}");
-        let groups = vec![OffsetsGroup {
-            group_id: group.to_owned(),
-            topics: None,
-        }];
-        let request = DescribeShareGroupOffsetsRequest { groups };
+        let request = calls::describe_share_offsets(group);
         self.patiently(None, |it| {
             let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
             let mut found = Positions::new();
@@ -75,27 +61,24 @@ impl Cluster {
             if unread.is_empty() {
                 break;
             }
-            let request = read_request(group, &unread);
+            let request = calls::read_share_state(group, &unread);
             let answer = self.client.call(Target::Broker(node), &request);
-            for topic in answer.map(|it| it.results).unwrap_or_default() {
-                for state in topic.partitions {
-                    if state.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-                        why = "this user lacks ClusterAction on the cluster";
-                    }
-                    let key = (topic_id(topic.topic_id), state.partition);
-                    let is_read = state.error_code == 0 && state.start_offset >= 0;
-                    let Some(position) = positions.get_mut(&key).filter(|_| is_read) else {
-                        continue;
-                    };
-                    let ranges = state.state_batches.iter().map(|it| ShareRange {
-                        first: it.first_offset,
-                        end: it.last_offset.saturating_add(1),
-                        state: it.delivery_state,
-                        deliveries: it.delivery_count,
-                    });
-                    (position.start, position.ranges) = (state.start_offset, ranges.collect());
-                    unread.retain(|it| *it != key);
+            for (key, state) in answer.unwrap_or_default() {
+                if state.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+                    why = "this user lacks ClusterAction on the cluster";
                 }
+                let is_read = state.error_code == 0 && state.start_offset >= 0;
+                let Some(position) = positions.get_mut(&key).filter(|_| is_read) else {
+                    continue;
+                };
+                let ranges = state.state_batches.iter().map(|it| ShareRange {
+                    first: it.first_offset,
+                    end: it.last_offset.saturating_add(1),
+                    state: it.delivery_state,
+                    deliveries: it.delivery_count,
+                });
+                (position.start, position.ranges) = (state.start_offset, ranges.collect());
+                unread.retain(|it| *it != key);
             }
         }
         unread.is_empty().then_some(()).ok_or(why)
@@ -116,48 +99,22 @@ impl Cluster {
             });
             let (some, rest) = partitions.split_at(fitting.count().max(1));
             partitions = rest;
-            let topics = some.chunk_by(|a, b| a.topic == b.topic).map(altered_topic);
-            let request = AlterShareGroupOffsetsRequest::default()
-                .with_group_id(wire_group(group))
-                .with_topics(topics.collect());
+            let call = calls::alter_share_offsets(group, &Vec::from_iter(some.iter().map(start)));
             self.patiently(None, |it| {
-                let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
-                check(answer.error_code, answer.error_message.as_deref(), what)?;
-                let mut results = answer.responses.iter().flat_map(|it| &it.partitions);
-                results.try_for_each(|it| check(it.error_code, None, what))
+                let errors = call_coordinator(&mut it.client, group, &call, |_| Vec::new())?;
+                errors.into_iter().try_for_each(Err).or_refused(what)
             })?;
         }
         Ok(())
     }
 }
 
-fn read_request(group: &str, partitions: &[(TopicId, i32)]) -> ReadShareGroupStateRequest {
-    let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|of_topic| {
-        let partitions = of_topic.iter().map(|(_, index)| {
-            PartitionData::default()
-                .with_partition(*index)
-                .with_leader_epoch(LeaderEpoch::NONE.0)
-        });
-        ReadStateData::default()
-            .with_topic_id(uuid(of_topic[0].0))
-            .with_partitions(partitions.collect())
-    });
-    ReadShareGroupStateRequest::default()
-        .with_group_id(StrBytes::from_string(group.to_owned()))
-        .with_topics(topics.collect())
-}
-
-fn altered_topic(of_topic: &[SharePartition]) -> AlterShareGroupOffsetsRequestTopic {
-    let partitions = of_topic.iter().map(|it| {
-        let ranges: Vec<_> = it.ranges.iter().filter_map(ShareRange::stored).collect();
-        let tag = (!ranges.is_empty()).then(|| (RANGES_TAG, encode_ranges(&ranges)));
-        AlterShareGroupOffsetsRequestPartition::default()
-            .with_partition_index(it.partition)
-            .with_start_offset(it.start)
-            .with_unknown_tagged_fields(tag.into_iter().collect())
-    });
-    let name = StrBytes::from_string(of_topic[0].topic.clone());
-    AlterShareGroupOffsetsRequestTopic::default()
-        .with_topic_name(messages::TopicName(name))
-        .with_partitions(partitions.collect())
+fn start(it: &SharePartition) -> calls::ShareStart<'_> {
+    let ranges: Vec<_> = it.ranges.iter().filter_map(ShareRange::stored).collect();
+    calls::ShareStart {
+        topic: &it.topic,
+        partition: it.partition,
+        offset: it.start,
+        ranges: (!ranges.is_empty()).then(|| encode_ranges(&ranges)),
+    }
 }

@@ -3,22 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_client::admin::configs::{self, ConfigResource};
+use chronik_client::admin::configs;
 use chronik_client::admin::{groups, users};
+use chronik_client::calls::{self, ConfigResource, LogDir};
 use chronik_client::{
-    ClientError, ClientResult, EARLIEST, Fetched, Isolation, Reader, Target, check,
+    ClientError, ClientResult, EARLIEST, Fetched, Isolation, OrRefused, Reader, Target, Topic,
+    check,
 };
 use chronik_mirror::check::{Broker, Sample, User};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::ApiKey;
-use chronik_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use chronik_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use chronik_protocol::messages::{
-    DescribeDelegationTokenRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest,
-    StrBytes,
-};
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::mirror::{
     Field, MirrorChange, MirrorRequest, MirrorResponse, TopicChange,
@@ -27,8 +21,6 @@ use chronik_protocol::own::mirror::{
 use super::Cluster;
 use super::logs::Named;
 
-/// Kafka's type of resource.
-const TOPIC: i8 = 2;
 const SAMPLER: Reader = Reader {
     isolation: Isolation::ReadUncommitted,
     max_bytes: 64 << 10,
@@ -55,21 +47,12 @@ impl Cluster {
 
     /// Whether a promotion could fence this topic: by a limit that only markers fit, or as Chronik does. It changes nothing.
     pub(crate) fn try_fence(&mut self, topic: &TopicName) -> ClientResult<()> {
-        let limit = AlterableConfig::default()
-            .with_name(StrBytes::from_static_str("max.message.bytes"))
-            .with_value(Some(StrBytes::from_static_str("78")));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(topic.to_string().into())
-            .with_configs(vec![limit]);
-        let request = IncrementalAlterConfigsRequest::default()
-            .with_resources(vec![resource])
-            .with_validate_only(true);
+        let limit = vec![("max.message.bytes".to_owned(), Some("78".to_owned()))];
+        let call = calls::alter_configs(&[(ConfigResource::Topic(topic.clone()), limit)], true);
         let tried = self.patiently(None, |it| {
-            let answers = it.client.call(Target::Any, &request)?.responses;
-            answers
-                .iter()
-                .try_for_each(|it| check(it.error_code, None, "limit the size of batches"))
+            let answers = it.client.call(Target::Any, &call)?.into_values();
+            let mut errors = answers.filter_map(Result::err);
+            errors.try_for_each(|it| check(it.code, None, "limit the size of batches"))
         });
         tried.or_else(|error| {
             if self.has_own_fence() {
@@ -96,24 +79,18 @@ impl Cluster {
     /// The bytes of the largest replica of each partition. Brokers also name those that the client may not describe.
     pub(crate) fn sizes(&mut self) -> ClientResult<BTreeMap<(String, i32), u64>> {
         let mut sizes = BTreeMap::new();
-        let directories = self.directories(DescribeLogDirsRequest::default().with_topics(None))?;
-        for topic in directories.iter().flatten().flat_map(|it| &it.topics) {
-            for partition in &topic.partitions {
-                let key = (topic.name.to_string(), partition.partition_index);
-                let size: &mut u64 = sizes.entry(key).or_default();
-                *size = (*size).max(partition.partition_size.try_into().unwrap_or(0));
-            }
+        let directories = self.directories(None)?.into_iter();
+        for ((topic, index), bytes) in directories.flat_map(|it| it.sizes) {
+            let size: &mut u64 = sizes.entry((topic.to_string(), index.0)).or_default();
+            *size = bytes.max(*size);
         }
         Ok(sizes)
     }
 
     /// The free bytes of each broker of Chronik, which has one directory.
     pub(crate) fn free_bytes(&mut self) -> ClientResult<Vec<u64>> {
-        let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
-        let directories = self.directories(request)?.into_iter().flatten();
-        let free: Option<_> = directories
-            .map(|it| it.usable_bytes.try_into().ok())
-            .collect();
+        let directories = self.directories(Some(&[]))?;
+        let free: Option<_> = directories.iter().map(|it| it.free_bytes).collect();
         free.ok_or_else(|| ClientError::cannot("read it", "a broker does not tell"))
     }
 
@@ -157,32 +134,24 @@ impl Cluster {
 
     /// How many delegation tokens this client is shown. Most clusters have them turned off, and refuse the question.
     pub(crate) fn tokens(&mut self) -> usize {
-        let request = DescribeDelegationTokenRequest::default().with_owners(None);
-        self.client
-            .ask_any(&request)
-            .map_or(0, |it| it.tokens.len())
+        let call = calls::count_delegation_tokens();
+        self.client.ask_any(&call).unwrap_or(0)
     }
 
-    /// The answer of each broker.
-    fn directories(
-        &mut self,
-        request: DescribeLogDirsRequest,
-    ) -> ClientResult<Vec<Vec<DescribeLogDirsResult>>> {
+    /// Those of all brokers.
+    fn directories(&mut self, topics: Option<&[&Topic]>) -> ClientResult<Vec<LogDir>> {
+        let call = calls::describe_log_dirs(topics);
         self.patiently(None, |it| {
             let mut all = Vec::new();
             for node in it.client.nodes()? {
-                let answer = it.client.call(Target::Broker(node), &request)?;
+                let what = &format!("read the disks of broker {}", node.0);
+                let answer = it.client.call(Target::Broker(node), &call)?;
+                let directories = answer.or_refused(what)?;
                 // Before version 3 a refusal is an answer without directories.
-                let code = match answer.error_code {
-                    0 if answer.results.is_empty() => ErrorCode::ClusterAuthorizationFailed.code(),
-                    code => code,
-                };
-                check(
-                    code,
-                    None,
-                    format_args!("read the disks of broker {}", node.0),
-                )?;
-                all.push(answer.results);
+                if directories.is_empty() {
+                    check(ErrorCode::ClusterAuthorizationFailed.code(), None, what)?;
+                }
+                all.extend(directories);
             }
             Ok(all)
         })

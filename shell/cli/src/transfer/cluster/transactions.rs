@@ -1,12 +1,9 @@
 //! Open transactions, as their partitions and their coordinators know them (KIP-664).
 
-use chronik_client::{ClientError, ClientResult, Target, check, wire_name};
+use chronik_client::calls::{self, ProducerState};
+use chronik_client::{ClientError, ClientResult, OrRefused, Target, check};
 use chronik_mirror::check::OpenTransaction;
-use chronik_protocol::messages::describe_producers_request::TopicRequest;
-use chronik_protocol::messages::describe_producers_response::ProducerState;
-use chronik_protocol::messages::{
-    DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest, ProducerId,
-};
+use chronik_model::PartitionIndex;
 
 use super::Cluster;
 use super::logs::Named;
@@ -23,7 +20,7 @@ impl Cluster {
                 return Ok(Vec::new());
             }
             let coordinated =
-                it.coordinated(named, before.iter().map(|it| it.producer_id).collect())?;
+                it.coordinated(named, before.iter().map(|it| it.producer_id.0).collect())?;
             let mut open = it.open_producers(named)?;
             open.retain(|now| {
                 before
@@ -33,7 +30,7 @@ impl Cluster {
             let open = open.iter().map(|it| OpenTransaction {
                 start_offset: it.current_txn_start_offset,
                 last_ms: it.last_timestamp,
-                is_coordinated: coordinated.contains(&it.producer_id),
+                is_coordinated: coordinated.contains(&it.producer_id.0),
             });
             Ok(open.collect())
         })
@@ -41,61 +38,41 @@ impl Cluster {
 
     /// Asks each broker for all its transactional ids, as a promotion does. That needs none from a broker that is too old.
     pub(crate) fn try_transactional_ids(&mut self) -> ClientResult<()> {
-        let request = ListTransactionsRequest::default();
+        let request = calls::list_transactions(&[]);
         self.patiently(None, |it| {
             let mut nodes = it.client.nodes()?.into_iter();
             nodes.try_for_each(
                 |node| match it.client.call(Target::Broker(node), &request) {
                     Err(ClientError::Unsupported { .. }) => Ok(()),
-                    listed => check(listed?.error_code, None, "list the transactional ids"),
+                    listed => listed?.or_refused("list the transactional ids").map(drop),
                 },
             )
         })
     }
 
     fn open_producers(&mut self, (topic, index): Named<'_>) -> ClientResult<Vec<ProducerState>> {
-        const WHAT: &str = "read their producers";
-        let wanted = TopicRequest::default()
-            .with_name(wire_name(topic))
-            .with_partition_indexes(vec![index]);
-        let request = DescribeProducersRequest::default().with_topics(vec![wanted]);
-        let leader = self.leader((topic, index))?;
-        let topics = self.client.call(leader, &request)?.topics;
-        let found = topics.into_iter().flat_map(|it| it.partitions).next();
-        let mut found =
-            found.ok_or_else(|| ClientError::cannot(WHAT, "a leader leaves them out"))?;
-        check(found.error_code, None, WHAT)?;
-        found
-            .active_producers
-            .retain(|it| it.current_txn_start_offset >= 0);
-        Ok(found.active_producers)
+        let call = calls::describe_producers(&[(topic.clone(), PartitionIndex(index))]);
+        let mut producers = self.call_leader((topic, index), &call, "read their producers")?;
+        producers.retain(|it| it.current_txn_start_offset >= 0);
+        Ok(producers)
     }
 
     /// Those of the producers whose transaction has this partition, as far as the client may describe their ids.
     fn coordinated(
         &mut self,
         (topic, index): Named<'_>,
-        producers: Vec<ProducerId>,
-    ) -> ClientResult<Vec<ProducerId>> {
-        let list = ListTransactionsRequest::default().with_producer_id_filters(producers);
+        producers: Vec<i64>,
+    ) -> ClientResult<Vec<i64>> {
+        let list = calls::list_transactions(&producers);
         let mut found = Vec::new();
         for node in self.client.nodes()? {
             let listed = self.client.call(Target::Broker(node), &list)?;
-            check(listed.error_code, None, "list the transactions")?;
-            let ids = listed
-                .transaction_states
-                .into_iter()
-                .map(|it| it.transactional_id);
-            let request =
-                DescribeTransactionsRequest::default().with_transactional_ids(ids.collect());
-            if request.transactional_ids.is_empty() {
+            let ids = listed.or_refused("list the transactions")?;
+            if ids.is_empty() {
                 continue;
             }
-            for state in self
-                .client
-                .call(Target::Broker(node), &request)?
-                .transaction_states
-            {
+            let call = calls::describe_transactions(&ids);
+            for state in self.client.call(Target::Broker(node), &call)? {
                 check(state.error_code, None, "describe a transaction")?;
                 let mut topics = state
                     .topics
@@ -104,7 +81,7 @@ impl Cluster {
                 found.extend(
                     topics
                         .any(|it| it.partitions.contains(&index))
-                        .then_some(state.producer_id),
+                        .then_some(state.producer_id.0),
                 );
             }
         }

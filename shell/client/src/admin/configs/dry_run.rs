@@ -1,12 +1,13 @@
 //! The dry run of a change: every leader is asked about its own partitions, and the answers are added up.
 
+use chronik_client_core::Target;
 use chronik_model::{NodeId, calendar};
 use chronik_protocol::messages::DescribeConfigsRequest;
 use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, NODE_TAG, Question};
 use serde_json::{Value, json};
 
 use super::{Alteration, answer_in, question_about, target, words};
-use crate::client::{Client, Target};
+use crate::client::Client;
 use crate::error::ClientResult;
 use crate::output::plain;
 

@@ -1,11 +1,12 @@
 //! The history of changes, and the way back.
 
+use chronik_client_core::Target;
 use chronik_model::{NodeId, TopicName, calendar};
 use chronik_status::config::{Answer, Change, Question, Resource};
 use serde::Serialize;
 
 use super::{Alteration, ConfigResource, HIDDEN, answer_in, asking, title};
-use crate::client::{Client, Target};
+use crate::client::Client;
 use crate::described;
 use crate::error::{ClientError, ClientResult};
 

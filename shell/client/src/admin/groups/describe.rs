@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_client_core::calls::{IfMissing, LATEST, wire_group};
 use chronik_model::{ErrorCode, PartitionIndex, TopicName};
 use chronik_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest,
@@ -10,11 +11,11 @@ use chronik_protocol::messages::{
 use serde::Serialize;
 
 use super::{Committed, Tasks, Unfinished, committed, if_served, is_of_no_group, shared, streams};
-use crate::client::{Client, IfMissing};
-use crate::coordinator::{assignment, call_coordinator, wire_group};
+use crate::client::Client;
+use crate::coordinator::{assignment, call_coordinator};
 use crate::described;
 use crate::error::{ClientError, ClientResult, check};
-use crate::offsets::{KnownOffsets, LATEST, list_offset};
+use crate::offsets::{KnownOffsets, list_offset};
 use crate::shape::Shape;
 
 /// A group of any type.

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronik_client_core::calls::{EARLIEST, IfMissing, LATEST};
 use chronik_model::batch::{BatchError, OwnedRecord, RecordView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
@@ -18,10 +19,10 @@ use super::reset::commit;
 use super::{Move, committed, shared};
 use crate::admin::configs::{self, ConfigResource};
 use crate::args::{Isolation, parse_topic};
-use crate::client::{Client, IfMissing};
+use crate::client::Client;
 use crate::described;
 use crate::error::{ClientError, ClientResult};
-use crate::offsets::{EARLIEST, LATEST, list_offset};
+use crate::offsets::list_offset;
 use crate::reader::{Fetched, Reader};
 use crate::writer::{WriteOptions, Writer};
 

@@ -2,21 +2,17 @@
 
 use std::str::FromStr;
 
+use chronik_client_core::calls::{self, CommittedOffset, EARLIEST, IfMissing, LATEST};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
-use chronik_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use chronik_protocol::messages::{self, OffsetCommitRequest};
 use serde::Serialize;
 
 use super::{Committed, Group, committed, describe, shared};
-use crate::admin::text;
 use crate::args::{parse_partition, parse_topic};
-use crate::client::{Client, IfMissing, no_such_partition};
-use crate::coordinator::{call_coordinator, wire_group};
+use crate::client::{Client, no_such_partition};
+use crate::coordinator::call_coordinator;
 use crate::described;
 use crate::error::{ClientError, ClientResult};
-use crate::offsets::{EARLIEST, KnownOffsets, LATEST, list_offset};
+use crate::offsets::{KnownOffsets, list_offset};
 use crate::system::now_ms;
 
 /// Where a group goes.
@@ -228,37 +224,16 @@ fn target(
 }
 
 pub(super) fn commit(group: &str, moves: &[Move], client: &mut Client) -> ClientResult<()> {
-    let mut request = OffsetCommitRequest::default();
-    request.group_id = wire_group(group);
-    request.generation_id_or_member_epoch = NO_GENERATION;
-    request.retention_time_ms = BROKER_RETENTION;
-    for step in moves {
-        let mut partition = OffsetCommitRequestPartition::default();
-        partition.partition_index = step.partition;
-        partition.committed_offset = step.new;
-        partition.committed_leader_epoch = -1;
-        partition.committed_metadata = Some(Default::default());
-        let name = messages::TopicName(text(&step.topic));
-        match request.topics.last_mut().filter(|topic| topic.name == name) {
-            Some(topic) => topic.partitions.push(partition),
-            None => {
-                let mut topic = OffsetCommitRequestTopic::default();
-                topic.name = name;
-                topic.partitions = vec![partition];
-                request.topics.push(topic);
-            }
-        }
-    }
-    let answer = call_coordinator(client, group, &request, |answer| {
-        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        partitions.map(|partition| partition.error_code).collect()
-    })?;
-    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-    let failed = partitions
-        .map(|partition| partition.error_code)
-        .find(|code| *code != ErrorCode::None.code());
+    let offsets = moves.iter().map(|it| CommittedOffset {
+        topic: it.topic.clone(),
+        partition: it.partition,
+        offset: it.new,
+        metadata: String::new(),
+    });
+    let call = calls::commit_offsets(group, None, &Vec::from_iter(offsets));
+    let failed = call_coordinator(client, group, &call, Vec::clone)?;
     let what = format!("reset the offsets of group {group}");
-    match failed {
+    match failed.first().copied() {
         None => Ok(()),
         // A group with members answers so: they would overwrite what is set here.
         Some(code) if code == ErrorCode::UnknownMemberId.code() => {
@@ -268,8 +243,3 @@ pub(super) fn commit(group: &str, moves: &[Move], client: &mut Client) -> Client
         Some(code) => Err(ClientError::refused(what, code, None)),
     }
 }
-
-/// A commit by no member.
-const NO_GENERATION: i32 = -1;
-/// As long as the broker keeps offsets.
-const BROKER_RETENTION: i64 = -1;

@@ -3,26 +3,23 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_client_core::Target;
+use chronik_client_core::calls::{self, IfMissing, wire_group};
 use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
 use chronik_protocol::ApiKey;
-use chronik_protocol::messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
+use chronik_protocol::messages::ShareGroupDescribeRequest;
 use chronik_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
-use chronik_protocol::messages::{self, AlterShareGroupOffsetsRequest, ShareGroupDescribeRequest};
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::shares::{
     Field, RangeState, RecordRange, SharedPartition, SharesRequest, SharesResponse,
 };
-use chronik_protocol::share::{DescribeShareGroupOffsetsRequest, OffsetsGroup};
 use serde::Serialize;
 
 use super::{Committed, Group, GroupMember, Move, Position};
-use crate::admin::text;
-use crate::client::{Client, IfMissing, Target};
-use crate::coordinator::{call_coordinator, wire_group};
+use crate::client::Client;
+use crate::coordinator::call_coordinator;
 use crate::described;
-use crate::error::{ClientError, ClientResult, check};
+use crate::error::{ClientError, ClientResult, OrRefused, check};
 use crate::shape::Shape;
 use crate::system::now_ms;
 
@@ -141,11 +138,7 @@ fn of_share(name: &str, group: &DescribedGroup) -> Group {
 
 /// The start offset and the lag of each partition of the group, by topic and partition. Either is -1 where it is not known.
 pub(super) fn starts(client: &mut Client, group: &str) -> ClientResult<Vec<(Committed, i64)>> {
-    let groups = vec![OffsetsGroup {
-        group_id: group.to_owned(),
-        topics: None,
-    }];
-    let request = DescribeShareGroupOffsetsRequest { groups };
+    let request = calls::describe_share_offsets(group);
     let answer = call_coordinator(client, group, &request, |answer| {
         let topics = answer.groups.iter().flat_map(|it| &it.topics);
         let of_partitions = topics.flat_map(|it| &it.partitions).map(|it| it.error_code);
@@ -291,28 +284,16 @@ fn unfinished(told: SharedPartition, position: &Position, members: &[GroupMember
 
 /// Sets start offsets. The group forgets which later records were finished, and how often they were delivered.
 pub(super) fn alter(group: &str, moves: &[Move], client: &mut Client) -> ClientResult<()> {
-    let topics = moves.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| {
-        let partitions = of_topic.iter().map(|it| {
-            AlterShareGroupOffsetsRequestPartition::default()
-                .with_partition_index(it.partition)
-                .with_start_offset(it.new)
-        });
-        AlterShareGroupOffsetsRequestTopic::default()
-            .with_topic_name(messages::TopicName(text(&of_topic[0].topic)))
-            .with_partitions(partitions.collect())
+    let starts = moves.iter().map(|it| calls::ShareStart {
+        topic: &it.topic,
+        partition: it.partition,
+        offset: it.new,
+        ranges: None,
     });
-    let request = AlterShareGroupOffsetsRequest::default()
-        .with_group_id(wire_group(group))
-        .with_topics(topics.collect());
-    let answer = call_coordinator(client, group, &request, |answer| {
-        let partitions = answer.responses.iter().flat_map(|it| &it.partitions);
-        partitions
-            .map(|it| it.error_code)
-            .chain([answer.error_code])
-            .collect()
+    let call = calls::alter_share_offsets(group, &Vec::from_iter(starts));
+    let errors = call_coordinator(client, group, &call, |errors| {
+        errors.iter().map(|it| it.code).collect()
     })?;
-    let what = &format!("reset the offsets of group {group}");
-    check(answer.error_code, answer.error_message.as_deref(), what)?;
-    let mut partitions = answer.responses.iter().flat_map(|it| &it.partitions);
-    partitions.try_for_each(|it| check(it.error_code, it.error_message.as_deref(), what))
+    let what = format!("reset the offsets of group {group}");
+    errors.into_iter().try_for_each(Err).or_refused(what)
 }

@@ -155,7 +155,10 @@ impl Topic {
 
     fn ask(&mut self, request: &RegistryRequest) -> Result<EndAnswer, String> {
         let request = OwnRequest::<{ ApiKey::Registry.code() }>(request.encode());
-        let answer = self.client.call(self.leader, &request).map_err(words)?;
+        let answer = self
+            .client
+            .call(self.leader.clone(), &request)
+            .map_err(words)?;
         EndAnswer::decode(&answer.0).map_err(words)
     }
 }
@@ -174,7 +177,12 @@ impl Log for Topic {
             max_bytes: 1 << 20,
             wait: Duration::from_millis(500),
         };
-        let fetched = reader.read(&mut self.client, self.leader, &self.name, (PARTITION, from));
+        let fetched = reader.read(
+            &mut self.client,
+            self.leader.clone(),
+            &self.name,
+            (PARTITION, from),
+        );
         match fetched.map_err(words)? {
             Some(Fetched::Batches { bytes, .. }) => Ok(Read::Batches(bytes)),
             Some(Fetched::OutOfRange) => {
