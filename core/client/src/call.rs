@@ -2,7 +2,10 @@
 
 use std::fmt;
 
+use bytes::Bytes;
+use chronik_protocol::ApiKey;
 use chronik_protocol::api::{Api, Versions};
+use chronik_protocol::messages::{Decodable, DecodeError, EncodeError, decode_answer, encode_body};
 
 /// What a connection can send: a [`TypedCall`], or a bare request, whose answer is the bare response.
 pub trait Call {
@@ -17,6 +20,21 @@ pub trait Call {
     fn versions(&self) -> Versions;
     /// Reads the response.
     fn answer(&self, response: <Self::Request as Api>::Response) -> Self::Answer;
+
+    /// The body of the request.
+    fn write_body(&self, version: i16) -> Result<Bytes, EncodeError> {
+        encode_body(version, self.request())
+    }
+
+    /// Reads the body of the response, within limits that let a server call a broker that it does not trust.
+    fn read_body(&self, mut body: Bytes, version: i16) -> Result<Self::Answer, DecodeError> {
+        // Chronik's own answers stay bytes, for a reader with limits of its own.
+        let response = match ApiKey::from_i16(Self::Request::KEY).is_some_and(ApiKey::is_own) {
+            true => Decodable::decode(&mut body, version)?,
+            false => decode_answer(&body, version)?,
+        };
+        Ok(self.answer(response))
+    }
 }
 
 /// A request `A` whose response is read as a `T`. The functions of [`crate::calls`] make them.

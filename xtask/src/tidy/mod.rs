@@ -30,6 +30,7 @@ const RULES: &[Rule] = &[
     purity::dependencies,
     purity::paths,
     purity::wire_structs,
+    purity::one_client,
     purity::unsafe_code,
     links::resolve,
     modules::reached,

@@ -134,6 +134,15 @@ pub(super) fn wire_structs(workspace: &Workspace) -> Vec<Problem> {
     )
 }
 
+/// Those who call brokers leave Kafka's requests to the client. Their tests may play a broker.
+pub(super) fn one_client(workspace: &Workspace) -> Vec<Problem> {
+    const CALLERS: [&str; 4] = ["core/mirror/", "shell/backup/", "shell/cli/", "shell/rest/"];
+    let is_caller =
+        |path: &str| CALLERS.iter().any(|it| path.starts_with(it)) && !path.ends_with("tests.rs");
+    let why = "use a typed call of core/client/src/calls, or add one";
+    forbidden(workspace, is_caller, WIRE_PATHS, why)
+}
+
 fn forbidden(
     workspace: &Workspace,
     is_bound: impl Fn(&str) -> bool,
@@ -195,7 +204,7 @@ fn first_unsafe(source: &Source) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::super::workspace::{Dependency, Kind, Package, Workspace};
-    use super::{dependencies, paths, unsafe_outside, wire_structs};
+    use super::{dependencies, one_client, paths, unsafe_outside, wire_structs};
 
     #[test]
     fn core_links_pure_crates_only() {
@@ -262,6 +271,14 @@ mod tests {
         check("core/frontend/src/fetch.rs", 0);
         check("core/frontend/src/api/metadata.rs", 0);
         check("shell/cli/src/lib.rs", 0);
+    }
+
+    #[test]
+    fn only_the_client_builds_requests() {
+        let text = "use chronik_protocol::messages::FetchRequest;";
+        let problems = |file| one_client(&Workspace::of(&[(file, text)])).len();
+        assert_eq!(problems("shell/rest/src/read.rs"), 1);
+        assert_eq!(problems("core/client/src/calls/logs.rs"), 0);
     }
 
     #[test]

@@ -138,21 +138,16 @@ fn copy(state: &TransactionState, topics: &BTreeSet<&str>) -> Result<Option<Prod
 #[cfg(test)]
 mod tests {
     use chronik_model::killed_by;
-    use chronik_protocol::messages::describe_transactions_response::TopicData;
-    use chronik_protocol::messages::{StrBytes, TopicName, TransactionalId};
 
     use super::*;
 
     /// The outcome and the epoch here of an id that has epoch 4 at the source, while "orders" is promoted.
     fn imported(name: &'static str, topic: &'static str) -> Result<(Option<bool>, i16), String> {
-        let text = StrBytes::from_static_str;
-        let state = TransactionState::default()
-            .with_transactional_id(TransactionalId(text("t")))
-            .with_transaction_state(text(name))
+        let mut state = TransactionState::default()
+            .with_transaction_state(name.into())
             .with_producer_epoch(4)
-            .with_topics(vec![
-                TopicData::default().with_topic(TopicName(text(topic))),
-            ]);
+            .with_topics(vec![Default::default()]);
+        (state.transactional_id.0, state.topics[0].topic.0) = ("t".into(), topic.into());
         let copy = copy(&state, &["orders"].into())?.unwrap();
         Ok((copy.committed, copy.epoch.0))
     }

@@ -3,13 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use chronik_client_core::calls::{self, IfMissing};
 use chronik_client_core::{BrokerVersions, Call};
 use chronik_model::mutant;
-use chronik_protocol::ApiKey;
 use chronik_protocol::api::{Api, Versions};
-use chronik_protocol::messages::{Decodable, decode_answer};
 
 use super::{Failure, Handle, LineId, Output, Peer, Request};
 
@@ -78,7 +76,7 @@ impl Line {
     /// [`Failure::Unsupported`]; [`Failure::Lost`] or [`Failure::Malformed`], after which the line is of no use.
     pub async fn call<C: Call>(&mut self, call: &C) -> Result<C::Answer, Failure> {
         let version = self.version_of::<C::Request>(call.versions())?;
-        let body = self.exchange(version, call.request()).await?;
+        let body = self.exchange(version, call).await?;
         self.decode(call, body, version)
     }
 
@@ -88,13 +86,12 @@ impl Line {
         self.handle.sleep(time.min(LONGEST_THROTTLE)).await;
     }
 
-    async fn exchange<A: Api>(&mut self, version: i16, request: &A) -> Result<Bytes, Failure> {
-        let (peer, api) = (&self.peer, A::NAME);
-        let mut body = BytesMut::with_capacity(request.compute_size(version).unwrap_or(0));
-        request.encode(&mut body, version).map_err(|error| {
+    async fn exchange<C: Call>(&mut self, version: i16, call: &C) -> Result<Bytes, Failure> {
+        let (peer, api) = (&self.peer, C::Request::NAME);
+        let body = call.write_body(version).map_err(|error| {
             Failure::Unsupported(format!("{peer} is too old for this {api}: {error}"))
         })?;
-        self.send::<A>(version, body.freeze()).await
+        self.send::<C::Request>(version, body).await
     }
 
     /// Sends the encoded body of a request, and returns that of its answer.
@@ -127,15 +124,10 @@ impl Line {
     fn decode<C: Call>(
         &mut self,
         call: &C,
-        mut body: Bytes,
+        body: Bytes,
         version: i16,
     ) -> Result<C::Answer, Failure> {
-        // Chronik's own answers stay bytes, for a reader with limits of its own.
-        let decoded = match ApiKey::from_i16(C::Request::KEY).is_some_and(ApiKey::is_own) {
-            true => Decodable::decode(&mut body, version).map_err(Into::into),
-            false => decode_answer(&body, version),
-        };
-        decoded.map(|it| call.answer(it)).map_err(|error| {
+        call.read_body(body, version).map_err(|error| {
             self.is_busy = true;
             let (peer, api) = (&self.peer, C::Request::NAME);
             Failure::Malformed(format!("{peer} sent a malformed answer to {api}: {error}"))
@@ -145,10 +137,10 @@ impl Line {
     async fn greet(&mut self, cluster_id: Option<&str>) -> Result<(), Failure> {
         let call = BrokerVersions::ask();
         let mut version = call.versions().max;
-        let mut body = self.exchange(version, call.request()).await?;
+        let mut body = self.exchange(version, &call).await?;
         if BrokerVersions::is_too_new(&body) {
             version = call.versions().min;
-            body = self.exchange(version, call.request()).await?;
+            body = self.exchange(version, &call).await?;
         }
         let what = format!("agree on versions with {}", self.peer);
         let versions = self.decode(&call, body, version)?;
