@@ -6,6 +6,7 @@
 mod ends;
 mod failover;
 mod fence;
+mod obstacle;
 mod orders;
 mod promotion;
 mod readiness;
@@ -30,14 +31,12 @@ use chronik_protocol::own::mirror::{
     DocumentChange, MAX_DOCUMENT_BYTES, MirrorChange, MirrorRequest, Phase, TopicChange,
 };
 
+use self::obstacle::{Attempt, Obstacle};
 pub use self::rules::Rules;
 pub use self::settings::INHERITED_KEYS;
 pub use self::state::{Kind, Order, Outcome, Promotion, State, Step};
 use crate::document::Document;
 use crate::runtime::{Cluster, Failure, Handle, Target};
-
-/// A result, or one line that says what is in the way.
-type Done<T = ()> = Result<T, String>;
 
 /// One task's way to its mirror and to both clusters.
 #[derive(Debug, Clone)]
@@ -109,7 +108,7 @@ impl Steward {
         &self,
         subject: &'static str,
         period: Duration,
-        pass: impl AsyncFn(&Self) -> Done<Vec<String>> + 'static,
+        pass: impl AsyncFn(&Self) -> Attempt<Vec<String>> + 'static,
     ) -> Task<()> {
         let steward = self.fork();
         self.handle.spawn(async move {
@@ -120,7 +119,7 @@ impl Steward {
                 let is_first_failure = result.is_err() && !has_failed;
                 has_failed = result.is_err();
                 if !is_first_failure {
-                    let lines = result.unwrap_or_else(|why| vec![why]);
+                    let lines = result.unwrap_or_else(|why| vec![why.to_string()]);
                     steward.note(subject, lines).await;
                 }
                 let pause = if is_first_failure { period / 4 } else { period };
@@ -156,7 +155,10 @@ impl Steward {
     }
 
     /// Changes the newest state, and the topics that `edit` returns, in one entry. `edit` runs again after a conflict.
-    async fn change(&self, mut edit: impl FnMut(&mut State) -> Done<Vec<TopicChange>>) -> Done {
+    async fn change(
+        &self,
+        mut edit: impl FnMut(&mut State) -> Attempt<Vec<TopicChange>>,
+    ) -> Attempt {
         for _ in 0..MAX_CONFLICTS {
             let stored = self.stored();
             let mut document = stored.document.clone();
@@ -173,16 +175,18 @@ impl Steward {
                 result => return Ok(result?),
             }
         }
-        Err("the mirror is changed too often".to_owned())
+        Err(Obstacle::Unmet(
+            "the mirror is changed too often".to_owned(),
+        ))
     }
 
     /// Succeeds if the controller still has the fences of `known`. The source can not tell a steward that was replaced from its
     /// heir, so each change of a fence there asks this first.
-    async fn confirm(&self, known: &Stored) -> Done {
+    async fn confirm(&self, known: &Stored) -> Attempt {
         let stored = self.stored();
         let (before, now) = (&known.document.steward, &stored.document.steward);
         if (&before.fences, &before.lifted) != (&now.fences, &now.lifted) {
-            return Err("the fences have changed".to_owned());
+            return Err(Obstacle::Unmet("the fences have changed".to_owned()));
         }
         let unchanged = self.commit(stored.version, DocumentChange::Keep, Vec::new());
         Ok(unchanged.await?)
@@ -252,12 +256,12 @@ impl From<Failure> for String {
     }
 }
 
-fn put(document: &Document) -> Done<DocumentChange> {
+fn put(document: &Document) -> Attempt<DocumentChange> {
     let bytes = document.encode();
     if bytes.len() > MAX_DOCUMENT_BYTES {
-        return Err(format!(
+        return Err(Obstacle::Unmet(format!(
             "the mirror's record would have more than {MAX_DOCUMENT_BYTES} bytes. Divide the topics among several mirrors"
-        ));
+        )));
     }
     Ok(DocumentChange::Put(bytes.into()))
 }

@@ -16,7 +16,8 @@ use chronik_executor::join_all;
 use chronik_model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
 use chronik_protocol::own::mirror::{Ends, MirrorRequest};
 
-use super::{Done, Steward, topics};
+use super::Obstacle::Unmet;
+use super::{Attempt, Steward, topics};
 use crate::runtime::{Cluster, Failure, Target};
 
 /// A partition in one cluster, and who led it a moment ago.
@@ -90,7 +91,7 @@ impl fmt::Display for Place {
 }
 
 /// What the source says of each of these topics, in order.
-pub(super) async fn seen(steward: &Steward, ours: &[Arc<TopicImage>]) -> Done<Vec<Topic>> {
+pub(super) async fn seen(steward: &Steward, ours: &[Arc<TopicImage>]) -> Attempt<Vec<Topic>> {
     if ours.is_empty() {
         return Ok(Vec::new());
     }
@@ -99,13 +100,13 @@ pub(super) async fn seen(steward: &Steward, ours: &[Arc<TopicImage>]) -> Done<Ve
     let mut seen: BTreeMap<_, _> = seen.map(|it| (it.name.clone(), it)).collect();
     let found = |name| {
         seen.remove(name)
-            .ok_or_else(|| format!("the source does not answer for topic {name}"))
+            .ok_or_else(|| Unmet(format!("the source does not answer for topic {name}")))
     };
     names.iter().map(found).collect()
 }
 
 /// The same if each is the topic that was copied, and has as many partitions.
-pub(super) async fn twins(steward: &Steward, ours: &[Arc<TopicImage>]) -> Done<Vec<Topic>> {
+pub(super) async fn twins(steward: &Steward, ours: &[Arc<TopicImage>]) -> Attempt<Vec<Topic>> {
     let seen = seen(steward, ours).await?;
     for (here, there) in ours.iter().zip(&seen) {
         let name = &here.name;
@@ -114,13 +115,13 @@ pub(super) async fn twins(steward: &Steward, ours: &[Arc<TopicImage>]) -> Done<V
             format_args!("describe topic {name} at the source"),
         )?;
         if !topics::is_same(here, there) {
-            return Err(format!("the source has created topic {name} anew"));
+            return Err(Unmet(format!("the source has created topic {name} anew")));
         }
         let (ours, theirs) = (here.partitions.len(), there.partitions.len());
         if ours != theirs {
-            return Err(format!(
+            return Err(Unmet(format!(
                 "topic {name} has {theirs} partitions at the source, and {ours} here"
-            ));
+            )));
         }
     }
     Ok(seen)
@@ -129,8 +130,8 @@ pub(super) async fn twins(steward: &Steward, ours: &[Arc<TopicImage>]) -> Done<V
 /// Asks all leaders side by side, each about its partitions. Returns a result for each place, in order.
 pub(super) async fn of_leaders<T>(
     places: &[Place],
-    ask: impl AsyncFn(Target, &[&Place]) -> Done<Vec<(PartitionName, Done<T>)>>,
-) -> Vec<Done<T>> {
+    ask: impl AsyncFn(Target, &[&Place]) -> Attempt<Vec<(PartitionName, Attempt<T>)>>,
+) -> Vec<Attempt<T>> {
     let mut led: BTreeMap<NodeId, Vec<&Place>> = BTreeMap::new();
     for (place, leader) in places.iter().filter_map(|it| Some((it, it.leader?))) {
         led.entry(leader).or_default().push(place);
@@ -148,7 +149,7 @@ pub(super) async fn of_leaders<T>(
     let result = |it: &Place| {
         found
             .remove(&it.name())
-            .unwrap_or_else(|| Err(format!("{it} has no leader")))
+            .unwrap_or_else(|| Err(Unmet(format!("{it} has no leader"))))
     };
     places.iter().map(result).collect()
 }
@@ -159,14 +160,14 @@ pub(super) async fn call_leaders<T, C: Call<Answer = ByPartition<T>>>(
     places: &[Place],
     what: &str,
     call: impl Fn(&[&Place]) -> C,
-) -> Vec<Done<T>> {
+) -> Vec<Attempt<T>> {
     let ask = async |leader: Target, places: &[&Place]| {
         Ok(explained(cluster.call(&leader, &call(places)).await?, what))
     };
     of_leaders(places, ask).await
 }
 
-fn explained<T>(answers: ByPartition<T>, what: &str) -> Vec<(PartitionName, Done<T>)> {
+fn explained<T>(answers: ByPartition<T>, what: &str) -> Vec<(PartitionName, Attempt<T>)> {
     let answers = answers.into_iter().map(|((topic, index), answer)| {
         let refused = |code| Failure::refused(code, format!("{what} {topic} [{}]", index.0));
         let answer = answer.map_err(|code| refused(code).into());
@@ -176,18 +177,18 @@ fn explained<T>(answers: ByPartition<T>, what: &str) -> Vec<(PartitionName, Done
 }
 
 /// Fails if any has failed.
-pub(super) fn all<T>(results: Vec<Done<T>>) -> Done<Vec<T>> {
+pub(super) fn all<T>(results: Vec<Attempt<T>>) -> Attempt<Vec<T>> {
     results.into_iter().collect()
 }
 
 /// From a cluster of Chronik.
-pub(super) async fn exact(cluster: &Cluster, places: &[Place]) -> Vec<Done<Ends>> {
+pub(super) async fn exact(cluster: &Cluster, places: &[Place]) -> Vec<Attempt<Ends>> {
     let ask = async |leader: Target, places: &[&Place]| {
         let request = MirrorRequest::Ends(places.iter().map(|it| it.id).collect());
         let ends = cluster.mirror(&leader, &request).await?.ends;
         let answers = places.iter().zip(ends).map(|(place, ends)| {
-            let refused = |code| format!("could not read the ends of {place}: {code}");
-            (place.name(), ends.map_err(|it| refused(it.code.name())))
+            let refused = |code| Failure::refused(code, format!("read the ends of {place}")).into();
+            (place.name(), ends.map_err(|it| refused(it.code.code())))
         });
         Ok(answers.collect())
     };
@@ -195,7 +196,7 @@ pub(super) async fn exact(cluster: &Cluster, places: &[Place]) -> Vec<Done<Ends>
 }
 
 /// From any cluster.
-pub(super) async fn marks(cluster: &Cluster, places: &[Place], mark: Mark) -> Vec<Done<Offset>> {
+pub(super) async fn marks(cluster: &Cluster, places: &[Place], mark: Mark) -> Vec<Attempt<Offset>> {
     let (time, limit) = match mark {
         Mark::Start => (EARLIEST, ReadLimit::HighWatermark),
         Mark::Stable => (LATEST, ReadLimit::LastStable),
@@ -214,7 +215,7 @@ pub(super) async fn of_epochs(
     cluster: &Cluster,
     places: &[Place],
     epoch: impl Fn(&Place) -> LeaderEpoch,
-) -> Vec<Done<(LeaderEpoch, Offset)>> {
+) -> Vec<Attempt<(LeaderEpoch, Offset)>> {
     let call = |places: &[&Place]| {
         let asked = places.iter().map(|it| (it.name(), it.epoch, epoch(it)));
         calls::epoch_ends(&Vec::from_iter(asked))
@@ -228,7 +229,7 @@ pub(super) async fn fetch(
     places: &[Place],
     from: impl Fn(&Place) -> Offset,
     isolation: IsolationLevel,
-) -> Vec<Done<FetchedRecords>> {
+) -> Vec<Attempt<FetchedRecords>> {
     let options = FetchOptions {
         isolation,
         min_bytes: 0,
@@ -247,7 +248,7 @@ pub(super) async fn fetch(
 }
 
 /// The batches of one place from an offset on, committed or not.
-pub(super) async fn fetch_one(cluster: &Cluster, place: &Place, from: Offset) -> Done<Bytes> {
+pub(super) async fn fetch_one(cluster: &Cluster, place: &Place, from: Offset) -> Attempt<Bytes> {
     let places = std::slice::from_ref(place);
     let answers = all(fetch(cluster, places, |_| from, IsolationLevel::ReadUncommitted).await)?;
     Ok(answers.into_iter().next().unwrap_or_default().records)

@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use chronik_client_core::calls::{self, ProducerState};
 use chronik_protocol::own::mirror::{Ends, Field, Phase, TopicChange};
 
+use super::Obstacle::Refused;
 use super::ends::{self, Place};
 use super::state::{Order, State, Step};
-use super::{Done, MAX_LINES, Steward, listed, promotion};
+use super::{Attempt, MAX_LINES, Steward, listed, promotion};
 use crate::progress::Progress;
 
-pub(super) async fn step(steward: &Steward, order: &Order, skip: i32) -> Done {
+pub(super) async fn step(steward: &Steward, order: &Order, skip: i32) -> Attempt {
     let waiting = || steward.topics(&[Phase::Following, Phase::Orphaned]);
     let topics = steward.topics(&[Phase::Sealed]);
     if waiting().is_empty() && topics.is_empty() {
-        return steward.refuse(order, "no topic is left to fail over").await;
+        return Err(Refused("no topic is left to fail over".to_owned()));
     }
     if order.step == Step::Checking || !waiting().is_empty() {
         let seal = |_: &mut State, order: &mut Order| {
@@ -84,7 +85,7 @@ async fn transactions(
     steward: &Steward,
     places: &[Place],
     ends: &[Ends],
-) -> Done<(Vec<String>, Vec<String>)> {
+) -> Attempt<(Vec<String>, Vec<String>)> {
     if ends.iter().all(|it| it.open_transactions.is_empty()) {
         return Ok(Default::default());
     }
@@ -122,7 +123,7 @@ async fn transactions(
     Ok((torn, whole))
 }
 
-async fn producers(steward: &Steward, places: &[Place]) -> Done<Vec<Vec<ProducerState>>> {
+async fn producers(steward: &Steward, places: &[Place]) -> Attempt<Vec<Vec<ProducerState>>> {
     let call = |places: &[&Place]| {
         calls::describe_producers(&Vec::from_iter(places.iter().map(|it| it.name())))
     };

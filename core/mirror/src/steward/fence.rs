@@ -17,11 +17,12 @@ use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::own::mirror::{MirrorChange, MirrorRequest, TopicChange};
 use serde::{Deserialize, Serialize};
 
+use super::Obstacle::Unmet;
 use super::ends::{self, Place};
 use super::rules::{applies_to, create_acls, delete_acls, fence_acl, read_acls};
 use super::settings;
 use super::state::{State, is_default};
-use super::{Done, Steward, Stored, listed, topics};
+use super::{Attempt, Steward, Stored, listed, topics};
 use crate::runtime::{Failure, Target};
 
 /// Of [`sweep`].
@@ -53,7 +54,7 @@ pub(super) type Fences = BTreeMap<String, Fence>;
 
 /// Chooses the fences. A fence that somebody else has set is not ours to lift, so it is left out. The second list has the topics
 /// that can get none.
-pub(super) async fn plan(steward: &Steward, topics: &[Topic]) -> Done<(Fences, Vec<String>)> {
+pub(super) async fn plan(steward: &Steward, topics: &[Topic]) -> Attempt<(Fences, Vec<String>)> {
     let names: Vec<_> = topics.iter().map(|it| it.name.clone()).collect();
     if topics.is_empty() {
         return Ok(Default::default());
@@ -107,14 +108,14 @@ pub(super) async fn plan(steward: &Steward, topics: &[Topic]) -> Done<(Fences, V
 }
 
 /// Sets the fences unless they are there, and succeeds if each leader of these topics has its own.
-pub(super) async fn hold(steward: &Steward, stored: &Stored, topics: &[Topic]) -> Done {
+pub(super) async fn hold(steward: &Steward, stored: &Stored, topics: &[Topic]) -> Attempt {
     let fenced = paired(topics, &stored.document.steward.fences);
     let check = async || {
         let sights = sights(steward, &fenced).await?;
         sights.iter().find(|it| !it.1).map_or(Ok(()), |(topic, _)| {
-            Err(format!(
+            Err(Unmet(format!(
                 "a leader of {topic} at the source has not seen the fence"
-            ))
+            )))
         })
     };
     if check().await.is_ok() {
@@ -137,7 +138,7 @@ pub(super) async fn hold(steward: &Steward, stored: &Stored, topics: &[Topic]) -
 }
 
 /// Lifts these fences of `stored`, whether they were set or not. A limit that somebody else has chosen meanwhile stays.
-pub(super) async fn lift(steward: &Steward, stored: &Stored, fences: &Fences) -> Done {
+pub(super) async fn lift(steward: &Steward, stored: &Stored, fences: &Fences) -> Attempt {
     if fences.is_empty() {
         return Ok(());
     }
@@ -168,7 +169,7 @@ pub(super) async fn lift(steward: &Steward, stored: &Stored, fences: &Fences) ->
     results.into_iter().try_for_each(|it| it)?;
     // Producers may come back as soon as this returns. A leader that does not answer is left to the sweep.
     let is_gone = async || match sights(steward, &fenced).await?.iter().any(|it| it.1) {
-        true => Err(String::new()),
+        true => Err(Unmet(String::new())),
         false => Ok(()),
     };
     drop(steward.patiently(SPREAD, is_gone).await);
@@ -177,7 +178,7 @@ pub(super) async fn lift(steward: &Steward, stored: &Stored, fences: &Fences) ->
 
 /// One pass: lifts the fences that are to be gone and still show. A request that sets one may be overtaken by the one that
 /// lifts it.
-pub(super) async fn sweep(steward: &Steward) -> Done<Vec<String>> {
+pub(super) async fn sweep(steward: &Steward) -> Attempt<Vec<String>> {
     let (stored, now_ms) = (steward.stored(), steward.handle.now().wall_ms);
     let (mut fences, until_ms) = {
         let state = &stored.document.steward;
@@ -224,7 +225,7 @@ pub(super) fn lines(fences: &Fences) -> Vec<String> {
 }
 
 /// The topics of these fences that the source has neither deleted nor created anew.
-async fn living(steward: &Steward, fences: &Fences) -> Done<Vec<Topic>> {
+async fn living(steward: &Steward, fences: &Fences) -> Attempt<Vec<Topic>> {
     let names = fences.keys().filter_map(|it| TopicName::new(it).ok());
     let mut seen = steward
         .source
@@ -258,7 +259,7 @@ async fn plan_states(
     steward: &Steward,
     names: &[TopicName],
     lifted: &Fences,
-) -> Done<Option<Fences>> {
+) -> Attempt<Option<Fences>> {
     if !can_be_changed(steward).await? {
         return Ok(None);
     }
@@ -285,7 +286,7 @@ async fn plan_states(
 
 /// Whether the source is Chronik at a level with mirrors, and the mirror's user has Alter on that cluster. No topic has the id
 /// that this asks about.
-pub(super) async fn can_be_changed(steward: &Steward) -> Done<bool> {
+pub(super) async fn can_be_changed(steward: &Steward) -> Attempt<bool> {
     match change_states(steward, vec![TopicChange::Unfence(TopicId::ZERO)]).await {
         Ok(()) | Err(Failure::Refused(ErrorCode::UnknownTopicId, _)) => Ok(true),
         Err(Failure::Unsupported(_)) => Ok(false),
@@ -295,7 +296,7 @@ pub(super) async fn can_be_changed(steward: &Steward) -> Done<bool> {
 }
 
 /// The source's ACLs, or none if we may not add one. To delete an ACL that nobody has takes the same right.
-async fn changeable_acls(steward: &Steward) -> Done<BTreeSet<Acl>> {
+async fn changeable_acls(steward: &Steward) -> Attempt<BTreeSet<Acl>> {
     let trial = async {
         let acls = read_acls(&steward.source, &Target::Any)
             .await?
@@ -324,7 +325,7 @@ async fn change_states(steward: &Steward, topics: Vec<TopicChange>) -> Result<()
 }
 
 /// For each part of each fence and each leader of its topic, whether that has it.
-async fn sights(steward: &Steward, fenced: &[(&Topic, &Fence)]) -> Done<Vec<(TopicName, bool)>> {
+async fn sights(steward: &Steward, fenced: &[(&Topic, &Fence)]) -> Attempt<Vec<(TopicName, bool)>> {
     let with_state = fenced.iter().filter(|it| it.1.has_state);
     let places = with_state.flat_map(|it| Place::there(it.0));
     let places: Vec<_> = places.filter(|it| it.leader.is_some()).collect();
@@ -350,7 +351,7 @@ async fn sights_at(
     steward: &Steward,
     leader: NodeId,
     fences: &BTreeMap<&TopicName, &Fence>,
-) -> Done<Vec<(TopicName, bool)>> {
+) -> Attempt<Vec<(TopicName, bool)>> {
     let having = |part: fn(&Fence) -> bool| -> Vec<TopicName> {
         let topics = fences.iter().filter(|it| part(it.1));
         topics.map(|it| (*it.0).clone()).collect()

@@ -8,8 +8,9 @@ use chronik_controller::TopicImage;
 use chronik_executor::join_all;
 use chronik_protocol::own::mirror::{Phase, TopicChange};
 
+use super::Obstacle::{Call, Fatal, Refused, Unmet};
 use super::state::{Kind, Order, State, Step};
-use super::{Done, Steward, failover, fence, promotion, reverse, write_back};
+use super::{Attempt, Steward, failover, fence, promotion, reverse, write_back};
 
 pub(super) async fn run(steward: Steward) {
     let current = || steward.stored().document.steward.order.clone();
@@ -45,8 +46,8 @@ impl Steward {
     pub(super) async fn advance(
         &self,
         known: &Order,
-        mut edit: impl FnMut(&mut State, &mut Order) -> Done<Vec<TopicChange>>,
-    ) -> Done {
+        mut edit: impl FnMut(&mut State, &mut Order) -> Attempt<Vec<TopicChange>>,
+    ) -> Attempt {
         let change = self.change(|state| {
             let order = state.order.take().filter(|it| is_at(it, known));
             let mut order = order.ok_or("the order has changed")?;
@@ -64,7 +65,7 @@ impl Steward {
         known: &Order,
         failure: Option<&str>,
         mut edit: impl FnMut(&mut State, &mut Vec<String>) -> Vec<TopicChange>,
-    ) -> Done {
+    ) -> Attempt {
         let change = self.change(|state| {
             let order = state.order.take().filter(|it| is_at(it, known));
             let mut order = order.ok_or("the order has changed")?;
@@ -74,11 +75,6 @@ impl Steward {
             Ok(changes)
         });
         change.await
-    }
-
-    /// Ends an order that has changed nothing.
-    pub(super) async fn refuse(&self, order: &Order, why: &str) -> Done {
-        self.conclude(order, Some(why), |_, _| Vec::new()).await
     }
 
     /// The topics of an order in these phases.
@@ -92,8 +88,8 @@ impl Steward {
     pub(super) async fn patiently<T>(
         &self,
         time: Duration,
-        attempt: impl AsyncFn() -> Done<T>,
-    ) -> Done<T> {
+        attempt: impl AsyncFn() -> Attempt<T>,
+    ) -> Attempt<T> {
         let began = self.handle.now().mono;
         loop {
             let result = attempt().await;
@@ -115,8 +111,8 @@ async fn take(steward: &Steward, order: &Order) {
     let attempts = async {
         let tried = steward.patiently(Duration::from_secs(u32::MAX.into()), async || {
             let result = Box::pin(attempt(steward, order)).await;
-            obstacle.replace(result.err().unwrap_or_default());
-            Err::<(), _>(String::new())
+            obstacle.replace(result.err().map(|it| it.to_string()).unwrap_or_default());
+            Err::<(), _>(Unmet(String::new()))
         });
         drop(tried.await);
     };
@@ -152,18 +148,23 @@ async fn take(steward: &Steward, order: &Order) {
     }
 }
 
-async fn attempt(steward: &Steward, order: &Order) -> Done {
-    match (&order.kind, order.step) {
+async fn attempt(steward: &Steward, order: &Order) -> Attempt {
+    let result = match (&order.kind, order.step) {
         (_, Step::Undoing) => undo(steward, order).await,
         (Kind::Promote(asked), _) => Box::pin(promotion::step(steward, order, asked)).await,
         (Kind::Failover { skip }, _) => Box::pin(failover::step(steward, order, *skip)).await,
         (Kind::Reverse(way), _) => Box::pin(reverse::step(steward, order, way)).await,
         (Kind::HandBack, _) => Box::pin(write_back::hand_back(steward, order)).await,
+    };
+    match result {
+        Err(Refused(why)) => steward.conclude(order, Some(&why), |_, _| Vec::new()).await,
+        Err(Fatal(why)) => give_up(steward, order, &why).await,
+        Ok(()) | Err(Call(_) | Unmet(_)) => result,
     }
 }
 
 /// The topics here go on as before. The fences of the source come next.
-pub(super) async fn give_up(steward: &Steward, order: &Order, why: &str) -> Done {
+async fn give_up(steward: &Steward, order: &Order, why: &str) -> Attempt {
     let undo = |state: &mut State, order: &mut Order| {
         (order.step, order.failure) = (Step::Undoing, Some(why.to_owned()));
         if order.kind == Kind::HandBack {
@@ -178,7 +179,7 @@ pub(super) async fn give_up(steward: &Steward, order: &Order, why: &str) -> Done
 }
 
 /// Lifts the fence of each topic that is not open. A failover may have taken over those of a promotion.
-async fn undo(steward: &Steward, order: &Order) -> Done {
+async fn undo(steward: &Steward, order: &Order) -> Attempt {
     let stored = steward.stored();
     let state = &stored.document.steward;
     let fences = state.idle_fences();

@@ -16,21 +16,21 @@ use chronik_controller::TopicImage;
 use chronik_model::{LeaderEpoch, Offset, mutant};
 use chronik_protocol::own::mirror::{Ends, Field, Phase, Seam, TopicChange};
 
+use super::Obstacle::{Fatal, Refused, Unmet};
 use super::ends::{self, Key, Mark, Place};
 use super::fence::{self, Fences};
-use super::orders::give_up;
 use super::state::{Kind, Order, Promotion, State, Step};
 use super::watch::Watch;
-use super::{Done, Steward, listed, readiness, reverse, rules, settings, topics};
+use super::{Attempt, Steward, listed, readiness, reverse, rules, settings, topics};
 use crate::document::matches;
 use crate::groups;
 use crate::progress::{self, Progress};
 
-pub(super) async fn step(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
+pub(super) async fn step(steward: &Steward, order: &Order, asked: &Promotion) -> Attempt {
     match order.step {
         Step::Checking => match Box::pin(check(steward, order, asked)).await {
             Ok((chosen, fences)) => begin(steward, order, asked, (&chosen, &fences)).await,
-            Err(why) if order.topics.is_empty() => steward.refuse(order, &why).await,
+            Err(why) if order.topics.is_empty() => Err(Refused(why.to_string())),
             Err(why) => Err(why),
         },
         Step::Fencing => Box::pin(drain(steward, order, asked)).await,
@@ -41,13 +41,13 @@ pub(super) async fn step(steward: &Steward, order: &Order, asked: &Promotion) ->
 }
 
 /// The ends of sealed topics, once the whole ISR of each partition has exactly that log.
-pub(super) async fn settled(steward: &Steward, places: &[Place]) -> Done<Vec<Ends>> {
+pub(super) async fn settled(steward: &Steward, places: &[Place]) -> Attempt<Vec<Ends>> {
     let ends = ends::all(ends::exact(&steward.here, places).await)?;
     for (place, ends) in places.iter().zip(&ends) {
         if !is_final(ends) {
-            return Err(format!(
+            return Err(Unmet(format!(
                 "not all replicas in the ISR of {place} have its last records, or they are too few"
-            ));
+            )));
         }
     }
     Ok(ends)
@@ -108,13 +108,17 @@ fn chosen(steward: &Steward, asked: &Promotion) -> Vec<Arc<TopicImage>> {
 }
 
 /// The topics to promote, and the fences that they lack.
+///
+/// New topics of the source are created first, so that the choice has them. What this node's metadata can refuse comes next, and
+/// fails at once. The questions to the source are repeated, as it may be in an election. The lag comes last, because it is
+/// measured against the source's ends, and these must be fresh when the fence stops the producers.
 async fn check(
     steward: &Steward,
     order: &Order,
     asked: &Promotion,
-) -> Done<(Vec<Arc<TopicImage>>, Fences)> {
+) -> Attempt<(Vec<Arc<TopicImage>>, Fences)> {
     if steward.stored().document.is_paused {
-        return Err("the mirror is paused. Resume it first".to_owned());
+        return Err(Unmet("the mirror is paused. Resume it first".to_owned()));
     }
     steward
         .patiently(MAX_LAG, async || topics::follow(steward).await)
@@ -122,12 +126,12 @@ async fn check(
     let chosen = chosen(steward, asked);
     let is_unused = |pattern: &&String| !chosen.iter().any(|it| matches(pattern, it.name.as_str()));
     if let Some(pattern) = asked.patterns.iter().find(is_unused) {
-        return Err(format!(
+        return Err(Unmet(format!(
             "no topic {pattern} is left to promote. See the mirror's topics with `mirror status`"
-        ));
+        )));
     }
     if chosen.is_empty() {
-        return Err("no topic is left to promote".to_owned());
+        return Err(Unmet("no topic is left to promote".to_owned()));
     }
     readiness::check(steward, asked, &chosen)?;
     let new = |phases: &[Phase]| {
@@ -139,7 +143,7 @@ async fn check(
     };
     let fences = steward.patiently(MAX_LAG, async || {
         if let Some(topic) = new(&[Phase::Sealed]).first() {
-            return Err(format!("the log of {} is still being cut. See `mirror status`", topic.name));
+            return Err(Unmet(format!("the log of {} is still being cut. See `mirror status`", topic.name)));
         }
         check_orphans(steward, &new(&[Phase::Orphaned])).await?;
         let following = new(&[Phase::Following]);
@@ -149,10 +153,10 @@ async fn check(
         Box::pin(groups::prepare(&steward.source, &steward.here, &steward.name, asked.is_dry_run)).await?;
         let (fences, open) = fence::plan(steward, &seen).await?;
         if !open.is_empty() && !asked.is_cut_off {
-            return Err(format!(
+            return Err(Unmet(format!(
                 "the mirror may not fence {} at the source. Give its user AlterConfigs on these topics, or cut the clients off and use --fenced",
                 listed(&open)
-            ));
+            )));
         }
         let places: Vec<_> = seen.iter().flat_map(Place::there).collect();
         let ends = ends::all(ends::marks(&steward.source, &places, Mark::End).await)?;
@@ -173,25 +177,29 @@ async fn check(
 }
 
 /// An orphan whose name lives on at the source would hide the new topic's records.
-async fn check_orphans(steward: &Steward, orphans: &[Arc<TopicImage>]) -> Done {
+async fn check_orphans(steward: &Steward, orphans: &[Arc<TopicImage>]) -> Attempt {
     let seen = ends::seen(steward, orphans).await?;
     seen.iter().find(|it| !topics::is_gone(it)).map_or(Ok(()), |it| {
         let name = &it.name;
-        Err(format!("topic {name} is orphaned, and the source has another of its name. This may be the last copy. To serve it from this cluster: `mirror failover {} --accept-data-loss`. To delete it and copy the new one: `topic delete {name}`", steward.name))
+        Err(Unmet(format!("topic {name} is orphaned, and the source has another of its name. This may be the last copy. To serve it from this cluster: `mirror failover {} --accept-data-loss`. To delete it and copy the new one: `topic delete {name}`", steward.name)))
     })
 }
 
-async fn check_readers(steward: &Steward, asked: &Promotion, topics: &[Arc<TopicImage>]) -> Done {
+async fn check_readers(
+    steward: &Steward,
+    asked: &Promotion,
+    topics: &[Arc<TopicImage>],
+) -> Attempt {
     let names: Vec<_> = topics.iter().map(|it| it.name.clone()).collect();
     if asked.is_cut_off || names.is_empty() {
         return Ok(());
     }
     match groups::readers(&steward.source, &names).await?.as_slice() {
         [] => Ok(()),
-        readers => Err(format!(
+        readers => Err(Unmet(format!(
             "groups still read these topics at the source, and would get no more records: {}. Move their consumers here first",
             listed(readers)
-        )),
+        ))),
     }
 }
 
@@ -200,7 +208,7 @@ async fn begin(
     order: &Order,
     asked: &Promotion,
     (chosen, fences): (&[Arc<TopicImage>], &Fences),
-) -> Done {
+) -> Attempt {
     // Rules are not copied after the last promotion, so those of the last seconds have to come now.
     let rules = steward.patiently(MAX_LAG, async || rules::follow(steward).await);
     let rules = Box::pin(rules).await;
@@ -244,7 +252,7 @@ async fn begin(
     steward.advance(order, fence).await
 }
 
-async fn drain(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
+async fn drain(steward: &Steward, order: &Order, asked: &Promotion) -> Attempt {
     let stored = steward.stored();
     let fences = &stored.document.steward.fences;
     let following = steward.topics_of(order, &[Phase::Following]);
@@ -265,10 +273,8 @@ async fn drain(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
         reached(steward, &places, &goals).await
     };
     if let Err(why) = steward.patiently(LAST_RECORDS, has_arrived).await {
-        return match readiness::stopped(steward, &following).await {
-            Some(why) => give_up(steward, order, &why).await,
-            None => Err(why),
-        };
+        let stopped = readiness::stopped(steward, &following).await;
+        return Err(stopped.map_or(why, Fatal));
     }
     if !is_exact(fences, &seen) && !mutant!(PromotedUnfenced) {
         steward.handle.sleep_until(still_at).await;
@@ -277,7 +283,9 @@ async fn drain(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
             .zip(goals.iter().zip(still().await?))
             .find(|(_, (old, new))| *old != new)
         {
-            return Err(format!("somebody still writes to {place} at the source"));
+            return Err(Unmet(format!(
+                "somebody still writes to {place} at the source"
+            )));
         }
     }
     let seal = |_: &mut State, order: &mut Order| {
@@ -302,28 +310,20 @@ async fn drain(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
     steward.advance(order, seal).await
 }
 
-async fn finish(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
+async fn finish(steward: &Steward, order: &Order, asked: &Promotion) -> Attempt {
     let topics = steward.topics_of(order, &[Phase::Sealed]);
     let ends = settled(steward, &Place::here(&topics)).await?;
     if topics.is_empty() {
-        return Err("its topics were deleted here".to_owned());
+        return Err(Unmet("its topics were deleted here".to_owned()));
     }
     // The source has neither records nor offsets of an orphan, so the offsets here stay.
     let seen = topics.iter().zip(ends::seen(steward, &topics).await?);
     let living = seen.filter(|(_, there)| !topics::is_gone(there));
     let living: Vec<_> = living.map(|it| Arc::clone(it.0)).collect();
     let names: Vec<_> = living.iter().map(|it| it.name.clone()).collect();
-    match Box::pin(groups::finish(
-        &steward.source,
-        &steward.here,
-        &steward.name,
-        &names,
-    ))
-    .await
-    {
-        Err(failure) if failure.is_final() => {
-            return give_up(steward, order, &failure.to_string()).await;
-        }
+    let finished = groups::finish(&steward.source, &steward.here, &steward.name, &names);
+    match Box::pin(finished).await {
+        Err(failure) if failure.is_final() => return Err(Fatal(failure.to_string())),
         result => result?,
     }
     let ours = Place::here(&topics)
@@ -333,7 +333,7 @@ async fn finish(steward: &Steward, order: &Order, asked: &Promotion) -> Done {
         .collect();
     if let Err(why) = Box::pin(compare(steward, asked, &living, &ours)).await {
         let unseal = |_: &mut State, order: &mut Order| {
-            (order.step, order.waits_for) = (Step::Fencing, why.clone());
+            (order.step, order.waits_for) = (Step::Fencing, why.to_string());
             Ok(topics.iter().map(|it| TopicChange::Unseal(it.id)).collect())
         };
         steward.handle.sleep(STILLNESS / 5).await;
@@ -368,7 +368,7 @@ async fn compare(
     asked: &Promotion,
     topics: &[Arc<TopicImage>],
     ours: &BTreeMap<Key, &Ends>,
-) -> Done {
+) -> Attempt {
     let is_hasty = mutant!(PromotedBehind);
     if is_hasty || mutant!(PromotedUnfenced) {
         return Ok(());
@@ -389,7 +389,7 @@ async fn compare(
         topics::follow(steward).await?;
         let new = steward.topics(&[Phase::Following]);
         new.first().map_or(Ok(()), |it| {
-            Err(format!("topic {} is new at the source", it.name))
+            Err(Unmet(format!("topic {} is new at the source", it.name)))
         })?;
     }
     Ok(())
@@ -401,23 +401,23 @@ fn check_same(
     ours: Option<&Ends>,
     end: Offset,
     (epoch, epoch_end): (LeaderEpoch, Offset),
-) -> Done {
+) -> Attempt {
     let ours = ours.filter(|it| it.log_end == end);
     let ours = ours.ok_or_else(|| format!("the end of {place} has moved at the source"))?;
     // The opening would abort it, and hide records that the source shows.
     let unended = ours.open_transactions.first();
     if let Some((_, first)) = unended.filter(|_| !mutant!(PromotedInTransaction)) {
-        return Err(format!(
+        return Err(Unmet(format!(
             "{place} lacks the marker of the transaction from offset {}, which has ended at the source. Delete the topic here to have it copied again",
             first.0
-        ));
+        )));
     }
     // A log that holds no record any more may have forgotten its epochs.
     let is_known = ours.log_start < end && epoch != LeaderEpoch::NONE;
     match is_known && epoch_end < end {
-        true => Err(format!(
+        true => Err(Unmet(format!(
             "the last records of {place} are not those of the source"
-        )),
+        ))),
         false => Ok(()),
     }
 }
@@ -429,7 +429,7 @@ fn is_exact(fences: &Fences, seen: &[Topic]) -> bool {
 }
 
 /// The log ends of the source, if all records below them are committed and in no open transaction.
-async fn stable_ends(steward: &Steward, fences: &Fences, seen: &[Topic]) -> Done<Vec<Offset>> {
+async fn stable_ends(steward: &Steward, fences: &Fences, seen: &[Topic]) -> Attempt<Vec<Offset>> {
     let places: Vec<_> = seen.iter().flat_map(Place::there).collect();
     let marks: Vec<_> = if is_exact(fences, seen) {
         let ends = ends::all(ends::exact(&steward.source, &places).await)?;
@@ -444,34 +444,36 @@ async fn stable_ends(steward: &Steward, fences: &Fences, seen: &[Topic]) -> Done
         .zip(&marks)
         .find(|(_, (stable, end))| stable != end);
     match open.filter(|_| !mutant!(PromotedInTransaction)) {
-        Some((place, (stable, _))) => Err(format!(
+        Some((place, (stable, _))) => Err(Unmet(format!(
             "{place} has a transaction open at the source from offset {}, or records that its replicas lack",
             stable.0
-        )),
+        ))),
         None => Ok(marks.into_iter().map(|it| it.1).collect()),
     }
 }
 
 /// Whether each partition here has passed its comparison with the source, has its ISR, and has the records up to its goal.
-async fn reached(steward: &Steward, places: &[Place], goals: &[Offset]) -> Done {
+async fn reached(steward: &Steward, places: &[Place], goals: &[Offset]) -> Attempt {
     let ends = ends::all(ends::exact(&steward.here, places).await)?;
     for ((place, ends), goal) in places.iter().zip(ends).zip(goals) {
         let progress = Progress::decode(&ends.progress).unwrap_or_default();
         if !ends.has_min_isr {
-            return Err(format!("the ISR of {place} is below min.insync.replicas"));
+            return Err(Unmet(format!(
+                "the ISR of {place} is below min.insync.replicas"
+            )));
         }
         if progress.state != progress::State::Copying {
             let colon = if progress.reason.is_empty() { "" } else { ": " };
-            return Err(format!(
+            return Err(Unmet(format!(
                 "{place} is not being copied{colon}{}",
                 progress.reason
-            ));
+            )));
         }
         if ends.log_end < *goal && !mutant!(PromotedBehind) {
-            return Err(format!(
+            return Err(Unmet(format!(
                 "{place} is {} offsets behind the source",
                 goal.0.saturating_sub(ends.log_end.0)
-            ));
+            )));
         }
     }
     Ok(())
@@ -535,8 +537,7 @@ mod tests {
             };
             let epoch_end = (LeaderEpoch(5), Offset(epoch_end));
             check_same(&"it", Some(&ours), Offset(end), epoch_end)
-                .err()
-                .unwrap_or_default()
+                .map_or_else(|it| it.to_string(), |()| String::new())
         };
         assert_eq!(verdict(vec![], 10, 10), "");
         assert!(verdict(vec![], 11, 11).contains("has moved"));

@@ -7,14 +7,15 @@ use chronik_messages::ClusterView;
 use chronik_model::config::ValidationLevel;
 use chronik_protocol::own::mirror::Field;
 
+use super::Obstacle::Unmet;
 use super::ends::{self, Place};
 use super::state::Promotion;
-use super::{Done, Steward, listed};
+use super::{Attempt, Steward, listed};
 use crate::document::is_written_by_brokers;
 use crate::progress::{Progress, State};
 
 /// Refuses topics whose fence would harm the source, and topics that would take no record here.
-pub(super) fn check(steward: &Steward, asked: &Promotion, topics: &[Arc<TopicImage>]) -> Done {
+pub(super) fn check(steward: &Steward, asked: &Promotion, topics: &[Arc<TopicImage>]) -> Attempt {
     let (stored, view, mirror) = (steward.stored(), steward.handle.view(), &steward.name);
     let named = || {
         stored
@@ -29,9 +30,9 @@ pub(super) fn check(steward: &Steward, asked: &Promotion, topics: &[Arc<TopicIma
     if let Some(name) =
         names.find(|name| is_written_by_brokers(name) && !named().any(|it| it == name))
     {
-        return Err(format!(
+        return Err(Unmet(format!(
             "the source's brokers write topic {name}, and its fence would stop them. Delete the copy here with `topic delete {name} --internal`, or run `mirror promote {mirror} --topic {name}`"
-        ));
+        )));
     }
     let (validated, schemas) = (validated(&view, topics), view.registry_topic());
     if validated.is_empty()
@@ -45,12 +46,12 @@ pub(super) fn check(steward: &Steward, asked: &Promotion, topics: &[Arc<TopicIma
         .config
         .as_ref()
         .map(|it| format!(" --from-config {it}"));
-    Err(format!(
+    Err(Unmet(format!(
         "schema validation would refuse every record of {}, because this cluster has no schemas. Copy them with `mirror create {mirror}-schemas --from {}{} --topic {schemas}`, import them, or set registry.url. To promote all the same, add --without-schemas",
         listed(&validated),
         source.bootstrap.join(","),
         login.unwrap_or_default()
-    ))
+    )))
 }
 
 /// A line for the report, if these topics need schemas and no mirror has brought them.

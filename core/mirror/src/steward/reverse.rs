@@ -13,25 +13,26 @@ use chronik_protocol::own::mirror::{
     DescribedTopic, MirrorChange, MirrorRequest, MirrorResponse, Mirrored, Phase, TopicChange,
 };
 
+use super::Obstacle::{Refused, Unmet};
 use super::ends::{self, Mark, Place};
 use super::state::{Order, State, Step};
 use super::tails::{CUTS, Tail};
 use super::write_back::{self, WriteBack};
-use super::{Done, Rules, Steward, fence, listed, promotion, put, topics};
+use super::{Attempt, Rules, Steward, fence, listed, promotion, put, topics};
 use crate::document::{Document, Names, Source};
 use crate::runtime::{Failure, Target};
 
 /// The time that a reverse has at least, after the promotion that it follows.
 pub(super) const LEAST_MS: i64 = 30_000;
 
-pub(super) async fn step(steward: &Steward, order: &Order, way: &Source) -> Done {
+pub(super) async fn step(steward: &Steward, order: &Order, way: &Source) -> Attempt {
     if order.step != Step::Checking {
         return Box::pin(turn(steward, order, way)).await;
     }
     let (topics, routes) =
         match Box::pin(steward.patiently(PATIENCE, async || check(steward, way).await)).await {
             Ok(checked) => checked,
-            Err(why) => return steward.refuse(order, &why).await,
+            Err(why) => return Err(Refused(why.to_string())),
         };
     let begin = |state: &mut State, order: &mut Order| {
         order.topics = topics.iter().map(|it| it.name.to_string()).collect();
@@ -55,10 +56,12 @@ pub(super) async fn step(steward: &Steward, order: &Order, way: &Source) -> Done
 async fn check(
     steward: &Steward,
     way: &Source,
-) -> Done<(Vec<Arc<TopicImage>>, Vec<(String, WriteBack)>)> {
+) -> Attempt<(Vec<Arc<TopicImage>>, Vec<(String, WriteBack)>)> {
     let (stored, open) = (steward.stored(), steward.topics(&[Phase::Open]));
     if open.is_empty() {
-        return Err("no topic of the mirror is open. Promote it first, or fail over".to_owned());
+        return Err(Unmet(
+            "no topic of the mirror is open. Promote it first, or fail over".to_owned(),
+        ));
     }
     let seen = ends::seen(steward, &open).await?;
     let (mut topics, mut twins) = (Vec::new(), Vec::new());
@@ -79,7 +82,7 @@ async fn check(
         described => described?,
     };
     if !fence::can_be_changed(steward).await? {
-        return Err("the source takes no mirror. Give this mirror's user Alter on that cluster, and raise its chronik.version to 1".to_owned());
+        return Err(Unmet("the source takes no mirror. Give this mirror's user Alter on that cluster, and raise its chronik.version to 1".to_owned()));
     }
     plan(steward, way, &topics, &described)?;
     if stored.document.since_ms.is_some() {
@@ -88,27 +91,27 @@ async fn check(
     Ok((topics, Vec::new()))
 }
 
-fn check_twin(here: &TopicImage, there: &Topic) -> Done {
+fn check_twin(here: &TopicImage, there: &Topic) -> Attempt {
     let (name, count) = (&here.name, there.partitions.len());
     Failure::check(
         there.error_code,
         format_args!("describe topic {name} at the source"),
     )?;
     if !topics::is_same(here, there) {
-        return Err(format!(
+        return Err(Unmet(format!(
             "the source has created topic {name} anew. Delete it there first"
-        ));
+        )));
     }
     if count > here.partitions.len() {
-        return Err(format!(
+        return Err(Unmet(format!(
             "topic {name} has {count} partitions at the source. Give it as many here first"
-        ));
+        )));
     }
     Ok(())
 }
 
 /// The log start of a mirror follows its source, so the records that were never copied would go.
-async fn check_starts(steward: &Steward, topics: &[Arc<TopicImage>], twins: &[Topic]) -> Done {
+async fn check_starts(steward: &Steward, topics: &[Arc<TopicImage>], twins: &[Topic]) -> Attempt {
     for (topic, twin) in topics.iter().zip(twins) {
         let (ours, theirs): (_, Vec<_>) = (
             Place::here(std::slice::from_ref(topic)),
@@ -121,16 +124,16 @@ async fn check_starts(steward: &Steward, topics: &[Arc<TopicImage>], twins: &[To
             .zip(here.into_iter().zip(there))
             .find(|(_, it)| it.1 < it.0)
         {
-            return Err(format!(
+            return Err(Unmet(format!(
                 "the source would lose the records of {place} below offset {}, which --since left out. Delete them there first",
                 start.0
-            ));
+            )));
         }
     }
     Ok(())
 }
 
-async fn turn(steward: &Steward, order: &Order, way: &Source) -> Done {
+async fn turn(steward: &Steward, order: &Order, way: &Source) -> Attempt {
     let (stored, topics) = (steward.stored(), steward.topics_of(order, &[Phase::Open]));
     let state = &stored.document.steward;
     let mut fences = state.fences.clone();
@@ -165,7 +168,11 @@ async fn turn(steward: &Steward, order: &Order, way: &Source) -> Done {
 }
 
 /// Gives the source its mirror. Succeeds once that has reached this cluster and cut its logs, and returns what it has cut.
-async fn install(steward: &Steward, way: &Source, topics: &[Arc<TopicImage>]) -> Done<Vec<String>> {
+async fn install(
+    steward: &Steward,
+    way: &Source,
+    topics: &[Arc<TopicImage>],
+) -> Attempt<Vec<String>> {
     let described = describe(steward, topics).await?;
     let (document, changes) = plan(steward, way, topics, &described)?;
     let old = described
@@ -187,12 +194,14 @@ async fn install(steward: &Steward, way: &Source, topics: &[Arc<TopicImage>]) ->
         return Ok(cuts.map(|it| format!("At the source, {it}.")).collect());
     }
     let waiting = listed(&theirs.tails.keys().collect::<Vec<_>>());
-    Err(match theirs.notes.get("tails").and_then(|it| it.first()) {
-        Some(why) => format!(
-            "the source's mirror says of {waiting}: {why}. If it can not reach this cluster, run `mirror reverse` again with --to and --to-config"
-        ),
-        None => format!("the source is cutting the logs of {waiting}"),
-    })
+    Err(Unmet(
+        match theirs.notes.get("tails").and_then(|it| it.first()) {
+            Some(why) => format!(
+                "the source's mirror says of {waiting}: {why}. If it can not reach this cluster, run `mirror reverse` again with --to and --to-config"
+            ),
+            None => format!("the source is cutting the logs of {waiting}"),
+        },
+    ))
 }
 
 async fn describe(
@@ -209,7 +218,7 @@ fn plan(
     way: &Source,
     topics: &[Arc<TopicImage>],
     described: &MirrorResponse,
-) -> Done<(Document, Vec<TopicChange>)> {
+) -> Attempt<(Document, Vec<TopicChange>)> {
     let (mut document, mut changes) = (base(steward, way, described)?, Vec::new());
     for here in topics {
         let name = here.name.as_str();
@@ -222,10 +231,10 @@ fn plan(
         match theirs {
             Some(it) if *it.mirror == *steward.name && it.source_id == here.id => continue,
             Some(it) => {
-                return Err(format!(
+                return Err(Unmet(format!(
                     "topic {name} belongs to mirror {} at the source",
                     it.mirror
-                ));
+                )));
             }
             None => {}
         }
@@ -264,20 +273,20 @@ fn plan(
 }
 
 /// If both sides have opened a topic, the one that did so last has its clients. Its seam has the higher leader epoch.
-fn check_order(here: &TopicImage, there: &DescribedTopic) -> Done {
+fn check_order(here: &TopicImage, there: &DescribedTopic) -> Attempt {
     let epoch = |it: &Mirrored| Some(it.seams.first()?.leader_epoch);
     let theirs = there.mirrored.as_ref().filter(|it| it.source_id == here.id);
     if theirs.and_then(epoch) > here.mirrored.as_ref().and_then(epoch) {
-        return Err(format!(
+        return Err(Unmet(format!(
             "the source has opened topic {} again since. Run `mirror reverse` there",
             here.name
-        ));
+        )));
     }
     Ok(())
 }
 
 /// The source's document before its topics are added. A mirror that still copies topics from here goes on with them.
-fn base(steward: &Steward, way: &Source, described: &MirrorResponse) -> Done<Document> {
+fn base(steward: &Steward, way: &Source, described: &MirrorResponse) -> Attempt<Document> {
     let (stored, view) = (steward.stored(), steward.handle.view());
     let (ours, name) = (&stored.document, &steward.name);
     let cluster_id = view.image.cluster_id().unwrap_or_default().to_owned();
@@ -292,10 +301,10 @@ fn base(steward: &Steward, way: &Source, described: &MirrorResponse) -> Done<Doc
         || format!("the source has a mirror {name} of another cluster. Delete it there first");
     let mut document = old.map_or_else(|| Ok(Document::default()), |it| it.ok_or_else(foreign))?;
     if let Some(order) = document.steward.order() {
-        return Err(format!(
+        return Err(Unmet(format!(
             "mirror {name} of the source is busy ({})",
             order.line()
-        ));
+        )));
     }
     let is_idle = is_new || document.steward.is_finished;
     if is_idle {

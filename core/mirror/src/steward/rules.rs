@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::acls::{applies_to, create_acls, delete_acls, fence_acl, read_acls};
-use super::{Done, Steward};
+use super::{Attempt, Steward};
 
 /// Which ACLs and quotas a mirror copies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub enum Rules {
 pub(super) const PERIOD: Duration = Duration::from_secs(3);
 
 /// One pass. Returns what can not follow.
-pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
+pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
     // A promotion makes a pass of its own. One with an older reading would remove what the other has created.
     let is_free = || (steward.rules_turn.borrow().strong_count() == 0).then_some(());
     steward.handle.until(is_free).await;

@@ -11,7 +11,7 @@ use chronik_protocol::own::mirror::Phase;
 
 use super::fence::{MARKER_BYTES, SIZE_KEY};
 use super::state::State;
-use super::{Done, Steward, listed};
+use super::{Attempt, Steward, listed};
 use crate::check::Settings;
 use crate::runtime::{Cluster, Failure, Target};
 
@@ -41,7 +41,7 @@ pub(super) struct Described {
 }
 
 /// One pass. Returns what is left out.
-pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
+pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
     let stored = steward.stored();
     if stored.document.is_paused {
         return Ok(Vec::new());
@@ -70,7 +70,7 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
         else {
             continue;
         };
-        let Ok(described) = described.map_err(|why| notes.push(why)) else {
+        let Ok(described) = described.map_err(|why| notes.push(why.to_string())) else {
             continue;
         };
         let (wanted, keys) = described.wanted(&defaults);
@@ -103,7 +103,7 @@ pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
 
 /// Comes before these topics lose this `delete.retention.ms`. A copier that lags would judge by the new value what the source has
 /// removed under the old one.
-async fn note_purges(steward: &Steward, topics: &[(&TopicName, i64)]) -> Done {
+async fn note_purges(steward: &Steward, topics: &[(&TopicName, i64)]) -> Attempt {
     if topics.is_empty() {
         return Ok(());
     }
@@ -135,7 +135,7 @@ pub(super) async fn describe(
     cluster: &Cluster,
     broker: &Target,
     topics: &[TopicName],
-) -> Done<Vec<Done<Described>>> {
+) -> Attempt<Vec<Attempt<Described>>> {
     let mut found = BTreeMap::new();
     for some in topics.chunks(AT_ONCE) {
         let resources = Vec::from_iter(some.iter().cloned().map(ConfigResource::Topic));

@@ -11,9 +11,10 @@ use chronik_model::{LeaderEpoch, Offset, mutant};
 use chronik_protocol::own::mirror::{Ends, Phase, Seam, TopicChange};
 use serde::{Deserialize, Serialize};
 
+use super::Obstacle::Unmet;
 use super::ends::{self, Place};
 use super::state::State;
-use super::{Done, Steward, promotion};
+use super::{Attempt, Steward, promotion};
 use crate::decision::Remedy;
 use crate::{aside, reads};
 
@@ -33,7 +34,7 @@ impl Tail {
 }
 
 /// One pass. Returns what is in the way.
-pub(super) async fn cut(steward: &Steward) -> Done<Vec<String>> {
+pub(super) async fn cut(steward: &Steward) -> Attempt<Vec<String>> {
     let stored = steward.stored();
     let tails = &stored.document.steward.tails;
     if tails.is_empty() || stored.document.is_paused {
@@ -54,7 +55,7 @@ pub(super) async fn cut(steward: &Steward) -> Done<Vec<String>> {
     failures.into_iter().next().map_or(Ok(Vec::new()), Err)
 }
 
-async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -> Done {
+async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -> Attempt {
     let topics = std::slice::from_ref(topic);
     let places = Place::here(topics);
     let ends = promotion::settled(steward, &places).await?;
@@ -65,10 +66,10 @@ async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -
         .take(places.len())
         .collect();
     if theirs.len() != places.len() || tails.len() != places.len() {
-        return Err(format!(
+        return Err(Unmet(format!(
             "the source lacks partitions of topic {}",
             topic.name
-        ));
+        )));
     }
     let points = points(steward, [&places, &theirs], tails).await?;
     let remedy = remedy(steward, topic, &points, &ends)?;
@@ -127,7 +128,12 @@ fn is_anew(point: Offset, ends: &Ends) -> bool {
 }
 
 /// What becomes of the tails of a topic. Only the operator has a tiered one copied anew; `reverse` has removed older decisions.
-fn remedy(steward: &Steward, topic: &TopicImage, points: &[Offset], ends: &[Ends]) -> Done<Remedy> {
+fn remedy(
+    steward: &Steward,
+    topic: &TopicImage,
+    points: &[Offset],
+    ends: &[Ends],
+) -> Attempt<Remedy> {
     let all = || points.iter().copied().zip(ends);
     let anew = all().filter(|(point, ends)| is_anew(*point, ends));
     let older: i64 = anew
@@ -145,7 +151,7 @@ fn remedy(steward: &Steward, topic: &TopicImage, points: &[Offset], ends: &[Ends
     decision.map(|it| it.remedy).ok_or_else(|| {
         let tail: i64 = all().map(|(point, ends)| ends.log_end.since(point).max(0)).sum();
         let command = Remedy::SetAside.command(&steward.name, topic.name.as_str());
-        format!("{command} at the former source quarantines {tail} offsets that only it has. As its bucket can not be cut, that also deletes {older} older ones there, and copies them anew")
+        Unmet(format!("{command} at the former source quarantines {tail} offsets that only it has. As its bucket can not be cut, that also deletes {older} older ones there, and copies them anew"))
     })
 }
 
@@ -155,7 +161,7 @@ async fn points(
     steward: &Steward,
     [ours, theirs]: [&[Place]; 2],
     tails: &[Tail],
-) -> Done<Vec<Offset>> {
+) -> Attempt<Vec<Offset>> {
     let seam = |it: &Tail| {
         if mutant!(ReverseCutsByEpochs) {
             (i64::MAX, i32::MAX)
@@ -189,11 +195,19 @@ async fn points(
             return Ok(found.into_values().map(|it| it.0).collect());
         }
     }
-    Err("the leader epochs of the two clusters never meet".to_owned())
+    Err(Unmet(
+        "the leader epochs of the two clusters never meet".to_owned(),
+    ))
 }
 
 /// Sets the records from `point` on aside, from where another node has left off.
-async fn keep(steward: &Steward, place: &Place, index: usize, point: Offset, ends: &Ends) -> Done {
+async fn keep(
+    steward: &Steward,
+    place: &Place,
+    index: usize,
+    point: Offset,
+    ends: &Ends,
+) -> Attempt {
     let topic = place.topic.as_str();
     let tail = || {
         Some(
@@ -211,11 +225,11 @@ async fn keep(steward: &Steward, place: &Place, index: usize, point: Offset, end
         .max(Offset(tail().unwrap_or_default().2));
     while from < ends.log_end {
         if tail().unwrap_or_default().3 > steward.aside_limit() {
-            return Err(format!(
+            return Err(Unmet(format!(
                 "{place} has too much behind its seam, and waits. Allow more with `mirror resume {} --aside-limit {}`",
                 steward.name,
                 steward.aside_limit().saturating_mul(10)
-            ));
+            )));
         }
         let bytes = ends::fetch_one(&steward.here, place, from).await?;
         let last = reads::end_of(&bytes);
@@ -243,7 +257,7 @@ async fn keep(steward: &Steward, place: &Place, index: usize, point: Offset, end
     Ok(())
 }
 
-fn forget(state: &mut State, topic: &str, known: &[Tail]) -> Done {
+fn forget(state: &mut State, topic: &str, known: &[Tail]) -> Attempt {
     let seams = |tails: &[Tail]| tails.iter().map(|it| (it.0, it.1)).collect::<Vec<_>>();
     let removed = state
         .tails
@@ -251,7 +265,7 @@ fn forget(state: &mut State, topic: &str, known: &[Tail]) -> Done {
         .filter(|it| seams(it) == seams(known));
     removed
         .map(drop)
-        .ok_or_else(|| format!("the logs of {topic} were cut meanwhile"))
+        .ok_or_else(|| Unmet(format!("the logs of {topic} were cut meanwhile")))
 }
 
 /// The subject of the notes that name what was cut.

@@ -10,7 +10,7 @@ use chronik_protocol::own::mirror::{
     DescribedTopic, DocumentChange, MirrorRequest, NewMirroredTopic, Phase, TopicChange,
 };
 
-use super::{Done, Steward, Stored, settings};
+use super::{Attempt, Steward, Stored, settings};
 use crate::document::matches;
 use crate::runtime::{Failure, Target};
 
@@ -20,7 +20,7 @@ pub(super) const PERIOD: Duration = Duration::from_secs(1);
 type Named = (TopicName, TopicChange);
 
 /// One pass. Returns what can not follow.
-pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
+pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
     let stored = steward.stored();
     if stored.document.is_paused || stored.document.steward.is_finished {
         return Ok(Vec::new());
@@ -109,7 +109,7 @@ pub(super) fn is_gone(there: &Topic) -> bool {
 }
 
 /// All topics of the source, and its answer about each of ours that the list lacks: a list leaves out what we may not describe.
-async fn list(steward: &Steward) -> Done<BTreeMap<TopicName, Topic>> {
+async fn list(steward: &Steward) -> Attempt<BTreeMap<TopicName, Topic>> {
     let named = |it: Topic| (it.name.clone(), it);
     let all = steward.source.topics(None).await?;
     let mut seen: BTreeMap<_, _> = all.into_iter().map(named).collect();
@@ -141,7 +141,7 @@ fn decide(
     here: &TopicImage,
     phase: Option<Phase>,
     there: &Topic,
-) -> Done<Vec<TopicChange>> {
+) -> Result<Vec<TopicChange>, String> {
     let (name, topic) = (&here.name, here.id);
     let is_described = there.error_code == 0;
     let is_lost = is_gone(there) || (is_described && !is_same(here, there));
@@ -181,7 +181,11 @@ fn decide(
 }
 
 /// A topic is not created without its settings, since this cluster's defaults might compact it.
-async fn creations(steward: &Steward, new: &[&Topic], notes: &mut Vec<String>) -> Done<Vec<Named>> {
+async fn creations(
+    steward: &Steward,
+    new: &[&Topic],
+    notes: &mut Vec<String>,
+) -> Attempt<Vec<Named>> {
     let names: Vec<_> = new.iter().map(|it| it.name.clone()).collect();
     let described = settings::describe(&steward.source, &Target::Any, &names).await?;
     let defaults = settings::defaults(steward);
@@ -229,7 +233,7 @@ async fn creations(steward: &Steward, new: &[&Topic], notes: &mut Vec<String>) -
 async fn own_descriptions(
     steward: &Steward,
     names: &[TopicName],
-) -> Done<Option<Vec<DescribedTopic>>> {
+) -> Attempt<Option<Vec<DescribedTopic>>> {
     let request = MirrorRequest::Describe(names.iter().map(ToString::to_string).collect());
     match steward.source.mirror(&Target::Any, &request).await {
         Ok(answer) => Ok(Some(answer.topics)),
@@ -242,7 +246,7 @@ async fn own_descriptions(
 
 /// Makes the changes that this cluster takes, and returns why it refuses the others. None is made if the document has changed
 /// since they were decided.
-async fn apply(steward: &Steward, stored: &Stored, changes: Vec<Named>) -> Done<Vec<String>> {
+async fn apply(steward: &Steward, stored: &Stored, changes: Vec<Named>) -> Attempt<Vec<String>> {
     let (mut notes, mut lists) = (Vec::new(), vec![changes]);
     while let Some(mut list) = lists.pop() {
         let Some((name, _)) = list.first() else {

@@ -7,9 +7,10 @@ use chronik_model::{Offset, mutant};
 use chronik_protocol::own::mirror::Phase;
 use serde::{Deserialize, Serialize};
 
+use super::Obstacle::Unmet;
 use super::ends::{self, Mark, Place};
 use super::state::{State, is_default};
-use super::{Done, Steward, topics};
+use super::{Attempt, Steward, topics};
 use crate::{aside, reads};
 
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
@@ -42,7 +43,7 @@ impl Watch {
 }
 
 /// One pass. Returns what can not be watched.
-pub(super) async fn look(steward: &Steward) -> Done<Vec<String>> {
+pub(super) async fn look(steward: &Steward) -> Attempt<Vec<String>> {
     let (stored, now_s) = (steward.stored(), steward.handle.now().wall_ms / 1000);
     let watches = &stored.document.steward.opened;
     let mut watched = steward.topics(&[Phase::Open]);
@@ -77,7 +78,7 @@ pub(super) async fn look(steward: &Steward) -> Done<Vec<String>> {
 }
 
 /// A node that dies between the two writes leaves records twice in the other topic, under the same offset in their headers.
-async fn keep(steward: &Steward, place: &Place, seam: Offset, end: Offset) -> Done {
+async fn keep(steward: &Steward, place: &Place, seam: Offset, end: Offset) -> Attempt {
     let (topic, index) = place.key();
     let watch = |state: &State| {
         state
@@ -92,10 +93,10 @@ async fn keep(steward: &Steward, place: &Place, seam: Offset, end: Offset) -> Do
             break;
         }
         if known.bytes > steward.aside_limit() {
-            return Err(format!(
+            return Err(Unmet(format!(
                 "the source has taken too much of {topic} since it was opened here, so {place} is not quarantined from offset {}. Stop its producers, and see `mirror resume --aside-limit`",
                 next.0
-            ));
+            )));
         }
         let start = ends::all(
             ends::marks(&steward.source, std::slice::from_ref(place), Mark::Start).await,

@@ -27,9 +27,10 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::offsets::Committed;
 use self::round::Round;
 use self::route::Route;
+use super::Obstacle::{Refused, Unmet};
 use super::ends::{self, Key, Mark, Place};
 use super::state::{Order, State, Step};
-use super::{Done, Steward, listed, promotion};
+use super::{Attempt, Steward, listed, promotion};
 use crate::groups;
 use crate::runtime::Target;
 
@@ -76,7 +77,7 @@ pub(super) async fn plan(
     steward: &Steward,
     topics: &[Arc<TopicImage>],
     twins: &[Topic],
-) -> Done<Vec<(String, WriteBack)>> {
+) -> Attempt<Vec<(String, WriteBack)>> {
     let call = calls::init_producer();
     let code = |answer: &Answer<_>| answer.as_ref().map_or_else(|it| it.code, |_| 0);
     let answer = steward.source.call_with_retries(&Target::Any, &call, code);
@@ -88,9 +89,9 @@ pub(super) async fn plan(
             continue;
         }
         if state.opened.get(name).is_some_and(|it| it.until_s == 0) {
-            return Err(format!(
+            return Err(Unmet(format!(
                 "topic {name} was handed back before. Delete it and the mirror here, and create a new mirror"
-            ));
+            )));
         }
         let places: Vec<_> = Place::there(twin).collect();
         let stable = ends::all(ends::marks(&steward.source, &places, Mark::Stable).await)?;
@@ -104,20 +105,20 @@ pub(super) async fn plan(
         {
             let seam = seams.get(index).map_or(0, |it| it.end.0);
             if stable != end {
-                return Err(format!(
+                return Err(Unmet(format!(
                     "{place} has a transaction open at the source. Try again when it has ended"
-                ));
+                )));
             }
             if end.0 < seam {
-                return Err(format!(
+                return Err(Unmet(format!(
                     "the source has lost records: {place} ends at offset {} there, below the seam at {seam}",
                     end.0
-                ));
+                )));
             }
             if end.0 > seam && !state.opened.contains_key(name) {
-                return Err(format!(
+                return Err(Unmet(format!(
                     "a mirror that was deleted has promoted {place}, and the source may have its records already. To copy the topic again, delete it here"
-                ));
+                )));
             }
             routes.insert(place.index().0, Route::new(seam, end.0));
         }
@@ -146,8 +147,12 @@ pub(super) async fn run(steward: Steward) {
                 .map(|it| it.name.clone())
                 .collect();
             let copied = Box::pin(offsets::copy(&steward, &names, false)).await;
-            let mut lines = copied.map_or_else(|why| vec![why], |it| it.refusals);
-            lines.extend(round.as_ref().map_or_else(|why| vec![why.clone()], notes));
+            let mut lines = copied.map_or_else(|why| vec![why.to_string()], |it| it.refusals);
+            lines.extend(
+                round
+                    .as_ref()
+                    .map_or_else(|why| vec![why.to_string()], notes),
+            );
             // An election is no news.
             let lasting = lines
                 .iter()
@@ -170,12 +175,12 @@ pub(super) async fn run(steward: Steward) {
 }
 
 /// A step of `reverse --finish`: fences the topics here, and ends once the source has all records and offsets.
-pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Done {
+pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Attempt {
     let topics = topics_of(steward);
     let names: Vec<_> = topics.iter().map(|it| it.name.clone()).collect();
     if order.step == Step::Checking {
         if topics.is_empty() {
-            return steward.refuse(order, "no topic is written back to Kafka. To return to a cluster of Chronik, promote the mirror there").await;
+            return Err(Refused("no topic is written back to Kafka. To return to a cluster of Chronik, promote the mirror there".to_owned()));
         }
         let readers = groups::readers(&steward.here, &names).await?;
         if !readers.is_empty() {
@@ -183,7 +188,7 @@ pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Done {
                 "groups still read these topics here: {}. Stop their consumers first, and wait until their sessions have ended",
                 listed(&readers)
             );
-            return steward.refuse(order, &why).await;
+            return Err(Refused(why));
         }
         let fence = |_: &mut State, order: &mut Order| {
             order.topics = names.iter().map(ToString::to_string).collect();
@@ -198,9 +203,9 @@ pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Done {
         .zip(ends::all(ends::exact(&steward.here, &places).await)?)
     {
         if !ends.is_fenced || ends.last_stable != ends.log_end {
-            return Err(format!(
+            return Err(Unmet(format!(
                 "{place} has a transaction open here, or records that its replicas lack"
-            ));
+            )));
         }
         if steward
             .written
@@ -208,15 +213,15 @@ pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Done {
             .get(&place.key())
             .is_none_or(|it| it.here < ends.log_end.0)
         {
-            return Err(format!(
+            return Err(Unmet(format!(
                 "the last records of {place} are not written back. See `mirror status`"
-            ));
+            )));
         }
     }
     let left = Box::pin(offsets::copy(steward, &names, true)).await?;
     // There is no later pass, and the group would read its records again.
     if let Some(refusal) = left.refusals.into_iter().next() {
-        return Err(refusal);
+        return Err(Unmet(refusal));
     }
     let end = |state: &mut State, lines: &mut Vec<String>| {
         state.write_back.clear();
@@ -250,7 +255,7 @@ fn notes(round: &Round) -> Vec<String> {
         digits.map(|it| format!("the source is more than {} offsets behind", 10i64.pow(it)));
     behind
         .into_iter()
-        .chain(round.obstacles.values().cloned())
+        .chain(round.obstacles.values().map(ToString::to_string))
         .collect()
 }
 

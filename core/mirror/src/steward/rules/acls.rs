@@ -9,7 +9,7 @@ use chronik_protocol::own::mirror::{Mirrored, Phase};
 
 use super::{AT_ONCE, Rules, digest};
 use crate::runtime::{Cluster, Failure, Target};
-use crate::steward::{Done, State, Steward};
+use crate::steward::{Attempt, State, Steward};
 
 /// Denies everybody to write to this topic.
 pub(in crate::steward) fn fence_acl(topic: &str) -> Acl {
@@ -33,7 +33,7 @@ pub(in crate::steward) fn applies_to(acl: &Acl, topic: &str) -> bool {
         }
 }
 
-pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
+pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
     let before = steward.stored();
     let mut wanted = match read_acls(&steward.source, &Target::Any).await {
         Ok(Some(acls)) => acls,
@@ -89,7 +89,7 @@ async fn apply(
     steward: &Steward,
     wanted: &BTreeSet<Acl>,
     present: &BTreeSet<Acl>,
-) -> Done<Vec<String>> {
+) -> Attempt<Vec<String>> {
     let stored = steward.stored();
     let is_ours = |it: &&Acl| stored.document.steward.acls.contains(&digest(it));
     let old = present.difference(wanted).filter(is_ours).cloned();

@@ -7,12 +7,12 @@ use chronik_model::ErrorCode;
 
 use super::digest;
 use crate::runtime::{Cluster, Failure, Target};
-use crate::steward::{Done, State, Steward};
+use crate::steward::{Attempt, State, Steward};
 
 /// An entity as names by type, where `None` is the default; and a key.
 type Quota = (BTreeMap<String, Option<String>>, String);
 
-pub(super) async fn follow(steward: &Steward) -> Done<Vec<String>> {
+pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
     let wanted = match read(&steward.source).await {
         Ok(quotas) => quotas,
         Err(Failure::Unsupported(_)) => return Ok(Vec::new()),

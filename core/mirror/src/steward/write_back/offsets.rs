@@ -9,7 +9,7 @@ use chronik_protocol::own::handover::CopiedOffset;
 use crate::groups;
 use crate::runtime::{Failure, Target};
 use crate::steward::ends::Key;
-use crate::steward::{Done, Kind, Steward};
+use crate::steward::{Attempt, Kind, Steward};
 
 /// By partition and group, the offsets here at the last pass.
 pub(in crate::steward) type Committed = BTreeMap<Key, BTreeMap<String, i64>>;
@@ -26,7 +26,7 @@ pub(super) struct Left {
 /// One pass.
 ///
 /// An offset at the source goes back only if the group was seen to go back here: a group may have returned already.
-pub(super) async fn copy(steward: &Steward, topics: &[TopicName], is_last: bool) -> Done<Left> {
+pub(super) async fn copy(steward: &Steward, topics: &[TopicName], is_last: bool) -> Attempt<Left> {
     let chosen = steward.stored().document.groups.clone();
     let ours = groups::committed(&steward.here, topics, |it| chosen.has(it), is_last).await?;
     let theirs =

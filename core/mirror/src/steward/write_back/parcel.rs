@@ -9,7 +9,7 @@ use chronik_model::batch::{
 };
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 
-use crate::steward::Done;
+use crate::steward::Attempt;
 
 /// What one Produce brings of a partition.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ impl Parcel {
         from: i64,
         producer: ProducerState,
         limits: Limits,
-    ) -> Done<Self> {
+    ) -> Attempt<Self> {
         let mut parcel = Self {
             next: from,
             ..Self::default()
@@ -81,7 +81,7 @@ impl Parcel {
         builder: &mut BatchBuilder,
         batch: &BatchView<'_>,
         max_runs: usize,
-    ) -> Done<bool> {
+    ) -> Attempt<bool> {
         let mut scratch = Decompressor::default();
         for record in records(
             batch,
@@ -109,7 +109,7 @@ impl Parcel {
 }
 
 /// Each batch, and whether a `read_committed` consumer sees its records.
-fn judged(fetched: &FetchedRecords) -> Done<Vec<(BatchView<'_>, bool)>> {
+fn judged(fetched: &FetchedRecords) -> Attempt<Vec<(BatchView<'_>, bool)>> {
     let aborted = fetched.aborted.iter();
     let mut coming = BTreeSet::from_iter(aborted.map(|it| (it.first_offset.0, it.producer_id.0)));
     let (mut aborting, mut judged) = (BTreeSet::new(), Vec::new());

@@ -11,8 +11,9 @@ use super::parcel::{Limits, Parcel};
 use super::route::Route;
 use super::{Position, topics_of};
 use crate::runtime::{Failure, Target};
+use crate::steward::Obstacle::Unmet;
 use crate::steward::ends::{self, Key, Mark, Place};
-use crate::steward::{Done, State, Steward, topics};
+use crate::steward::{Attempt, Obstacle, State, Steward, topics};
 
 /// What a round has seen.
 #[derive(Debug, Default)]
@@ -22,7 +23,7 @@ pub(super) struct Round {
     /// Committed offsets that are not written yet.
     pub(super) behind: i64,
     /// Why a partition has not.
-    pub(super) obstacles: BTreeMap<Key, String>,
+    pub(super) obstacles: BTreeMap<Key, Obstacle>,
 }
 
 /// A partition on both sides.
@@ -36,7 +37,7 @@ struct Pair {
 
 impl Round {
     /// `turn` counts the rounds, so that each partition is the first of a Fetch at times.
-    pub(super) async fn make(steward: &Steward, turn: usize) -> Done<Self> {
+    pub(super) async fn make(steward: &Steward, turn: usize) -> Attempt<Self> {
         let mut round = Self::default();
         let mut pairs = round.pairs(steward).await?;
         let theirs: Vec<_> = pairs.values().map(|it| it.there.clone()).collect();
@@ -66,7 +67,7 @@ impl Round {
     }
 
     /// A partition that was added on both sides gets its route here.
-    async fn pairs(&mut self, steward: &Steward) -> Done<BTreeMap<Key, Pair>> {
+    async fn pairs(&mut self, steward: &Steward) -> Attempt<BTreeMap<Key, Pair>> {
         let ours = topics_of(steward);
         let seen = ends::seen(steward, &ours).await?;
         let same = ours
@@ -86,9 +87,9 @@ impl Round {
             ) else {
                 self.obstacles.insert(
                     key,
-                    format!(
+                    Unmet(format!(
                         "the source does not have {here}. Add partitions there if it has fewer"
-                    ),
+                    )),
                 );
                 continue;
             };
@@ -242,7 +243,7 @@ impl Round {
 
 /// Makes the position of a partition fit the source's log end. Unless we have just written up to there, the last batch must be
 /// ours, with the sequence number of its offset: then nobody else has written since the first.
-async fn find(steward: &Steward, pair: &Pair, end: Offset) -> Done {
+async fn find(steward: &Steward, pair: &Pair, end: Offset) -> Attempt {
     let (place, route, key) = (&pair.there, &pair.route, pair.here.key());
     if steward
         .written
@@ -266,9 +267,9 @@ async fn find(steward: &Steward, pair: &Pair, end: Offset) -> Done {
         if (header.producer_id(), header.last_sequence())
             != (pair.producer, route.sequence(header.last_offset().0))
         {
-            return Err(format!(
+            return Err(Unmet(format!(
                 "{place} is not written back any more: somebody else has written to it at the source"
-            ));
+            )));
         }
     }
     let position = Position {
@@ -286,7 +287,7 @@ fn note(
     state: &mut State,
     parcels: &BTreeMap<Key, Parcel>,
     partitions: usize,
-) -> Done {
+) -> Attempt {
     for (key, parcel) in parcels {
         let route = state
             .write_back
