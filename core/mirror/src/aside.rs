@@ -182,6 +182,7 @@ impl Packed {
             {
                 create(here, name).await?;
             }
+            assert!(builder.record_count() > 0);
             let batch = builder.finish().map_err(|error| unfit(&key, &error))?;
             let call = calls::produce(&[(key.clone(), batch.into())], ACKS_ALL, TIMEOUT_MS);
             let target = Target::Leader(name.clone(), key.1);

@@ -168,6 +168,8 @@ impl Copier {
                 {
                     self.begin(&mut part, document.is_paused);
                 }
+                assert_eq!(part.stage == Stage::Paused, document.is_paused);
+                part.invariants();
                 parts.insert(key, part);
             }
         }
@@ -223,10 +225,11 @@ impl Copier {
         change: impl FnOnce(&mut Part) -> Result<(), Hold>,
     ) {
         let mut parts = self.parts.borrow_mut();
-        if let Some(part) = parts.get_mut(key).filter(|part| part.turn == turn)
-            && let Err(hold) = change(part)
-        {
-            self.hold(part, hold);
+        if let Some(part) = parts.get_mut(key).filter(|part| part.turn == turn) {
+            if let Err(hold) = change(part) {
+                self.hold(part, hold);
+            }
+            part.invariants();
         }
     }
 
@@ -266,6 +269,12 @@ impl Copier {
     }
 
     fn restage(&self, part: &mut Part, stage: Stage) {
+        match stage {
+            Stage::Unplaced(_) | Stage::Paused => {}
+            Stage::Placed(_) => assert!(matches!(part.stage, Stage::Unplaced(_))),
+            Stage::Flowing(broker) => assert_eq!(part.stage, Stage::Placed(broker)),
+            Stage::Cutting(_) => assert!(matches!(part.stage, Stage::Placed(_))),
+        }
         part.stage = stage;
         self.is_restaged.set(true);
         self.handle.wake_all();

@@ -81,6 +81,7 @@ pub(crate) async fn headers(
             let unreadable = Err(ErrorCode::CorruptMessage.code());
             found.insert(wants[0].key.clone(), unreadable);
         }
+        assert!(found.len() > known, "each round settles a partition");
         wants.retain(|want| !found.contains_key(&want.key));
     }
     Ok(found)
@@ -96,6 +97,7 @@ pub(crate) fn end_of(records: &[u8]) -> Option<Offset> {
 
 /// Leaves out what was not asked for.
 fn only_wanted(mut answer: FetchAnswer, wants: &[FetchPosition]) -> FetchAnswer {
+    debug_assert!(wants.is_sorted_by(|a, b| a.key < b.key));
     (answer.partitions).retain(|key, _| wants.binary_search_by(|it| it.key.cmp(key)).is_ok());
     answer
 }

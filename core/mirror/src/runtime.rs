@@ -172,6 +172,7 @@ impl Machine {
     pub fn step(&mut self, now: Now, input: Input, out: &mut Vec<Output>) {
         self.handle.state().take(input);
         self.handle.run(now);
+        assert!(self.deadline().is_none_or(|it| it > now.mono));
         out.append(&mut self.handle.state().out);
     }
 

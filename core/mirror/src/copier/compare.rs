@@ -48,6 +48,7 @@ pub(super) async fn run(
         cases: BTreeMap::new(),
     };
     for (key, part) in parts {
+        assert_eq!(part.stage, Stage::Placed(broker));
         let ends = answers
             .next()
             .ok_or_else(|| Failure::Lost("a leader has left a partition out".into()))?;

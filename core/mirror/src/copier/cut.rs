@@ -19,6 +19,10 @@ use crate::runtime::{Failure, Target};
 
 /// Sets the lost records aside, and has the controller cut the log. The new leader epoch ends this task.
 pub(super) async fn run(copier: Rc<Copier>, key: PartitionName, turn: Turn, cut: Cut) {
+    assert!(
+        cut.end.is_some() || cut.remedy.is_some(),
+        "only the operator gives up the oldest records"
+    );
     let tell = |Hold(state, reason)| {
         copier.change(&key, turn, |part| {
             copier.tell(part, state, reason);
@@ -160,6 +164,7 @@ pub(super) async fn begin_anew(
     let request = MirrorRequest::Append(begins.iter().map(|(.., append)| append.clone()).collect());
     let answers = copier.here.mirror(&Target::Any, &request).await?.ends;
     for ((key, turn, Append { at, start, .. }), ends) in begins.into_iter().zip(answers) {
+        assert!(start > at, "a log begins anew only beyond its end");
         copier.change(&key, turn, |part| {
             // Before a first copy the source may have deleted what it liked.
             let is_missed = at > Offset::ZERO || part.progress.caught_up_ms.is_some();

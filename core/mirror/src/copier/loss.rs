@@ -23,6 +23,10 @@ pub(super) struct Question {
 }
 
 impl Question {
+    pub(super) fn invariants(&self) {
+        assert!(self.answer.is_none() || self.about.is_some());
+    }
+
     /// Takes the document's decision about the topic. Returns whether it is the answer that the part waits for.
     pub(super) fn hear(&mut self, decision: Option<Decision>) -> bool {
         let is_new = std::mem::replace(&mut self.known, decision) != decision;

@@ -108,6 +108,26 @@ impl Part {
         }
     }
 
+    /// What holds between two changes, whatever either cluster has answered.
+    pub(super) fn invariants(&self) {
+        let (progress, is_flowing) = (&self.progress, matches!(self.stage, Stage::Flowing(_)));
+        if is_flowing {
+            assert!(
+                self.range.is_some() && self.whole_ms.is_some(),
+                "it flows without a comparison"
+            );
+            assert_eq!(self.trusted_epoch, self.source_epoch);
+            assert!(self.source_epoch < self.epoch, "batches need a lower epoch");
+            assert!(!self.is_spoilt, "it may have missed a tombstone");
+        }
+        assert!(progress.state != State::Copying || is_flowing);
+        assert!(progress.state != State::Paused || self.stage == Stage::Paused);
+        assert!(progress.reason.len() <= super::MAX_REASON_BYTES);
+        assert!(progress.caught_up_ms.is_none() || self.whole_ms.is_some());
+        assert!(self.mark.is_none() || progress.source_end.is_some());
+        self.question.invariants();
+    }
+
     pub(super) fn configure(&mut self, config: &TopicConfig) {
         self.tombstones_ms = config.cleanup_compact.then_some(config.delete_retention_ms);
         self.is_tiered = config.tiering.is_some();

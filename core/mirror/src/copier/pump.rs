@@ -94,6 +94,7 @@ impl Pump {
             self.finish_append().await;
             self.sweep_at = Mono(0);
             let placed = self.each(Stage::Placed, |key, part| (key.clone(), part.clone()));
+            assert!(self.appending.is_none(), "a compared log stands still");
             compare::run(&copier, self.broker, line, placed).await?;
         }
         handle
@@ -144,6 +145,7 @@ impl Pump {
         mut answers: ByPartition<FetchedRecords>,
         asked_ms: i64,
     ) {
+        assert!(self.appending.is_none(), "appends must not overtake");
         let (copier, now) = (&self.copier, self.copier.handle.now());
         let (mut appends, mut sent) = (Vec::new(), Vec::new());
         let most_bytes = copier
@@ -268,6 +270,7 @@ pub(super) fn prepare(
 }
 
 async fn append(copier: Rc<Copier>, appends: Vec<Append>, sent: Vec<Sent>) {
+    assert_eq!(appends.len(), sent.len());
     let answer = copier
         .here
         .mirror(&Target::Any, &MirrorRequest::Append(appends))
@@ -340,6 +343,7 @@ impl Run {
                 last_epoch.max(Some(header.leader_epoch())),
             );
         }
+        assert_eq!(bytes.is_empty(), last_epoch.is_none());
         Ok(Self {
             records: log.slice(bytes),
             end,

@@ -263,6 +263,7 @@ impl Follower {
         let mut answers = here::store(&self.handle, &self.here, &scope, copies.clone()).await;
         let mut result = Ok(());
         for copy in copies {
+            assert!(copy.action != GroupAction::Hold || copy.offsets.is_empty());
             let group = copy.group_id;
             if copy.action != GroupAction::Hold {
                 self.stored.remove(&group);

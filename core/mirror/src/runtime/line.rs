@@ -32,6 +32,7 @@ impl Line {
         peer: Peer,
         cluster_id: Option<&str>,
     ) -> Result<Self, Failure> {
+        assert_eq!(cluster_id.is_some(), matches!(peer, Peer::Source { .. }));
         let id = {
             let mut state = handle.state();
             state.lines_opened += 1;
@@ -164,7 +165,8 @@ impl Line {
 impl Drop for Line {
     fn drop(&mut self) {
         let mut state = self.handle.state();
-        state.arrivals.remove(&self.id);
+        let was_open = state.arrivals.remove(&self.id).is_some();
+        assert!(was_open, "the host closes a connection once");
         state.out.push(Output::Close(self.id));
     }
 }

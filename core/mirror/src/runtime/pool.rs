@@ -79,6 +79,7 @@ impl Transport for Pool {
             self.turn.set(turn + usize::from(!line.is_usable()));
         }
         let mut idle = self.idle.borrow_mut();
+        debug_assert!(idle.iter().filter(|it| it.0.peer == line.peer).count() < MAX_CALLS);
         match line.is_usable() {
             true => idle.push((line, self.now())),
             false => idle.retain(|(other, _)| other.peer != line.peer),
@@ -152,6 +153,7 @@ impl Pool {
             Some(line) => line,
             None => self.open(peer).await?,
         };
+        assert!(line.is_usable());
         Ok(Lease {
             line,
             turn,

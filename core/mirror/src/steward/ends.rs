@@ -109,6 +109,7 @@ pub(super) async fn seen(steward: &Steward, ours: &[Arc<TopicImage>]) -> Attempt
 pub(super) async fn twins(steward: &Steward, ours: &[Arc<TopicImage>]) -> Attempt<Vec<Topic>> {
     let seen = seen(steward, ours).await?;
     for (here, there) in ours.iter().zip(&seen) {
+        assert_eq!(here.name, there.name);
         let name = &here.name;
         Failure::check(
             there.error_code,

@@ -50,6 +50,7 @@ pub(super) async fn step(steward: &Steward, order: &Order, skip: i32) -> Attempt
 
 /// The sums, and each partition that is known to lack records.
 fn lags(places: &[Place], ends: &[Ends], now_ms: i64) -> (Vec<String>, Vec<String>) {
+    assert_eq!(places.len(), ends.len());
     let (mut lines, mut unknown, mut sum, mut oldest_ms) = (Vec::new(), Vec::new(), 0i64, None);
     for (place, ends) in places.iter().zip(ends) {
         let progress = Progress::decode(&ends.progress).unwrap_or_default();

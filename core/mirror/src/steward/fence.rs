@@ -73,6 +73,7 @@ pub(super) async fn plan(steward: &Steward, topics: &[Topic]) -> Attempt<(Fences
         Err(unsupported @ Failure::Unsupported(_)) => vec![Err(unsupported); names.len()],
         trials => trials?,
     };
+    assert_eq!((described.len(), trials.len()), (names.len(), names.len()));
     let acls = changeable_acls(steward).await?;
     let (mut fences, mut open) = (Fences::new(), Vec::new());
     for ((name, described), trial) in names
@@ -148,6 +149,7 @@ pub(super) async fn lift(steward: &Steward, stored: &Stored, fences: &Fences) ->
         (fenced.iter()).filter_map(|it| Some((it.0.name.clone(), it.1.old_size.as_deref()?)));
     let (names, sizes): (Vec<_>, Vec<_>) = limited.unzip();
     let described = ends::all(settings::describe(&steward.source, &Target::Any, &names).await?)?;
+    assert_eq!(described.len(), names.len(), "no limit may stay behind");
     let mut limits = Vec::new();
     for ((name, old), described) in names.into_iter().zip(sizes).zip(described) {
         let now = described.own.get(SIZE_KEY).map_or("", String::as_str);

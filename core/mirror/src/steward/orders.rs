@@ -53,6 +53,7 @@ impl Steward {
             let mut order = order.ok_or("the order has changed")?;
             order.waits_for.clear();
             let changes = edit(state, &mut order)?;
+            assert_eq!(order.id, known.id, "the command waits for this id");
             state.order = Some(order);
             Ok(changes)
         });
@@ -165,6 +166,7 @@ async fn attempt(steward: &Steward, order: &Order) -> Attempt {
 
 /// The topics here go on as before. The fences of the source come next.
 async fn give_up(steward: &Steward, order: &Order, why: &str) -> Attempt {
+    assert_ne!(order.step, Step::Undoing, "the first failure must stay");
     let undo = |state: &mut State, order: &mut Order| {
         (order.step, order.failure) = (Step::Undoing, Some(why.to_owned()));
         if order.kind == Kind::HandBack {

@@ -66,6 +66,9 @@ pub(super) fn open(
     skip: i32,
     now_ms: i64,
 ) -> Vec<TopicChange> {
+    let partitions: usize = topics.iter().map(|it| it.partitions.len()).sum();
+    assert_eq!(ends.len(), partitions);
+    debug_assert!(ends.iter().all(is_final));
     let mut seams = ends.iter().map(|it| Seam {
         leader_epoch: it.leader_epoch,
         end: it.log_end,
@@ -209,6 +212,7 @@ async fn begin(
     asked: &Promotion,
     (chosen, fences): (&[Arc<TopicImage>], &Fences),
 ) -> Attempt {
+    assert!(!chosen.is_empty());
     // Rules are not copied after the last promotion, so those of the last seconds have to come now.
     let rules = steward.patiently(MAX_LAG, async || rules::follow(steward).await);
     let rules = Box::pin(rules).await;
@@ -298,6 +302,7 @@ async fn drain(steward: &Steward, order: &Order, asked: &Promotion) -> Attempt {
             order.step = Step::Checking;
             return Ok(Vec::new());
         }
+        assert_eq!(order.step, Step::Fencing);
         order.step = Step::Sealed;
         let raises = following
             .iter()
@@ -382,6 +387,7 @@ async fn compare(
             .map_or(LeaderEpoch::NONE, |it| it.last_epoch)
     };
     let epochs = ends::all(ends::of_epochs(&steward.source, &places, last_epoch).await)?;
+    assert_eq!((theirs.len(), epochs.len()), (places.len(), places.len()));
     for ((place, end), epoch_end) in places.iter().zip(theirs).zip(epochs) {
         check_same(place, ours.get(&place.key()).copied(), end, epoch_end)?;
     }
@@ -439,6 +445,7 @@ async fn stable_ends(steward: &Steward, fences: &Fences, seen: &[Topic]) -> Atte
         let ends = ends::all(ends::marks(&steward.source, &places, Mark::End).await)?;
         stable.into_iter().zip(ends).collect()
     };
+    assert_eq!(marks.len(), places.len());
     let open = places
         .iter()
         .zip(&marks)

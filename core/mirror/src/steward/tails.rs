@@ -72,6 +72,7 @@ async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -
         )));
     }
     let points = points(steward, [&places, &theirs], tails).await?;
+    assert_eq!(points.len(), places.len(), "no log may keep its tail");
     let remedy = remedy(steward, topic, &points, &ends)?;
     let (mut changes, mut lines) = (Vec::new(), Vec::new());
     for (index, ((place, ends), point)) in places.iter().zip(&ends).zip(points).enumerate() {
@@ -208,6 +209,7 @@ async fn keep(
     point: Offset,
     ends: &Ends,
 ) -> Attempt {
+    assert!(point < ends.log_end);
     let topic = place.topic.as_str();
     let tail = || {
         Some(

@@ -80,6 +80,7 @@ impl Cursor {
     }
 
     fn unpack(&mut self, batch: &Batch, by_record: bool) -> Result<(), BatchError> {
+        assert!(self.items.is_empty(), "one batch is in memory at a time");
         let view = verify(&batch.bytes)?;
         let (header, wanted) = (view.header(), self.rest.clone());
         self.rest.start = header.next_offset().0;

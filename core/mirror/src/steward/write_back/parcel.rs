@@ -66,8 +66,11 @@ impl Parcel {
             parcel.next = parcel.next.max(batch.header().next_offset().0);
         }
         if let Some((builder, _)) = open.filter(|it| it.0.record_count() > 0) {
+            assert_eq!(i64::from(builder.record_count()), parcel.count());
             parcel.batch = builder.finish().map_err(|it| it.to_string())?.into();
         }
+        assert_eq!(parcel.batch.is_empty(), parcel.runs.is_empty());
+        assert!(parcel.runs.len() <= limits.runs);
         Ok(parcel)
     }
 

@@ -69,6 +69,7 @@ impl Route {
     ) -> Result<(), &'static str> {
         let batch_start = there;
         for &(here, count) in runs {
+            assert!(count > 0, "0 stands for a run without an end");
             let known = self.here_of(there).ok_or("another node writes back")?;
             let is_split = self
                 .runs
