@@ -6,8 +6,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use chronik_client_core::calls;
-use chronik_client_core::calls::{ACKS_ALL, FetchPosition, PartitionName};
+use chronik_client_core::calls::{self, ACKS_ALL, FetchPosition, PartitionName};
 use chronik_model::batch::{
     BatchBuilder, BatchSpec, BatchView, ControlKind, EndTxnMarker, Header, batches, records,
 };
@@ -84,8 +83,8 @@ async fn read(
 ) -> Result<Bytes, Failure> {
     let target = Target::Leader(key.0.clone(), key.1);
     let wants = [FetchPosition::new(key.clone(), range.start, READ_BYTES)];
-    let work = async |line: &mut _| {
-        let answer = reads::fetch(line, &wants).await?.into_values().next();
+    let work = async |connection: &mut _| {
+        let answer = reads::fetch(connection, &wants).await?.into_values().next();
         let what = format!("read {} [{}]", key.0, key.1.0);
         match answer.unwrap_or(Err(ErrorCode::UnknownServerError.code())) {
             Ok(it) if reads::end_of(&it.records).is_some_and(|end| end > range.start) => {
@@ -96,7 +95,7 @@ async fn read(
             Err(code) => Err(Failure::refused(code, what)),
         }
     };
-    let log = from.on_line(&target, work).await?;
+    let log = from.on_connection(&target, work).await?;
     let within = batches(&log)
         .flatten()
         .take_while(|it| it.header().base_offset() < range.end);

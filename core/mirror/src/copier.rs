@@ -159,7 +159,7 @@ impl Copier {
                 let mut part =
                     known.unwrap_or_else(|| Part::new(id, mirrored.source_id, now.wall_ms));
                 part.configure(view.topic_config(topic.id));
-                part.purged_ms = document.steward.purged_ms.get(topic.name.as_str()).copied();
+                part.purged_ms = document.state.purged_ms.get(topic.name.as_str()).copied();
                 let decision = document.decisions.get(topic.name.as_str()).copied();
                 let is_answered = part.question.hear(decision);
                 if part.lead(image.leader_epoch)

@@ -29,7 +29,7 @@ pub struct Document {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub decisions: BTreeMap<String, Decision>,
     /// The ACLs and quotas that it copies.
-    pub rules: crate::steward::Rules,
+    pub rules: crate::coordinator::Rules,
     /// The operator has paused it.
     pub is_paused: bool,
     /// Whether idle groups and transactional ids of this cluster give way to the source's, as on the way back.
@@ -38,8 +38,9 @@ pub struct Document {
     pub continues_logs: bool,
     /// When it was created, in ms since 1970.
     pub created_ms: i64,
-    /// What the steward has done, and the step that it is at.
-    pub steward: crate::steward::State,
+    /// What the mirror coordinator has done, and the step that it is at.
+    #[serde(rename = "steward")]
+    pub state: crate::coordinator::State,
     /// Fields of a later version, which a change keeps.
     #[serde(flatten)]
     pub unknown: BTreeMap<String, serde_json::Value>,

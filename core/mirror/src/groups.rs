@@ -1,4 +1,4 @@
-//! The groups and transactional ids of a mirror: what its steward reads at the source, and hands to the coordinators here.
+//! The groups and transactional ids of a mirror: what its mirror coordinator reads at the source, and hands to the coordinators here.
 //!
 //! - [`follow`] holds the source's groups, keeps their offsets up to date, and opens a group that has moved.
 //! - [`readers`], [`committed`], [`prepare`] and [`finish`] are steps of a promotion, or of the way back.

@@ -13,6 +13,7 @@
 
 pub mod aside;
 pub mod check;
+pub mod coordinator;
 mod copier;
 pub mod decision;
 pub mod document;
@@ -22,6 +23,5 @@ pub mod own;
 pub mod progress;
 mod reads;
 pub mod runtime;
-pub mod steward;
 pub mod verify;
 mod work;

@@ -9,7 +9,7 @@ use chronik_protocol::own::mirror::{Field, MirrorRequest, MirrorResponse, Refusa
 use chronik_protocol::{ApiKey, Writer};
 
 use crate::document::Document;
-use crate::runtime::{Cluster, Failure, Line, Target};
+use crate::runtime::{Cluster, Connection, Failure, Target};
 
 impl Cluster {
     /// Sends a request of the API Mirror once.
@@ -23,11 +23,11 @@ impl Cluster {
         request: &MirrorRequest,
     ) -> Result<MirrorResponse, Failure> {
         type Mirror = OwnRequest<{ ApiKey::Mirror.code() }>;
-        let call = async |line: &mut Line| {
-            let version = line.version_of::<Mirror>(Mirror::VERSIONS)?;
-            line.send::<Mirror>(version, encode(request)).await
+        let call = async |connection: &mut Connection| {
+            let version = connection.version_of::<Mirror>(Mirror::VERSIONS)?;
+            connection.send::<Mirror>(version, encode(request)).await
         };
-        let answer = self.on_line(target, call).await?;
+        let answer = self.on_connection(target, call).await?;
         let mut answer = MirrorResponse::decode(&answer).map_err(|error| {
             Failure::Malformed(format!("the answer to Mirror is malformed: {error}"))
         })?;

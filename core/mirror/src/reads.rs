@@ -7,18 +7,18 @@ use chronik_client_core::{FetchSession, calls};
 use chronik_model::batch::{BatchError, BatchHeader, batches};
 use chronik_model::{ErrorCode, Offset};
 
-use crate::runtime::{Failure, Line};
+use crate::runtime::{Connection, Failure};
 
 /// The next Fetch of a session. There are no answers if the broker has not looked at its logs. A quota holds the next request for
 /// the number of ms beside them.
 pub(crate) async fn fetch_in(
     session: &mut FetchSession,
-    line: &mut Line,
+    connection: &mut Connection,
     options: FetchOptions,
     wants: Vec<FetchPosition>,
 ) -> Result<(Option<ByPartition<FetchedRecords>>, i32), Failure> {
-    let call = session.fetch(&line.versions, options, &wants);
-    let answer = only_wanted(line.call(&call).await?, &wants);
+    let call = session.fetch(&connection.versions, options, &wants);
+    let answer = only_wanted(connection.call(&call).await?, &wants);
     let throttle_ms = answer.throttle_ms;
     if !session.advance(&answer, wants) {
         return Ok((None, throttle_ms));
@@ -30,14 +30,14 @@ pub(crate) async fn fetch_in(
 
 /// One Fetch without a session. It waits for a quota, but not for records.
 pub(crate) async fn fetch(
-    line: &mut Line,
+    connection: &mut Connection,
     wants: &[FetchPosition],
 ) -> Result<ByPartition<FetchedRecords>, Failure> {
     let call = calls::fetch(FetchOptions::up_to(SINGLE_FETCH_BYTES), wants);
     for _ in 0..THROTTLED_TRIES {
-        let answer = only_wanted(line.call(&call).await?, wants);
+        let answer = only_wanted(connection.call(&call).await?, wants);
         Failure::check(answer.error_code, "fetch")?;
-        line.rest(answer.throttle_ms).await;
+        connection.rest(answer.throttle_ms).await;
         let answers = answer.partitions;
         if !answers.is_empty() || wants.is_empty() {
             return Ok(answers);
@@ -51,12 +51,12 @@ pub(crate) async fn fetch(
 
 /// The header of the batch that holds each offset, or else of the next one.
 pub(crate) async fn headers(
-    line: &mut Line,
+    connection: &mut Connection,
     mut wants: Vec<FetchPosition>,
 ) -> Result<ByPartition<Option<BatchHeader>>, Failure> {
     let (mut found, mut empty_answers) = (ByPartition::new(), 0);
     while !wants.is_empty() {
-        let (answers, known) = (fetch(line, &wants).await?, found.len());
+        let (answers, known) = (fetch(connection, &wants).await?, found.len());
         // Only the first batch of an answer may exceed the limits, so a partition can be empty for want of room.
         let has_room = answers.values().flatten().all(|it| it.records.is_empty());
         // Records may be on their way from the source's bucket.

@@ -4,8 +4,8 @@
 //! carries bytes: the machine agrees on versions, checks the source's cluster id, finds leaders, and keeps the deadlines.
 
 mod cluster;
+mod connection;
 mod handle;
-mod line;
 mod pool;
 #[cfg(test)]
 mod tests;
@@ -24,8 +24,8 @@ use chronik_model::rng::Rng;
 use chronik_model::{ErrorCode, Mono, NodeId, Now};
 
 pub use self::cluster::Cluster;
+pub use self::connection::{Connection, OTHER_CLUSTER};
 pub use self::handle::Handle;
-pub use self::line::{Line, OTHER_CLUSTER};
 pub use self::pool::Pool;
 use crate::document::Source;
 use crate::progress::Summaries;
@@ -43,33 +43,33 @@ pub enum Input {
     Time,
     /// This node has new metadata.
     View(Arc<ClusterView>),
-    /// The body of the answer to the last [`Output::Send`] of a line, without its header.
-    Answer(LineId, Bytes),
-    /// A line could not be opened, or has broken. The text says why, for the operator. The host never opens it again.
-    Lost(LineId, String),
+    /// The body of the answer to the last [`Output::Send`] of a connection, without its header.
+    Answer(ConnectionId, Bytes),
+    /// A connection could not be opened, or has broken. The text says why, for the operator. The host never opens it again.
+    Lost(ConnectionId, String),
 }
 
 /// What the machine wants of its host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     /// Connect, with TLS and a login where the peer needs them. A `Send` follows at once, and waits for that.
-    Open(LineId, Peer),
-    /// Send a request. A line has one at a time.
-    Send(LineId, Request),
-    /// Hang up, also in the middle of a request. Every line gets this once, also one that was lost.
-    Close(LineId),
+    Open(ConnectionId, Peer),
+    /// Send a request. A connection has one at a time.
+    Send(ConnectionId, Request),
+    /// Hang up, also in the middle of a request. Every connection gets this once, also one that was lost.
+    Close(ConnectionId),
     /// A line for the server's log.
     Log(Severity, String),
 }
 
 /// One connection. No number is used twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LineId(pub u64);
+pub struct ConnectionId(pub u64);
 
-/// The other end of a line.
+/// The other end of a connection.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Peer {
-    /// A node of this cluster, perhaps this one. The line has the rights of a node.
+    /// A node of this cluster, perhaps this one. The connection has the rights of a node.
     Here(NodeId),
     /// A broker of a source.
     Source {
@@ -89,7 +89,7 @@ pub struct Request {
     pub version: i16,
     /// The encoded body.
     pub body: Bytes,
-    /// After this time the machine closes the line.
+    /// After this time the machine closes the connection.
     pub timeout: Duration,
 }
 
@@ -126,16 +126,16 @@ pub enum Failure {
 struct MachineState {
     view: Arc<ClusterView>,
     rng: Rng,
-    lines_opened: u64,
-    /// Of each open line, what has arrived and was not taken yet.
-    arrivals: BTreeMap<LineId, Option<Result<Bytes, String>>>,
+    connections_opened: u64,
+    /// Of each open connection, what has arrived and was not taken yet.
+    arrivals: BTreeMap<ConnectionId, Option<Result<Bytes, String>>>,
     out: Vec<Output>,
     /// What copiers have published since the host last took it.
     summaries: Summaries,
 }
 
 impl Machine {
-    /// The machine of a node: it copies the partitions that the node leads, and on one node it runs the stewards.
+    /// The machine of a node: it copies the partitions that the node leads, and on one node it runs the mirror coordinators.
     #[must_use]
     pub fn new(now: Now, view: Arc<ClusterView>, seed: u64) -> Self {
         Self::running(now, view, seed, crate::work::run)
@@ -157,7 +157,7 @@ impl Machine {
         let handle = Handle::new(MachineState {
             view,
             rng: Rng::new(seed),
-            lines_opened: 0,
+            connections_opened: 0,
             arrivals: BTreeMap::new(),
             out: Vec::new(),
             summaries: Summaries::new(),
@@ -202,13 +202,13 @@ impl fmt::Debug for Machine {
 
 impl MachineState {
     fn take(&mut self, input: Input) {
-        let (line, arrived) = match input {
+        let (connection, arrived) = match input {
             Input::Time => return,
             Input::View(view) => return self.view = view,
-            Input::Answer(line, body) => (line, Ok(body)),
-            Input::Lost(line, why) => (line, Err(why)),
+            Input::Answer(connection, body) => (connection, Ok(body)),
+            Input::Lost(connection, why) => (connection, Err(why)),
         };
-        if let Some(place) = self.arrivals.get_mut(&line) {
+        if let Some(place) = self.arrivals.get_mut(&connection) {
             *place = Some(arrived);
         }
     }

@@ -1,4 +1,4 @@
-//! Which tasks a node runs: a copier for each mirror, and on one node the stewards.
+//! Which tasks a node runs: a copier for each mirror, and on one node the mirror coordinators.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use chronik_messages::ClusterView;
 
 use crate::document::Source;
 use crate::runtime::Handle;
-use crate::{copier, own, steward};
+use crate::{coordinator, copier, own};
 
 /// What runs for one mirror.
 struct Running {
@@ -15,7 +15,7 @@ struct Running {
     /// A mirror that was deleted and made anew between two views differs in these.
     identity: (Source, i64),
     _copier: Task<()>,
-    steward: Option<Task<()>>,
+    coordinator: Option<Task<()>>,
 }
 
 /// Follows the metadata for ever.
@@ -32,9 +32,9 @@ pub(crate) async fn run(handle: Handle) {
                 known => renewed(&handle, &view, &name, known),
             };
             let Some(mut running) = running else { continue };
-            let begin = || handle.spawn(steward::run(handle.clone(), name.clone()));
-            let kept = running.steward.take();
-            running.steward = has_stewards(&view).then(|| kept.unwrap_or_else(begin));
+            let begin = || handle.spawn(coordinator::run(handle.clone(), name.clone()));
+            let kept = running.coordinator.take();
+            running.coordinator = has_coordinators(&view).then(|| kept.unwrap_or_else(begin));
             all.insert(name, running);
         }
         drop(before);
@@ -57,12 +57,12 @@ fn renewed(
         version,
         identity,
         _copier: handle.spawn(copier::run(handle.clone(), name.to_owned(), document)),
-        steward: None,
+        coordinator: None,
     })
 }
 
 /// The controller's node has them. Where that is no live broker, and so no client, the first live broker has.
-fn has_stewards(view: &ClusterView) -> bool {
+fn has_coordinators(view: &ClusterView) -> bool {
     let live = || view.image.live_brokers().map(|it| it.node_id);
     let controller = live().find(|it| Some(*it) == view.controller);
     controller.or_else(|| live().min()) == Some(view.node_id)

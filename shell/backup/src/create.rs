@@ -15,7 +15,7 @@ use chronik_cli::report::{Report, count, size};
 use chronik_cli::transfer::cluster::{Cluster, Owner};
 use chronik_cli::transfer::work::Work;
 use chronik_client::{EARLIEST, LATEST, LogMark, now_ms};
-use chronik_mirror::steward::INHERITED_KEYS;
+use chronik_mirror::coordinator::INHERITED_KEYS;
 use chronik_model::{TopicId, calendar};
 use chronik_protocol::own::registry::DEFAULT_TOPIC;
 use serde_json::json;

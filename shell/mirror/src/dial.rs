@@ -1,4 +1,4 @@
-//! How a line gets in: within the process, as a node at another node, or with a file of client properties at a source.
+//! How a connection gets in: within the process, as a node at another node, or with a file of client properties at a source.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! Mirrors as a service: the host of [`chronik_mirror::runtime::Machine`]. It has no thread until the cluster has a mirror.
 
+mod connection;
 mod dial;
-mod line;
 mod sample;
 
 use std::collections::BTreeMap;
@@ -11,14 +11,14 @@ use std::sync::{Arc, Mutex, OnceLock};
 use chronik_http::{MirrorStatus, Node, Service};
 use chronik_metrics::StoreSample;
 use chronik_mirror::progress::Summaries;
-use chronik_mirror::runtime::{Input, LineId, Machine, Output, Severity};
+use chronik_mirror::runtime::{ConnectionId, Input, Machine, Output, Severity};
 use chronik_node::{ClusterView, Identity};
 use chronik_runtime::sync::lock;
 use chronik_runtime::{log, spawn};
 use chronik_settings::ServerConfig;
 
+use connection::ConnectionThread;
 use dial::Dialler;
-use line::Line;
 
 /// The mirrors of this node.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub struct Mirrors {
     dialler: Option<Arc<Dialler>>,
     /// Set by [`Service::start`].
     is_started: OnceLock<()>,
-    /// The way to the machine's thread, once there is one. It holds views, and one answer at most for each line.
+    /// The way to the machine's thread, once there is one. It holds views, and one answer at most for each connection.
     inputs: Mutex<Option<Sender<Input>>>,
     summaries: Arc<Mutex<Summaries>>,
 }
@@ -38,7 +38,7 @@ struct Host {
     node: Arc<dyn Node>,
     dialler: Arc<Dialler>,
     inputs: Sender<Input>,
-    lines: BTreeMap<LineId, Line>,
+    connections: BTreeMap<ConnectionId, ConnectionThread>,
     summaries: Arc<Mutex<Summaries>>,
 }
 
@@ -60,7 +60,7 @@ impl Mirrors {
             node: Arc::clone(&self.node),
             dialler: self.dialler.clone()?,
             inputs: inputs.clone(),
-            lines: BTreeMap::new(),
+            connections: BTreeMap::new(),
             summaries: Arc::clone(&self.summaries),
         };
         let begun = spawn("mirror", move || host.run(view, &arrivals));
@@ -123,11 +123,11 @@ impl Host {
     fn carry_out(&mut self, output: Output) {
         match output {
             Output::Open(id, peer) => {
-                let line = Line::open(id, peer, &self.dialler, &self.inputs);
-                self.lines.insert(id, line);
+                let connection = ConnectionThread::open(id, peer, &self.dialler, &self.inputs);
+                self.connections.insert(id, connection);
             }
-            Output::Send(id, request) => self.lines[&id].send(request),
-            Output::Close(id) => drop(self.lines.remove(&id)),
+            Output::Send(id, request) => self.connections[&id].send(request),
+            Output::Close(id) => drop(self.connections.remove(&id)),
             Output::Log(Severity::Info, text) => log!(INFO, "{}", chronik_client::plain(&text)),
             Output::Log(Severity::Warning, text) => log!(WARN, "{}", chronik_client::plain(&text)),
         }

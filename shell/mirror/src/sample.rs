@@ -12,7 +12,7 @@ use chronik_node::ClusterView;
 /// Adds what the copiers have last said, and what the documents count.
 pub(crate) fn add(sample: &mut StoreSample, view: &ClusterView, summaries: &Summaries) {
     for (mirror, _) in view.image.mirrors() {
-        let late = own::document(view, mirror).map(|(_, it)| it.steward.late_records());
+        let late = own::document(view, mirror).map(|(_, it)| it.state.late_records());
         let summary = summaries.get(mirror);
         let age_ms = summary.and_then(|it| it.offsets_age_ms).unwrap_or(0);
         sample.mirrors.push(MirrorSample {

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use chronik_client_core::Call;
-use chronik_client_core::calls;
 use chronik_client_core::calls::{
-    ByPartition, EARLIEST, FetchPosition, LATEST, PartitionName, ReadLimit,
+    self, ByPartition, EARLIEST, FetchPosition, LATEST, PartitionName, ReadLimit,
 };
 use chronik_model::mirror::{MirrorChange, TopicChange};
 use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicId};
@@ -15,7 +14,7 @@ use super::Copier;
 use super::part::{Hold, Part, Stage};
 use super::verdict::{Cut, Facts, Verdict};
 use crate::reads;
-use crate::runtime::{Failure, Line, Target};
+use crate::runtime::{Connection, Failure, Target};
 
 /// The parts that are still in the comparison.
 struct Round<'a> {
@@ -32,7 +31,7 @@ struct Round<'a> {
 pub(super) async fn run(
     copier: &Copier,
     broker: NodeId,
-    line: &mut Line,
+    connection: &mut Connection,
     parts: Vec<(PartitionName, Part)>,
 ) -> Result<(), Failure> {
     let request = MirrorRequest::Ends(parts.iter().map(|(_, part)| part.id).collect());
@@ -61,12 +60,12 @@ pub(super) async fn run(
         }
     }
     let asked_ms = copier.handle.now().wall_ms;
-    round.ask_offsets(line).await?;
-    round.ask_first_batches(line).await?;
-    round.ask_epochs(line).await?;
+    round.ask_offsets(connection).await?;
+    round.ask_first_batches(connection).await?;
+    round.ask_epochs(connection).await?;
     round.ask_losses().await?;
-    round.ask_batches(line).await?;
-    round.ask_identity(line).await?;
+    round.ask_batches(connection).await?;
+    round.ask_identity(connection).await?;
     round.act(asked_ms).await
 }
 
@@ -98,16 +97,16 @@ fn facts(part: &Part, ends: Ends) -> Result<Facts, Hold> {
 }
 
 impl Round<'_> {
-    async fn ask_offsets(&mut self, line: &mut Line) -> Result<(), Failure> {
+    async fn ask_offsets(&mut self, connection: &mut Connection) -> Result<(), Failure> {
         let all = self.wants(|_| true);
         if all.is_empty() {
             return Ok(());
         }
-        let starts = line.call(&list_offsets(&all, EARLIEST)).await?;
+        let starts = connection.call(&list_offsets(&all, EARLIEST)).await?;
         self.take(&all, starts, Hold::of_source, |facts, start| {
             facts.source.0 = start
         });
-        let ends = line.call(&list_offsets(&all, LATEST)).await?;
+        let ends = connection.call(&list_offsets(&all, LATEST)).await?;
         self.take(&all, ends, Hold::of_source, |facts, end| {
             facts.source.1 = end
         });
@@ -116,7 +115,9 @@ impl Round<'_> {
         new.retain(|it| self.cases[&it.key].0.progress.caught_up_ms.is_none());
         let since_ms = self.copier.document.borrow().since_ms;
         if let Some(since_ms) = since_ms.filter(|_| !new.is_empty()) {
-            let found = line.call(&list_offsets(&new, since_ms.max(0))).await?;
+            let found = connection
+                .call(&list_offsets(&new, since_ms.max(0)))
+                .await?;
             self.take(&new, found, Hold::of_source, |facts, at| {
                 facts.since = Some(if at.0 < 0 { facts.source.1 } else { at });
             });
@@ -125,7 +126,7 @@ impl Round<'_> {
     }
 
     /// A log start may lie inside a batch. A log that begins anew does so with the whole batch, or its end would go back.
-    async fn ask_first_batches(&mut self, line: &mut Line) -> Result<(), Failure> {
+    async fn ask_first_batches(&mut self, connection: &mut Connection) -> Result<(), Failure> {
         let start = |it: &Facts| it.since.map_or(it.source.0, |since| since.max(it.source.0));
         for (part, facts) in self.cases.values_mut() {
             part.source_start = facts.source.0;
@@ -134,7 +135,7 @@ impl Round<'_> {
         for want in &mut wants {
             want.offset = start(&self.cases[&want.key].1);
         }
-        let answers = reads::headers(line, wants.clone()).await?;
+        let answers = reads::headers(connection, wants.clone()).await?;
         self.take(&wants, answers, Hold::of_source, |facts, first| {
             let base = first.map(|it| it.base_offset());
             if let Some(base) = base.filter(|it| *it >= facts.ends.log_end) {
@@ -145,7 +146,7 @@ impl Round<'_> {
         Ok(())
     }
 
-    async fn ask_epochs(&mut self, line: &mut Line) -> Result<(), Failure> {
+    async fn ask_epochs(&mut self, connection: &mut Connection) -> Result<(), Failure> {
         let wants = self.wants(|it| {
             has_batches(it) && it.ends.last_epoch.0 >= 0 && it.source_epoch >= it.ends.last_epoch
         });
@@ -153,7 +154,7 @@ impl Round<'_> {
             return Ok(());
         }
         let asked = self.epoch_ends(&wants, |it| it.ends.last_epoch);
-        match line.call(&asked).await {
+        match connection.call(&asked).await {
             Err(Failure::Unsupported(_)) => return Ok(()),
             answers => self.take(&wants, answers?, Hold::of_source, |facts, (epoch, end)| {
                 facts.epoch_end = (epoch.0 >= 0 && end.0 >= 0).then_some((epoch, end));
@@ -196,13 +197,13 @@ impl Round<'_> {
         Ok(())
     }
 
-    async fn ask_batches(&mut self, line: &mut Line) -> Result<(), Failure> {
+    async fn ask_batches(&mut self, connection: &mut Connection) -> Result<(), Failure> {
         let mut wants = self.own_wants(has_batches);
         for want in &mut wants {
             want.offset = self.cases[&want.key].1.compared_at();
         }
-        let work = async |line: &mut _| reads::headers(line, wants.clone()).await;
-        let answers = self.copier.here.on_line(&Target::Any, work).await?;
+        let work = async |connection: &mut _| reads::headers(connection, wants.clone()).await;
+        let answers = self.copier.here.on_connection(&Target::Any, work).await?;
         self.take(&wants, answers, of_this_node, |facts, last| {
             facts.last = last
         });
@@ -215,7 +216,7 @@ impl Round<'_> {
                 .and_then(|it| i32::try_from(it).ok())
                 .unwrap_or(BATCH_BYTES);
         }
-        let answers = reads::headers(line, wants.clone()).await?;
+        let answers = reads::headers(connection, wants.clone()).await?;
         self.take(&wants, answers, Hold::of_source, |facts, last| {
             facts.source_last = last
         });
@@ -224,12 +225,12 @@ impl Round<'_> {
 
     /// Offsets and epochs are asked for by name, so they may be those of a topic that was created anew. A Fetch names the
     /// topic's id. So it comes last before a log gives records up.
-    async fn ask_identity(&mut self, line: &mut Line) -> Result<(), Failure> {
+    async fn ask_identity(&mut self, connection: &mut Connection) -> Result<(), Failure> {
         let mut wants = self.wants(|it| it.verdict().is_ok_and(|it| it != Verdict::Flow));
         for want in &mut wants {
             want.offset = self.cases[&want.key].1.source.1;
         }
-        let answers = reads::headers(line, wants.clone()).await?;
+        let answers = reads::headers(connection, wants.clone()).await?;
         self.take(&wants, answers, Hold::of_source, |_, _| {});
         Ok(())
     }

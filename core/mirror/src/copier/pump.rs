@@ -17,7 +17,7 @@ use super::verdict::is_full;
 use super::{Copier, compare};
 use crate::progress::State;
 use crate::reads;
-use crate::runtime::{Failure, Line, Target};
+use crate::runtime::{Connection, Failure, Target};
 
 struct Pump {
     copier: Rc<Copier>,
@@ -57,7 +57,7 @@ pub(super) async fn run(copier: Rc<Copier>, broker: NodeId) {
     };
     loop {
         let failure = match copier.source.connect(broker).await {
-            Ok(mut line) => pump.serve(&mut line).await,
+            Ok(mut connection) => pump.serve(&mut connection).await,
             Err(failure) => failure,
         };
         pump.finish_append().await;
@@ -74,16 +74,20 @@ pub(super) async fn run(copier: Rc<Copier>, broker: NodeId) {
 }
 
 impl Pump {
-    async fn serve(&mut self, line: &mut Line) -> Failure {
+    async fn serve(&mut self, connection: &mut Connection) -> Failure {
         let mut session = FetchSession::default();
         loop {
-            if let Err(failure) = Box::pin(self.turn(line, &mut session)).await {
+            if let Err(failure) = Box::pin(self.turn(connection, &mut session)).await {
                 return failure;
             }
         }
     }
 
-    async fn turn(&mut self, line: &mut Line, session: &mut FetchSession) -> Result<(), Failure> {
+    async fn turn(
+        &mut self,
+        connection: &mut Connection,
+        session: &mut FetchSession,
+    ) -> Result<(), Failure> {
         let copier = Rc::clone(&self.copier);
         let handle = &copier.handle;
         handle
@@ -95,7 +99,7 @@ impl Pump {
             self.sweep_at = Mono(0);
             let placed = self.each(Stage::Placed, |key, part| (key.clone(), part.clone()));
             assert!(self.appending.is_none(), "a compared log stands still");
-            compare::run(&copier, self.broker, line, placed).await?;
+            compare::run(&copier, self.broker, connection, placed).await?;
         }
         handle
             .until(|| handle.has_come(copier.free_at.get()).then_some(()))
@@ -122,7 +126,7 @@ impl Pump {
             wait,
             ..FetchOptions::up_to(max_bytes)
         };
-        let (answers, throttle_ms) = reads::fetch_in(session, line, options, wants).await?;
+        let (answers, throttle_ms) = reads::fetch_in(session, connection, options, wants).await?;
         self.finish_append().await;
         if let Some(answers) = answers {
             match self.sweep_at <= handle.now().mono {
@@ -131,7 +135,7 @@ impl Pump {
             }
             self.take(asked, answers, began.wall_ms);
         }
-        line.rest(throttle_ms).await;
+        connection.rest(throttle_ms).await;
         if self.appending.is_none() && !is_new {
             handle.sleep_until(began.mono + LEAST_WAIT).await;
         }

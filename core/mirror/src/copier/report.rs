@@ -27,7 +27,7 @@ pub(super) async fn run(copier: Rc<Copier>) {
     }
 }
 
-/// Asks this node's coordinators how old the offsets are, so a steward that stands still shows too. Runs until it is dropped.
+/// Asks this node's coordinators how old the offsets are, so a mirror coordinator that stands still shows too. Runs until it is dropped.
 pub(super) async fn watch_groups(copier: Rc<Copier>) {
     let (handle, mut unknown_since) = (&copier.handle, None);
     loop {

@@ -9,7 +9,7 @@ use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicId, TopicName};
 use chronik_protocol::own::handover::CopiedOffset;
 
 use super::{AT_ONCE, Ends, Scope, fits};
-use crate::runtime::{Cluster, Failure, Line, Target};
+use crate::runtime::{Cluster, Connection, Failure, Target};
 
 /// By group id.
 pub(super) type Listed = BTreeMap<String, ListedGroup>;
@@ -91,8 +91,9 @@ pub(super) async fn offsets(
     let chunks = by_target.iter();
     let chunks = chunks.flat_map(|(target, all)| all.chunks(AT_ONCE).map(move |it| (target, it)));
     let calls = chunks.map(async |(target, groups)| {
-        let fetch = async |line: &mut Line| fetch(line, groups, topics, is_last).await;
-        let mut fetched = source.on_line(target, fetch).await;
+        let fetch =
+            async |connection: &mut Connection| fetch(connection, groups, topics, is_last).await;
+        let mut fetched = source.on_connection(target, fetch).await;
         let results = groups.iter().map(|group| {
             let found = fetched.as_mut().map_err(|it| it.clone());
             let missing = || Failure::Lost(format!("the source said nothing of group {group:?}"));
@@ -211,14 +212,14 @@ async fn groups_of(source: &Cluster, coordinator: NodeId) -> Result<Listed, Fail
 }
 
 async fn fetch(
-    line: &mut Line,
+    connection: &mut Connection,
     groups: &[String],
     topics: &BTreeSet<&str>,
     is_last: bool,
 ) -> Result<Fetched, Failure> {
     let mut fetched = Fetched::new();
-    for call in calls::fetch_offsets_of_groups(&line.versions, groups, is_last) {
-        for (group, mut offsets) in line.call(&call).await? {
+    for call in calls::fetch_offsets_of_groups(&connection.versions, groups, is_last) {
+        for (group, mut offsets) in connection.call(&call).await? {
             (offsets.partitions).retain(|(_, it)| topics.contains(it.topic.as_str()));
             let what = || format!("read the offsets of group {group:?}");
             let copies = copies(offsets).map_err(|code| Failure::refused(code, what()));

@@ -9,7 +9,7 @@ use chronik_client_core::{Call, ErrorClass, KafkaClient, is_unknown_topic};
 use chronik_model::{ErrorCode, NodeId, TopicName};
 use chronik_protocol::api::Api;
 
-use super::{Failure, Handle, Line, Pool, Target};
+use super::{Connection, Failure, Handle, Pool, Target};
 use crate::document::Source;
 
 /// This cluster or a source. Calls may run side by side, each on a connection of its own. Cheap to clone.
@@ -26,14 +26,14 @@ impl Cluster {
     }
 
     /// For work that needs one connection, such as a request that depends on its versions.
-    pub(crate) async fn on_line<T>(
+    pub(crate) async fn on_connection<T>(
         &self,
         target: &Target,
-        work: impl AsyncFnOnce(&mut Line) -> Result<T, Failure>,
+        work: impl AsyncFnOnce(&mut Connection) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         (self
             .0
-            .on_connection(target, async |it| work(&mut it.line).await))
+            .on_connection(target, async |it| work(&mut it.connection).await))
         .await
     }
 
@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     /// A connection for the caller alone.
-    pub(crate) async fn connect(&self, node: NodeId) -> Result<Line, Failure> {
+    pub(crate) async fn connect(&self, node: NodeId) -> Result<Connection, Failure> {
         self.locate(&Target::Broker(node)).await?;
         let pool = self.transport();
         pool.open(pool.peer(node, &self.known_brokers())).await

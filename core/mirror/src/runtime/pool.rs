@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_client_core::{Brokers, Call, LocalMetadata, Transport};
 use chronik_model::{Mono, NodeId, PartitionIndex, TopicName};
 
-use super::{Failure, Handle, Line, Peer};
+use super::{Connection, Failure, Handle, Peer};
 use crate::document::Source;
 
 /// The connections to one cluster.
@@ -21,7 +21,7 @@ pub struct Pool {
     /// The address that is tried first for any broker, counted round.
     turn: Cell<usize>,
     /// With the time of their last use.
-    idle: RefCell<Vec<(Line, Mono)>>,
+    idle: RefCell<Vec<(Connection, Mono)>>,
     /// Calls under way, by peer: each holds a clone.
     calls: RefCell<BTreeMap<Peer, Rc<()>>>,
 }
@@ -29,7 +29,7 @@ pub struct Pool {
 /// A connection while a call has it.
 #[derive(Debug)]
 pub struct Lease {
-    pub(super) line: Line,
+    pub(super) connection: Connection,
     /// If any broker would have done, the turn of this one.
     turn: Option<usize>,
     _permit: Permit,
@@ -70,19 +70,30 @@ impl Transport for Pool {
     }
 
     async fn send<C: Call>(&self, lease: &mut Lease, call: &C) -> Result<C::Answer, Failure> {
-        lease.line.call(call).await
+        lease.connection.call(call).await
     }
 
     /// A refusal leaves a connection usable. If it has broken, the others to that peer are likely dead too.
-    fn release(&self, Lease { line, turn, .. }: Lease, _has_failed: bool) {
+    fn release(
+        &self,
+        Lease {
+            connection, turn, ..
+        }: Lease,
+        _has_failed: bool,
+    ) {
         if let Some(turn) = turn {
-            self.turn.set(turn + usize::from(!line.is_usable()));
+            self.turn.set(turn + usize::from(!connection.is_usable()));
         }
         let mut idle = self.idle.borrow_mut();
-        debug_assert!(idle.iter().filter(|it| it.0.peer == line.peer).count() < MAX_CALLS);
-        match line.is_usable() {
-            true => idle.push((line, self.now())),
-            false => idle.retain(|(other, _)| other.peer != line.peer),
+        debug_assert!(
+            idle.iter()
+                .filter(|it| it.0.peer == connection.peer)
+                .count()
+                < MAX_CALLS
+        );
+        match connection.is_usable() {
+            true => idle.push((connection, self.now())),
+            false => idle.retain(|(other, _)| other.peer != connection.peer),
         }
     }
 
@@ -127,9 +138,9 @@ impl Pool {
         })
     }
 
-    pub(super) async fn open(&self, peer: Peer) -> Result<Line, Failure> {
+    pub(super) async fn open(&self, peer: Peer) -> Result<Connection, Failure> {
         let cluster_id = self.source.as_ref().map(|it| it.cluster_id.as_str());
-        Box::pin(Line::open(&self.handle, peer, cluster_id)).await
+        Box::pin(Connection::open(&self.handle, peer, cluster_id)).await
     }
 
     /// Waits for a permit to call this peer, and takes an idle connection or opens one.
@@ -145,17 +156,19 @@ impl Pool {
         };
         let kept = {
             let (now, mut idle) = (self.now(), self.idle.borrow_mut());
-            idle.retain(|(line, used)| line.is_usable() && now.since(*used) < MAX_IDLE);
-            let found = idle.iter().rposition(|(line, _)| line.peer == peer);
+            idle.retain(|(connection, used)| connection.is_usable() && now.since(*used) < MAX_IDLE);
+            let found = idle
+                .iter()
+                .rposition(|(connection, _)| connection.peer == peer);
             found.map(|index| idle.remove(index).0)
         };
-        let line = match kept {
-            Some(line) => line,
+        let connection = match kept {
+            Some(connection) => connection,
             None => self.open(peer).await?,
         };
-        assert!(line.is_usable());
+        assert!(connection.is_usable());
         Ok(Lease {
-            line,
+            connection,
             turn,
             _permit,
         })

@@ -1,4 +1,4 @@
-//! A line to a source that is slow or broken.
+//! A connection to a source that is slow or broken.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use chronik_protocol::messages::api_versions_response::ApiVersion;
 use chronik_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use chronik_protocol::messages::{ApiVersionsResponse, FetchRequest, FetchResponse, encode_body};
 
-use super::{Input, Line, Machine, Output, Peer};
+use super::{Connection, Input, Machine, Output, Peer};
 use crate::reads;
 
 const VERSION: i16 = 11;
@@ -56,7 +56,7 @@ fn check(answers: &[Bytes], expected: &str) {
     let view = views.build(Arc::default(), &MetadataDelta::default());
     let (mut now, mut input) = (Now::default(), Input::Time);
     let mut machine = Machine::running(now, view, 0, async |handle| {
-        let mut line = Line::open(&handle, Peer::Here(NodeId(1)), None)
+        let mut connection = Connection::open(&handle, Peer::Here(NodeId(1)), None)
             .await
             .unwrap();
         let wants = [0, 1].map(|index| FetchPosition {
@@ -66,7 +66,7 @@ fn check(answers: &[Bytes], expected: &str) {
             offset: Offset::ZERO,
             max_bytes: 1,
         });
-        let found = reads::headers(&mut line, wants.into()).await;
+        let found = reads::headers(&mut connection, wants.into()).await;
         let found =
             found.map(|all| Vec::from_iter(all.into_values().map(|it| it.map(|it| it.is_some()))));
         handle.info(format!("{found:?}"));
@@ -84,7 +84,9 @@ fn check(answers: &[Bytes], expected: &str) {
         machine.step(now, std::mem::replace(&mut input, Input::Time), &mut out);
         for output in out {
             match output {
-                Output::Send(line, _) => input = Input::Answer(line, answers.next().unwrap()),
+                Output::Send(connection, _) => {
+                    input = Input::Answer(connection, answers.next().unwrap())
+                }
                 Output::Log(_, found) => return assert!(found.contains(expected), "{found}"),
                 Output::Open(..) | Output::Close(_) => {}
             }

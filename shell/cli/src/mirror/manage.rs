@@ -7,9 +7,9 @@ use std::time::Duration;
 use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{BrokerAddress, Login, Target, now_ms, parse_rate};
 use chronik_mirror::aside;
+use chronik_mirror::coordinator::Rules;
 use chronik_mirror::decision::Remedy;
 use chronik_mirror::document::{Document, Names, Source, matches};
-use chronik_mirror::steward::Rules;
 use chronik_model::TopicName;
 use chronik_protocol::own::mirror::{DocumentChange, Phase};
 use clap::Args;
@@ -256,8 +256,8 @@ pub(super) fn delete(NameArgs { name }: &NameArgs, globals: &GlobalArgs) -> Comm
     let (mut fences, mut wrote_back) = (Vec::new(), false);
     if deleted.transpose()? != Some(true) {
         admin.replace(name, |document| {
-            fences = document.steward.fence_lines();
-            wrote_back = document.steward.writes_back();
+            fences = document.state.fence_lines();
+            wrote_back = document.state.writes_back();
             refuse_during_order(name, &document).map(|()| DocumentChange::Delete)
         })?;
     }
@@ -289,7 +289,7 @@ pub(super) fn delete(NameArgs { name }: &NameArgs, globals: &GlobalArgs) -> Comm
 
 /// A promotion that is left half done would keep its fence at the source.
 fn refuse_during_order(name: &str, document: &Document) -> Result<(), CommandError> {
-    match document.steward.order {
+    match document.state.order {
         Some(_) => Err(Usage(format!(
             "mirror {name} is in the middle of a promotion, a failover or a reversal. See it with: mirror status {name}"
         ))),

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use chronik_client::{BrokerAddress, Target, now_ms, parse_duration, plain, system};
+use chronik_mirror::coordinator::{Kind, Order, Outcome, Promotion};
 use chronik_mirror::document::{Source, matches};
-use chronik_mirror::steward::{Kind, Order, Outcome, Promotion};
 use chronik_protocol::own::mirror::{MirrorChange, MirrorRequest, TopicChange};
 use clap::{ArgGroup, Args};
 use serde_json::json;
@@ -105,7 +105,7 @@ struct WayArgs {
 pub(super) fn promote(args: &PromoteArgs, globals: &GlobalArgs) -> CommandResult {
     let (mut admin, name) = (Admin::new(globals)?, &args.order.name);
     if args.abort {
-        let id = admin.change(name, |it| it.steward.abort().map_err(Failed))?;
+        let id = admin.change(name, |it| it.state.abort().map_err(Failed))?;
         let mut outcome = await_outcome(&mut admin, name, id, args.order.within)?;
         let is_undone = outcome.failure.take().is_some();
         outcome.failure = (!is_undone).then(|| "it had ended already".to_owned());
@@ -197,9 +197,7 @@ fn carry_out(admin: &mut Admin, args: &OrderArgs, kind: Kind) -> Result<Outcome,
     let id = system::random();
     let within_ms = i64::try_from(args.within.as_millis()).unwrap_or(i64::MAX);
     let order = Order::new(id, kind, now_ms().saturating_add(within_ms));
-    admin.change(&args.name, |it| {
-        it.steward.ask(order.clone()).map_err(Failed)
-    })?;
+    admin.change(&args.name, |it| it.state.ask(order.clone()).map_err(Failed))?;
     await_outcome(admin, &args.name, id, args.within)
 }
 
@@ -214,10 +212,10 @@ fn await_outcome(
     loop {
         match admin.read(name) {
             Ok((_, document)) => {
-                if let Some(outcome) = document.steward.outcome(id) {
+                if let Some(outcome) = document.state.outcome(id) {
                     return Ok(outcome.clone());
                 }
-                if let Some(order) = document.steward.order().filter(|it| it.id == id) {
+                if let Some(order) = document.state.order().filter(|it| it.id == id) {
                     seen = system::now();
                     if !order.waits_for.is_empty() && order.line() != told {
                         if told.is_empty() && !order.is_aborted {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use chronik_client::{EARLIEST, LATEST, LogMark};
 use chronik_mirror::check::{Group, Partition, Rules, Sample, Seen, Source, Topic, Unseen};
-use chronik_mirror::steward::INHERITED_KEYS;
+use chronik_mirror::coordinator::INHERITED_KEYS;
 use chronik_model::{TopicId, TopicName};
 
 use super::{seen, source_failure};

@@ -137,7 +137,7 @@ impl Status {
             .following()
             .any(|it| it.progress.state >= State::Stopped);
         let has_topics =
-            self.copied_topics() >= topics || self.document.steward.notes.contains_key("topics");
+            self.copied_topics() >= topics || self.document.state.notes.contains_key("topics");
         has_stopped || (has_topics && all_copy)
     }
 
@@ -148,7 +148,7 @@ impl Status {
             .find(|it| it.progress.state >= State::Waiting);
         let note = self
             .document
-            .steward
+            .state
             .notes
             .get("topics")
             .and_then(|it| it.first());
@@ -178,7 +178,7 @@ impl Status {
 
     /// Whether every partition has all that the source had at the first look. `first_ms` keeps that time by each leader's clock.
     fn has_passed(&self, first_ms: &mut BTreeMap<Option<NodeId>, i64>) -> bool {
-        let is_left_out = self.document.steward.notes.contains_key("topics");
+        let is_left_out = self.document.state.notes.contains_key("topics");
         let mut has_passed = self.copied_topics() > 0 || !(self.topics.is_empty() || is_left_out);
         for it in self.following() {
             let is_copying = it.progress.state == State::Copying;
@@ -222,7 +222,7 @@ impl Status {
         lines
     }
 
-    /// What is in the way, once for all partitions that have the same reason; what was lost; and what the steward says.
+    /// What is in the way, once for all partitions that have the same reason; what was lost; and what the mirror coordinator says.
     fn notes(&self) -> Vec<String> {
         let (mut reasons, mut notes) = (BTreeMap::new(), Vec::new());
         for topic in self.topics.iter().filter(|it| it.follows()) {
@@ -249,7 +249,7 @@ impl Status {
         reasons
             .chain(notes)
             .chain(self.groups.lines())
-            .chain(self.document.steward.lines())
+            .chain(self.document.state.lines())
             .chain(self.topics.iter().filter_map(Topic::orphaned))
             .chain(self.new_source())
             .filter(|it| said.insert(it.clone()))
@@ -259,7 +259,7 @@ impl Status {
     /// The ways out if another cluster answers at the source's address.
     fn new_source(&self) -> Option<String> {
         let (name, from) = (&self.name, self.document.source.bootstrap.join(","));
-        let mut notes = self.document.steward.notes.get("topics")?.iter();
+        let mut notes = self.document.state.notes.get("topics")?.iter();
         notes.any(|it| it.contains(OTHER_CLUSTER)).then(|| format!(
             "If the source was recovered under a new cluster id, run `mirror delete {name}`, and then `mirror create {name} --from {from}` with its former options. The copy stays. To serve it from this cluster instead: `mirror failover {name} --accept-data-loss`"
         ))
@@ -277,7 +277,7 @@ impl Status {
             "cluster_id": self.document.source.cluster_id,
             "paused": self.document.is_paused,
             "rate_bytes": self.document.rate_bytes,
-            "late_records": self.document.steward.late_records(),
+            "late_records": self.document.state.late_records(),
             "topics": Value::from_iter(self.topics.iter().map(topic)),
             "groups": self.groups.json(),
             "notes": self.notes(),

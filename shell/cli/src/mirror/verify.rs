@@ -173,7 +173,7 @@ fn plan(
         document.topics.has_topic(name)
             && !is_internal
             && !name.ends_with(aside::SUFFIX)
-            && !document.steward.is_finished()
+            && !document.state.is_finished()
     };
     sources.retain(|it| copies.contains_key(it.name.as_str()) || is_due(it));
     let names =

@@ -48,7 +48,7 @@ impl Cluster {
 
     /// Makes more clients of the cluster, one for each thread. They also know the brokers that this one was told of.
     pub fn others(&mut self) -> ClientResult<impl Fn() -> Self + Sync + use<>> {
-        let told = self.patiently(None, |it| it.client.brokers())?;
+        let told = self.with_retries(None, |it| it.client.brokers())?;
         let told = told.into_values().filter(|it| !self.bootstrap.contains(it));
         let addresses: Vec<_> = self.bootstrap.iter().cloned().chain(told).collect();
         let (login, timeout) = (self.client.login().clone(), self.client.timeout());
@@ -64,7 +64,7 @@ impl Cluster {
 
     /// Every topic, by name.
     pub fn topics(&mut self) -> ClientResult<Vec<Topic>> {
-        self.patiently(None, |it| it.client.all_topics())
+        self.with_retries(None, |it| it.client.all_topics())
     }
 
     fn retry(&self) -> Retry {
@@ -72,7 +72,7 @@ impl Cluster {
     }
 
     /// Repeats `attempt` while its error may pass, each time with new leaders of `topic`.
-    fn patiently<T>(
+    fn with_retries<T>(
         &mut self,
         topic: Option<&TopicName>,
         mut attempt: impl FnMut(&mut Self) -> ClientResult<T>,

@@ -35,7 +35,7 @@ impl Cluster {
     /// A broker lists the groups that it coordinates, and says nothing of those that have no coordinator at the moment.
     /// So the list counts only if every partition of the offsets had the same leader before and after.
     pub fn all_groups(&mut self) -> ClientResult<BTreeMap<String, Listed>> {
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             let before = it.coordinators()?;
             let groups = it.listed_groups()?;
             if before == it.coordinators()? {
@@ -106,7 +106,7 @@ impl Cluster {
     pub fn committed(&mut self, group: &str) -> ClientResult<Vec<CommittedOffset>> {
         let what = &format!("read the offsets of group {group}");
         let request = calls::fetch_offsets(group, None);
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             let mut answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
             // Share groups have no offsets of this kind.
             if answer.error_code == ErrorCode::GroupIdNotFound.code() {
@@ -121,7 +121,7 @@ impl Cluster {
         let what = &format!("restore the offsets of group {group}");
         for offsets in offsets.chunks(OFFSETS_AT_ONCE) {
             let call = calls::commit_offsets(group, None, offsets);
-            self.patiently(None, |it| {
+            self.with_retries(None, |it| {
                 let codes = call_coordinator(&mut it.client, group, &call, |_| Vec::new())?;
                 codes.iter().try_for_each(|code| check(*code, None, what))
             })?;

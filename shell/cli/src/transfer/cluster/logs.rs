@@ -107,7 +107,7 @@ impl Cluster {
     pub fn mark(&mut self, (topic, index): Named<'_>, mark: LogMark) -> ClientResult<i64> {
         let what = &format!("read the offsets of {topic} [{index}]");
         let indexes = [PartitionIndex(index)];
-        self.patiently(Some(topic), |it| {
+        self.with_retries(Some(topic), |it| {
             let leader = it.leader((topic, index))?;
             match mark.ask(&mut it.client, leader, topic, &indexes)?.pop() {
                 Some((_, Ok(offset))) => Ok(offset.0),
@@ -146,7 +146,7 @@ impl Cluster {
     ) -> ClientResult<Read> {
         let what = &format!("read {topic} [{index}] from offset {from}");
         let from = (PartitionIndex(index), Offset(from));
-        self.patiently(Some(topic), |it| {
+        self.with_retries(Some(topic), |it| {
             let leader = it.leader((topic, index))?;
             match reader.read(&mut it.client, leader, topic, from)? {
                 Some(Fetched::Batches { bytes, aborted, .. }) if !bytes.is_empty() => {
@@ -177,7 +177,7 @@ impl Cluster {
         let what = &format!("compare {topic} [{index}] with its backup");
         let name = (topic.clone(), PartitionIndex(index));
         let call = calls::epoch_ends(&[(name, LeaderEpoch::NONE, LeaderEpoch(epoch))]);
-        let (found, found_end) = self.patiently(Some(topic), |it| {
+        let (found, found_end) = self.with_retries(Some(topic), |it| {
             it.call_leader((topic, index), &call, what)
         })?;
         Ok(found.0 == epoch && found_end.0 >= end)
@@ -187,7 +187,7 @@ impl Cluster {
     pub fn is_readable(&mut self, (topic, index): Named<'_>, at: i64) -> ClientResult<bool> {
         let what = &format!("read {topic} [{index}] from offset {at}");
         let from = (PartitionIndex(index), Offset(at));
-        self.patiently(Some(topic), |it| {
+        self.with_retries(Some(topic), |it| {
             let leader = it.leader((topic, index))?;
             match READER.read(&mut it.client, leader, topic, from)? {
                 Some(Fetched::Batches { bytes, .. }) if !bytes.is_empty() => Ok(true),
@@ -207,7 +207,7 @@ impl Cluster {
     ) -> ClientResult<()> {
         let what = &format!("delete the records of {topic} [{index}] before offset {before}");
         let call = calls::delete_records(&(topic.clone(), PartitionIndex(index)), before);
-        self.patiently(Some(topic), |it| {
+        self.with_retries(Some(topic), |it| {
             it.call_leader((topic, index), &call, what)
         })
     }

@@ -25,7 +25,7 @@ impl Cluster {
 
     /// What each node says of tiered storage.
     pub(crate) fn remote_nodes(&mut self) -> ClientResult<RemoteNodes> {
-        self.patiently(None, |it| RemoteNodes::ask(&mut it.client))
+        self.with_retries(None, |it| RemoteNodes::ask(&mut it.client))
     }
 
     /// Makes an attached topic, unless it is there.
@@ -46,7 +46,7 @@ impl Cluster {
         what: &str,
     ) -> ClientResult<RemoteResponse> {
         let body = OwnRequest::<{ ApiKey::Remote.code() }>(request.encode());
-        let answer = self.patiently(None, |it| {
+        let answer = self.with_retries(None, |it| {
             let answer = it.client.call(Target::Any, &body)?;
             let answer = RemoteResponse::decode(&answer.0);
             let answer = answer.map_err(|error| ClientError::cannot(what, error))?;

@@ -27,14 +27,14 @@ impl Cluster {
 
     /// The topic with this name, if there is one.
     pub fn describe(&mut self, name: &str) -> ClientResult<Option<DescribedTopic>> {
-        self.patiently(None, |it| it.describe_once(name))
+        self.with_retries(None, |it| it.describe_once(name))
     }
 
     /// Creates a topic for a restore, or only asks whether that could be done. Returns it unless the request only asks.
     pub fn begin(&mut self, begin: &BeginRestore) -> ClientResult<Option<DescribedTopic>> {
         let what = &format!("restore topic {}", begin.topic);
         let request = RestoreRequest::Begin(begin.clone());
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             let answer = it.ask(Target::Any, &request)?;
             if answer.error_code == ErrorCode::TopicAlreadyExists.code() {
                 // An attempt whose answer was lost may have made it.
@@ -62,7 +62,7 @@ impl Cluster {
             at: Offset(at),
             records,
         };
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             let answer = it.ask_leader(closed, &request)?;
             accepted(&answer, restoring(closed))?;
             Ok(answer.offset.0)
@@ -75,7 +75,7 @@ impl Cluster {
             partition: closed.1,
             start: Offset(start),
         };
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             let answer = it.ask_leader(closed, &request)?;
             if answer.error_code == ErrorCode::OffsetOutOfRange.code() {
                 return Ok(false);
@@ -87,7 +87,7 @@ impl Cluster {
     /// Opens the topics to clients.
     pub fn finish(&mut self, topics: Vec<TopicId>) -> ClientResult<()> {
         let request = RestoreRequest::Finish(topics);
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             let answer = it.ask(Target::Any, &request)?;
             accepted(&answer, "open the restored topics")
         })

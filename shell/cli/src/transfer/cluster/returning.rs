@@ -36,7 +36,7 @@ impl Cluster {
     /// Whether the cluster's level has [`ReturnStep::Trim`]. An older node would close the connection.
     pub(crate) fn takes_trims(&mut self) -> ClientResult<bool> {
         let call = calls::feature_level();
-        let level = self.patiently(None, |it| it.client.call(Target::Any, &call))?;
+        let level = self.with_retries(None, |it| it.client.call(Target::Any, &call))?;
         Ok(level >= Some(Form::Field("trim").level()))
     }
 

@@ -16,7 +16,7 @@ impl Cluster {
     /// All ACLs, in order. There are none without an authorizer.
     pub fn acls(&mut self) -> ClientResult<Seen<Acl>> {
         let call = calls::describe_acls();
-        let read = self.patiently(None, |it| match it.client.call(Target::Any, &call)? {
+        let read = self.with_retries(None, |it| match it.client.call(Target::Any, &call)? {
             Err(error) if error.is(ErrorCode::ClusterAuthorizationFailed) => {
                 Ok(Err("its user lacked Describe on the cluster".to_owned()))
             }
@@ -34,7 +34,7 @@ impl Cluster {
             entity,
             values: values.into_iter().filter_map(number).collect(),
         };
-        let read = self.patiently(None, |it| match it.client.call(Target::Any, &call)? {
+        let read = self.with_retries(None, |it| match it.client.call(Target::Any, &call)? {
             Err(error) if error.is(ErrorCode::ClusterAuthorizationFailed) => Ok(Err(
                 "its user lacked DescribeConfigs on the cluster".to_owned(),
             )),
@@ -49,7 +49,7 @@ impl Cluster {
     /// Creates those that are not there. Returns `false` if the cluster has no authorizer.
     pub fn create_acls(&mut self, acls: &[Acl]) -> ClientResult<bool> {
         let call = calls::create_acls(acls);
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             let results = it.client.call(Target::Any, &call)?;
             if results.len() != acls.len() {
                 return Err(ClientError::cannot(
@@ -74,7 +74,7 @@ impl Cluster {
         let values = quota.values.iter();
         let values = values.map(|(key, it)| (key.as_str(), Some(it.as_f64().unwrap_or_default())));
         let call = calls::alter_quotas(&quota.entity, &Vec::from_iter(values));
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             it.client.call(Target::Any, &call)?.or_refused(what)
         })
     }

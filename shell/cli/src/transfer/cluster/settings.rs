@@ -42,7 +42,7 @@ impl Cluster {
     pub fn settings(&mut self, owner: Owner<'_>) -> ClientResult<(Settings, Settings)> {
         let what = &format!("read the settings of {}", owner.title());
         let call = calls::describe_configs(&[owner.resource()], &[]);
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             let answer = it.client.call(Target::Any, &call)?.into_values().next();
             let left_out = || ClientError::cannot(what, "the broker leaves them out");
             let values = answer.ok_or_else(left_out)?.or_refused(what)?;
@@ -53,7 +53,7 @@ impl Cluster {
     /// The groups that have settings of their own, whether they exist or not. `None` if the cluster does not tell.
     pub fn groups_with_settings(&mut self) -> ClientResult<Option<Vec<String>>> {
         let call = calls::list_config_resources(ConfigResource::Group);
-        match self.patiently(None, |it| it.client.call(Target::Any, &call)) {
+        match self.with_retries(None, |it| it.client.call(Target::Any, &call)) {
             Err(ClientError::Unsupported { .. }) => Ok(None),
             answer => Ok(answer?.ok()),
         }
@@ -69,7 +69,7 @@ impl Cluster {
         let what = &format!("change the settings of {}", owner.title());
         let edits = (settings.iter()).map(|(key, value)| (key.clone(), Some(value.clone())));
         let call = calls::alter_configs(&[(owner.resource(), edits.collect())], false);
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             let answer = it.client.call(Target::Any, &call)?.into_values().next();
             let left_out = || ClientError::cannot(what, "the broker does not say");
             answer.ok_or_else(left_out)?.or_refused(what)

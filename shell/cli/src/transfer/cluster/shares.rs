@@ -20,7 +20,7 @@ impl Cluster {
     pub fn share_starts(&mut self, group: &str) -> ClientResult<Positions> {
         let what = &format!("read the offsets of share group {group}");
         let request = calls::describe_share_offsets(group);
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
             let mut found = Positions::new();
             for described in &answer.groups {
@@ -100,7 +100,7 @@ impl Cluster {
             let (some, rest) = partitions.split_at(fitting.count().max(1));
             partitions = rest;
             let call = calls::alter_share_offsets(group, &Vec::from_iter(some.iter().map(start)));
-            self.patiently(None, |it| {
+            self.with_retries(None, |it| {
                 let errors = call_coordinator(&mut it.client, group, &call, |_| Vec::new())?;
                 errors.into_iter().try_for_each(Err).or_refused(what)
             })?;

@@ -31,7 +31,7 @@ impl Cluster {
     /// Of the batches from the log's start on, which was at `start`.
     pub(crate) fn sample(&mut self, named: Named<'_>, mut start: i64) -> ClientResult<Sample> {
         let (topic, index) = named;
-        self.patiently(Some(topic), |it| {
+        self.with_retries(Some(topic), |it| {
             let (leader, from) = (it.leader(named)?, (PartitionIndex(index), Offset(start)));
             match SAMPLER.read(&mut it.client, leader, topic, from)? {
                 Some(Fetched::Batches { bytes, .. }) => Ok(Sample::of(&bytes)),
@@ -49,7 +49,7 @@ impl Cluster {
     pub(crate) fn try_fence(&mut self, topic: &TopicName) -> ClientResult<()> {
         let limit = vec![("max.message.bytes".to_owned(), Some("78".to_owned()))];
         let call = calls::alter_configs(&[(ConfigResource::Topic(topic.clone()), limit)], true);
-        let tried = self.patiently(None, |it| {
+        let tried = self.with_retries(None, |it| {
             let answers = it.client.call(Target::Any, &call)?.into_values();
             let mut errors = answers.filter_map(Result::err);
             errors.try_for_each(|it| check(it.code, None, "limit the size of batches"))
@@ -96,7 +96,7 @@ impl Cluster {
 
     /// The settings of the broker with the lowest id.
     pub(crate) fn broker_settings(&mut self) -> ClientResult<Broker> {
-        let entries = self.patiently(None, |it| {
+        let entries = self.with_retries(None, |it| {
             let node = it.client.nodes()?.into_iter().next();
             let node = node.ok_or_else(|| ClientError::cannot("read them", "no broker serves"))?;
             configs::entries(&mut it.client, &ConfigResource::Broker(node), &[])
@@ -115,7 +115,7 @@ impl Cluster {
 
     /// The type of each group. Before Kafka 3.8 all are classic.
     pub(crate) fn group_kinds(&mut self) -> ClientResult<BTreeMap<String, String>> {
-        let listed = self.patiently(None, |it| groups::list(&mut it.client, &[]))?;
+        let listed = self.with_retries(None, |it| groups::list(&mut it.client, &[]))?;
         let kind = |told: Option<String>| told.as_deref().unwrap_or("classic").to_lowercase();
         Ok(listed
             .into_iter()
@@ -125,7 +125,7 @@ impl Cluster {
 
     /// The users of SCRAM.
     pub(crate) fn users(&mut self) -> ClientResult<BTreeSet<User>> {
-        let listed = self.patiently(None, |it| users::list(&mut it.client))?;
+        let listed = self.with_retries(None, |it| users::list(&mut it.client))?;
         Ok(listed
             .into_iter()
             .map(|it| (it.user, it.mechanism))
@@ -141,7 +141,7 @@ impl Cluster {
     /// Those of all brokers.
     fn directories(&mut self, topics: Option<&[&Topic]>) -> ClientResult<Vec<LogDir>> {
         let call = calls::describe_log_dirs(topics);
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             let mut all = Vec::new();
             for node in it.client.nodes()? {
                 let what = &format!("read the disks of broker {}", node.0);

@@ -14,7 +14,7 @@ impl Cluster {
         &mut self,
         named: Named<'_>,
     ) -> ClientResult<Vec<OpenTransaction>> {
-        self.patiently(Some(named.0), |it| {
+        self.with_retries(Some(named.0), |it| {
             let before = it.open_producers(named)?;
             if before.is_empty() {
                 return Ok(Vec::new());
@@ -39,7 +39,7 @@ impl Cluster {
     /// Asks each broker for all its transactional ids, as a promotion does. That needs none from a broker that is too old.
     pub(crate) fn try_transactional_ids(&mut self) -> ClientResult<()> {
         let request = calls::list_transactions(&[]);
-        self.patiently(None, |it| {
+        self.with_retries(None, |it| {
             let mut nodes = it.client.nodes()?.into_iter();
             nodes.try_for_each(
                 |node| match it.client.call(Target::Broker(node), &request) {

@@ -1,10 +1,10 @@
 //! The commands of an operator. Each changes the mirror's document, as the command line does.
 
+use chronik_mirror::coordinator::{Kind, Order, Outcome, Promotion};
 use chronik_mirror::decision::Remedy;
 use chronik_mirror::document::Document;
 use chronik_mirror::progress::{Progress, State};
 use chronik_mirror::runtime::Target;
-use chronik_mirror::steward::{Kind, Order, Outcome, Promotion};
 use chronik_model::mirror::{DocumentChange, MirrorChange, Phase};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
@@ -113,7 +113,7 @@ pub(super) async fn abort(caller: &mut Caller) -> Result<bool, Broken> {
     let id = give(caller, Site::New, &Kind::Promote(Promotion::default())).await?;
     caller.pause(0, 1_000).await;
     caller.tell("mirror promote --abort");
-    change(caller, Site::New, |it| drop(it.steward.abort())).await?;
+    change(caller, Site::New, |it| drop(it.state.abort())).await?;
     let is_aborted = outcome(caller, Site::New, id).await?.failure.is_some();
     let counters = &mut caller.desk().counters;
     counters.add("aborted-promotions", is_aborted.into());
@@ -143,7 +143,7 @@ pub(super) async fn hand_back(caller: &mut Caller) -> Result<(), Broken> {
 
 /// What the mirrors of both sites say of themselves.
 pub(super) fn status(desk: &Desk) -> String {
-    let lines = |site| read(desk, site).map(|it| it.1.steward.lines());
+    let lines = |site| read(desk, site).map(|it| it.1.state.lines());
     format!("{:?}", Site::BOTH.map(lines))
 }
 
@@ -177,13 +177,13 @@ async fn give(caller: &mut Caller, site: Site, kind: &Kind) -> Result<u64, Broke
     caller.tell(format!("{site}: mirror {}", kind.name()));
     let (id, within_ms) = (caller.now().0, caller.dice.pick(&[3_000, 30_000, 30_000]));
     let order = Order::new(id, kind.clone(), caller.handle.now().wall_ms + within_ms);
-    change(caller, site, |it| drop(it.steward.ask(order.clone()))).await?;
+    change(caller, site, |it| drop(it.state.ask(order.clone()))).await?;
     Ok(id)
 }
 
 async fn outcome(caller: &mut Caller, site: Site, id: u64) -> Result<Outcome, Broken> {
     let ended = |desk: &mut Desk| {
-        let state = read(desk, site)?.1.steward;
+        let state = read(desk, site)?.1.state;
         let outcome = state.outcome(id).cloned();
         outcome.ok_or_else(|| state.lines().join("; "))
     };

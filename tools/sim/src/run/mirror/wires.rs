@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use chronik_mirror::runtime::{Input, LineId, Request};
+use chronik_mirror::runtime::{ConnectionId, Input, Request};
 use chronik_model::Mono;
 use chronik_protocol::header::response_header_version;
 use chronik_protocol::{Reader, RequestHeader};
@@ -15,7 +15,7 @@ use crate::actor::{Actor, ActorInput, ActorOutputs, BrokerId, Link, LinkOp, List
 use crate::world::World;
 
 /// Whose line a link is: a machine by its number, which no later machine has.
-pub(super) type Owner = (u32, LineId);
+pub(super) type Owner = (u32, ConnectionId);
 
 /// Turns the lines of machines into links of the worlds.
 #[derive(Debug)]
@@ -114,7 +114,7 @@ impl Wires {
 
     /// Closes all lines of a machine.
     pub(super) fn close_all(&mut self, desk: &mut Desk, machine: u32) {
-        let own = (machine, LineId(0))..=(machine, LineId(u64::MAX));
+        let own = (machine, ConnectionId(0))..=(machine, ConnectionId(u64::MAX));
         for owner in Vec::from_iter(self.links.range(own).map(|(owner, _)| *owner)) {
             self.close(desk, owner);
         }

@@ -1,4 +1,4 @@
-//! The way back to Kafka, which lets nobody choose offsets: the committed records behind the seams are produced to it.
+//! The way back to Kafka, which lets nobody choose offsets: the committed records behind the cutover points are produced to it.
 //!
 //! One idempotent producer writes each partition. Its sequence numbers follow from the source's offsets, so the source takes
 //! no record twice, even from two nodes.
@@ -28,9 +28,9 @@ pub(super) use self::offsets::Committed;
 use self::round::Round;
 use self::route::Route;
 use super::Obstacle::{Refused, Unmet};
-use super::ends::{self, Key, Mark, Place};
+use super::ends::{self, Key, LocatedPartition, Mark};
 use super::state::{Order, State, Step};
-use super::{Attempt, Steward, listed, promotion};
+use super::{Attempt, MirrorCoordinator, listed, promotion};
 use crate::groups;
 use crate::runtime::Target;
 
@@ -59,9 +59,9 @@ pub(super) struct Position {
 impl WriteBack {
     /// Says so if the source has records that this cluster lacks. Kafka can not cut them off.
     pub(super) fn line(&self, topic: &str) -> Option<String> {
-        let longer = self.routes.iter().filter(|it| it.1.first > it.1.seam);
+        let longer = self.routes.iter().filter(|it| it.1.first > it.1.cutover);
         let longer = longer
-            .map(|(index, it)| format!("[{index}] from offset {} to {}", it.seam, it.first - 1));
+            .map(|(index, it)| format!("[{index}] from offset {} to {}", it.cutover, it.first - 1));
         let longer: Vec<_> = longer.collect();
         (!longer.is_empty()).then(|| {
             format!(
@@ -74,17 +74,17 @@ impl WriteBack {
 
 /// The routes of those topics that are not written back yet.
 pub(super) async fn plan(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     topics: &[Arc<TopicImage>],
     twins: &[Topic],
 ) -> Attempt<Vec<(String, WriteBack)>> {
     let call = calls::init_producer();
     let code = |answer: &Answer<_>| answer.as_ref().map_or_else(|it| it.code, |_| 0);
-    let answer = steward.source.call_with_retries(&Target::Any, &call, code);
+    let answer = mirror.source.call_with_retries(&Target::Any, &call, code);
     let (ProducerId(producer), _) = answer.await?.expect("its code is 0");
-    let (stored, mut planned) = (steward.stored(), Vec::new());
+    let (stored, mut planned) = (mirror.stored(), Vec::new());
     for (topic, twin) in topics.iter().zip(twins) {
-        let (name, state) = (topic.name.as_str(), &stored.document.steward);
+        let (name, state) = (topic.name.as_str(), &stored.document.state);
         if state.write_back.contains_key(name) {
             continue;
         }
@@ -93,34 +93,36 @@ pub(super) async fn plan(
                 "topic {name} was handed back before. Delete it and the mirror here, and create a new mirror"
             )));
         }
-        let places: Vec<_> = Place::there(twin).collect();
-        let stable = ends::all(ends::marks(&steward.source, &places, Mark::Stable).await)?;
-        let ends = ends::all(ends::marks(&steward.source, &places, Mark::End).await)?;
-        let (seams, mut routes) = (
+        let partitions: Vec<_> = LocatedPartition::there(twin).collect();
+        let stable = ends::all(ends::marks(&mirror.source, &partitions, Mark::Stable).await)?;
+        let ends = ends::all(ends::marks(&mirror.source, &partitions, Mark::End).await)?;
+        let (cutovers, mut routes) = (
             topic.mirrored.as_ref().map_or(&[][..], |it| &it.seams),
             BTreeMap::new(),
         );
-        for (index, (place, (stable, end))) in
-            places.iter().zip(stable.into_iter().zip(ends)).enumerate()
+        for (index, (partition, (stable, end))) in partitions
+            .iter()
+            .zip(stable.into_iter().zip(ends))
+            .enumerate()
         {
-            let seam = seams.get(index).map_or(0, |it| it.end.0);
+            let cutover = cutovers.get(index).map_or(0, |it| it.end.0);
             if stable != end {
                 return Err(Unmet(format!(
-                    "{place} has a transaction open at the source. Try again when it has ended"
+                    "{partition} has a transaction open at the source. Try again when it has ended"
                 )));
             }
-            if end.0 < seam {
+            if end.0 < cutover {
                 return Err(Unmet(format!(
-                    "the source has lost records: {place} ends at offset {} there, below the seam at {seam}",
+                    "the source has lost records: {partition} ends at offset {} there, below the seam at {cutover}",
                     end.0
                 )));
             }
-            if end.0 > seam && !state.opened.contains_key(name) {
+            if end.0 > cutover && !state.opened.contains_key(name) {
                 return Err(Unmet(format!(
-                    "a mirror that was deleted has promoted {place}, and the source may have its records already. To copy the topic again, delete it here"
+                    "a mirror that was deleted has promoted {partition}, and the source may have its records already. To copy the topic again, delete it here"
                 )));
             }
-            routes.insert(place.index().0, Route::new(seam, end.0));
+            routes.insert(partition.index().0, Route::new(cutover, end.0));
         }
         planned.push((name.to_owned(), WriteBack { producer, routes }));
     }
@@ -128,25 +130,25 @@ pub(super) async fn plan(
 }
 
 /// Writes back whatever the document names, until it is dropped.
-pub(super) async fn run(steward: Steward) {
-    let (mut earlier, mut due) = (Vec::new(), steward.handle.now().mono);
+pub(super) async fn run(mirror: MirrorCoordinator) {
+    let (mut earlier, mut due) = (Vec::new(), mirror.handle.now().mono);
     for turn in 0.. {
         let is_wanted = || {
-            let stored = steward.stored();
-            let state = &stored.document.steward;
+            let stored = mirror.stored();
+            let state = &stored.document.state;
             // While it turns, the fences are there. Under a seal, each new gap would void the last copy of groups.
             let rests = |it: &Order| matches!(it.step, Step::Turning | Step::Sealed);
             let rests = stored.document.is_paused || state.order().is_some_and(rests);
             (!state.write_back.is_empty() && !rests).then_some(())
         };
-        steward.handle.until_view(|_| is_wanted()).await;
-        let round = Box::pin(Round::make(&steward, turn)).await;
-        if steward.handle.now().mono >= due {
-            let names: Vec<_> = topics_of(&steward)
+        mirror.handle.until_view(|_| is_wanted()).await;
+        let round = Box::pin(Round::make(&mirror, turn)).await;
+        if mirror.handle.now().mono >= due {
+            let names: Vec<_> = topics_of(&mirror)
                 .iter()
                 .map(|it| it.name.clone())
                 .collect();
-            let copied = Box::pin(offsets::copy(&steward, &names, false)).await;
+            let copied = Box::pin(offsets::copy(&mirror, &names, false)).await;
             let mut lines = copied.map_or_else(|why| vec![why.to_string()], |it| it.refusals);
             lines.extend(
                 round
@@ -159,11 +161,11 @@ pub(super) async fn run(steward: Steward) {
                 .filter(|it| earlier.contains(*it))
                 .cloned()
                 .collect();
-            steward.note(SUBJECT, lasting).await;
-            (earlier, due) = (lines, steward.handle.now().mono + OFFSETS_PERIOD);
+            mirror.note(SUBJECT, lasting).await;
+            (earlier, due) = (lines, mirror.handle.now().mono + OFFSETS_PERIOD);
         }
         let is_behind = round.is_ok_and(|it| it.has_moved && it.behind > 0);
-        steward
+        mirror
             .handle
             .sleep(if is_behind {
                 Duration::from_millis(1)
@@ -175,14 +177,14 @@ pub(super) async fn run(steward: Steward) {
 }
 
 /// A step of `reverse --finish`: fences the topics here, and ends once the source has all records and offsets.
-pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Attempt {
-    let topics = topics_of(steward);
+pub(super) async fn hand_back(mirror: &MirrorCoordinator, order: &Order) -> Attempt {
+    let topics = topics_of(mirror);
     let names: Vec<_> = topics.iter().map(|it| it.name.clone()).collect();
     if order.step == Step::Checking {
         if topics.is_empty() {
             return Err(Refused("no topic is written back to Kafka. To return to a cluster of Chronik, promote the mirror there".to_owned()));
         }
-        let readers = groups::readers(&steward.here, &names).await?;
+        let readers = groups::readers(&mirror.here, &names).await?;
         if !readers.is_empty() {
             let why = format!(
                 "groups still read these topics here: {}. Stop their consumers first, and wait until their sessions have ended",
@@ -195,30 +197,30 @@ pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Attempt {
             order.step = Step::Fencing;
             Ok(topics.iter().map(|it| TopicChange::Fence(it.id)).collect())
         };
-        return steward.advance(order, fence).await;
+        return mirror.advance(order, fence).await;
     }
-    let places = Place::here(&topics);
-    for (place, ends) in places
+    let partitions = LocatedPartition::here(&topics);
+    for (partition, ends) in partitions
         .iter()
-        .zip(ends::all(ends::exact(&steward.here, &places).await)?)
+        .zip(ends::all(ends::exact(&mirror.here, &partitions).await)?)
     {
         if !ends.is_fenced || ends.last_stable != ends.log_end {
             return Err(Unmet(format!(
-                "{place} has a transaction open here, or records that its replicas lack"
+                "{partition} has a transaction open here, or records that its replicas lack"
             )));
         }
-        if steward
+        if mirror
             .written
             .borrow()
-            .get(&place.key())
+            .get(&partition.key())
             .is_none_or(|it| it.here < ends.log_end.0)
         {
             return Err(Unmet(format!(
-                "the last records of {place} are not written back. See `mirror status`"
+                "the last records of {partition} are not written back. See `mirror status`"
             )));
         }
     }
-    let left = Box::pin(offsets::copy(steward, &names, true)).await?;
+    let left = Box::pin(offsets::copy(mirror, &names, true)).await?;
     // There is no later pass, and the group would read its records again.
     if let Some(refusal) = left.refusals.into_iter().next() {
         return Err(Unmet(refusal));
@@ -233,15 +235,15 @@ pub(super) async fn hand_back(steward: &Steward, order: &Order) -> Attempt {
         }));
         Vec::new()
     };
-    steward.conclude(order, None, end).await
+    mirror.conclude(order, None, end).await
 }
 
-fn topics_of(steward: &Steward) -> Vec<Arc<TopicImage>> {
-    let (stored, mut topics) = (steward.stored(), steward.topics(&[Phase::Open]));
+fn topics_of(mirror: &MirrorCoordinator) -> Vec<Arc<TopicImage>> {
+    let (stored, mut topics) = (mirror.stored(), mirror.topics(&[Phase::Open]));
     topics.retain(|it| {
         stored
             .document
-            .steward
+            .state
             .write_back
             .contains_key(it.name.as_str())
     });

@@ -1,4 +1,4 @@
-//! For a day after its opening, what the source has behind the seam of a topic is set aside here.
+//! For a day after its opening, what the source has behind the cutover point of a topic is set aside here.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,9 +8,9 @@ use chronik_protocol::own::mirror::Phase;
 use serde::{Deserialize, Serialize};
 
 use super::Obstacle::Unmet;
-use super::ends::{self, Mark, Place};
+use super::ends::{self, LocatedPartition, Mark};
 use super::state::{State, is_default};
-use super::{Attempt, Steward, topics};
+use super::{Attempt, MirrorCoordinator, topics};
 use crate::{aside, reads};
 
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ pub(super) struct Watch {
     pub(super) records: u64,
     #[serde(skip_serializing_if = "is_default")]
     bytes: u64,
-    /// By partition, the source's first offset that was not looked at, where that is not the seam.
+    /// By partition, the source's first offset that was not looked at, where that is not the cutover point.
     #[serde(skip_serializing_if = "is_default")]
     next: BTreeMap<i32, i64>,
 }
@@ -43,10 +43,10 @@ impl Watch {
 }
 
 /// One pass. Returns what can not be watched.
-pub(super) async fn look(steward: &Steward) -> Attempt<Vec<String>> {
-    let (stored, now_s) = (steward.stored(), steward.handle.now().wall_ms / 1000);
-    let watches = &stored.document.steward.opened;
-    let mut watched = steward.topics(&[Phase::Open]);
+pub(super) async fn look(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
+    let (stored, now_s) = (mirror.stored(), mirror.handle.now().wall_ms / 1000);
+    let watches = &stored.document.state.opened;
+    let mut watched = mirror.topics(&[Phase::Open]);
     watched.retain(|it| {
         watches
             .get(it.name.as_str())
@@ -55,31 +55,36 @@ pub(super) async fn look(steward: &Steward) -> Attempt<Vec<String>> {
     if stored.document.is_paused || mutant!(LateRecordsIgnored) {
         return Ok(Vec::new());
     }
-    let seen = ends::seen(steward, &watched).await;
+    let seen = ends::seen(mirror, &watched).await;
     let seen = seen.map_err(|why| format!("the source is not watched for late records: {why}"))?;
-    let (mut places, mut seams) = (Vec::new(), Vec::new());
+    let (mut partitions, mut cutovers) = (Vec::new(), Vec::new());
     for (here, there) in watched
         .iter()
         .zip(&seen)
         .filter(|(here, there)| topics::is_same(here, there))
     {
-        for place in Place::there(there) {
-            seams.push(here.seam(place.index()).map_or(Offset(0), |it| it.end));
-            places.push(place);
+        for partition in LocatedPartition::there(there) {
+            cutovers.push(here.seam(partition.index()).map_or(Offset(0), |it| it.end));
+            partitions.push(partition);
         }
     }
-    let ends = ends::marks(&steward.source, &places, Mark::End).await;
+    let ends = ends::marks(&mirror.source, &partitions, Mark::End).await;
     let mut failures = Vec::new();
-    for ((place, seam), end) in places.iter().zip(seams).zip(ends) {
-        let kept = async { keep(steward, place, seam, end?).await };
+    for ((partition, cutover), end) in partitions.iter().zip(cutovers).zip(ends) {
+        let kept = async { keep(mirror, partition, cutover, end?).await };
         failures.extend(Box::pin(kept).await.err());
     }
     failures.into_iter().next().map_or(Ok(Vec::new()), Err)
 }
 
 /// A node that dies between the two writes leaves records twice in the other topic, under the same offset in their headers.
-async fn keep(steward: &Steward, place: &Place, seam: Offset, end: Offset) -> Attempt {
-    let (topic, index) = place.key();
+async fn keep(
+    mirror: &MirrorCoordinator,
+    partition: &LocatedPartition,
+    cutover: Offset,
+    end: Offset,
+) -> Attempt {
+    let (topic, index) = partition.key();
     let watch = |state: &State| {
         state
             .opened
@@ -87,31 +92,31 @@ async fn keep(steward: &Steward, place: &Place, seam: Offset, end: Offset) -> At
             .filter(|it| it.until_s > 0)
             .cloned()
     };
-    while let Some(known) = watch(&steward.stored().document.steward) {
-        let next = known.next.get(&index).map_or(seam, |it| Offset(*it));
+    while let Some(known) = watch(&mirror.stored().document.state) {
+        let next = known.next.get(&index).map_or(cutover, |it| Offset(*it));
         if next >= end {
             break;
         }
-        if known.bytes > steward.aside_limit() {
+        if known.bytes > mirror.aside_limit() {
             return Err(Unmet(format!(
-                "the source has taken too much of {topic} since it was opened here, so {place} is not quarantined from offset {}. Stop its producers, and see `mirror resume --aside-limit`",
+                "the source has taken too much of {topic} since it was opened here, so {partition} is not quarantined from offset {}. Stop its producers, and see `mirror resume --aside-limit`",
                 next.0
             )));
         }
         let start = ends::all(
-            ends::marks(&steward.source, std::slice::from_ref(place), Mark::Start).await,
+            ends::marks(&mirror.source, std::slice::from_ref(partition), Mark::Start).await,
         )?;
         let from = start.into_iter().fold(next, Offset::max);
-        let bytes = ends::fetch_one(&steward.source, place, from).await?;
+        let bytes = ends::fetch_one(&mirror.source, partition, from).await?;
         let reached = reads::end_of(&bytes).unwrap_or(from);
         // After a `reverse` these may be our own records.
-        if reached <= next || watch(&steward.stored().document.steward).as_ref() != Some(&known) {
+        if reached <= next || watch(&mirror.stored().document.state).as_ref() != Some(&known) {
             break;
         }
         let records = aside::store(
-            &steward.here,
-            &place.topic,
-            place.index(),
+            &mirror.here,
+            &partition.topic,
+            partition.index(),
             &bytes,
             from,
             "late",
@@ -130,11 +135,11 @@ async fn keep(steward: &Steward, place: &Place, seam: Offset, end: Offset) -> At
             }
             Ok(Vec::new())
         };
-        steward.change(note).await?;
+        mirror.change(note).await?;
         if records > 0 {
-            steward.handle.warn(format!(
-                "mirror {}: the source has records behind the seam of {place}, from offset {}. They are in {topic}.aside: {records}",
-                steward.name, from.0
+            mirror.handle.warn(format!(
+                "mirror {}: the source has records behind the seam of {partition}, from offset {}. They are in {topic}.aside: {records}",
+                mirror.name, from.0
             ));
         }
     }

@@ -9,23 +9,23 @@ use chronik_client_core::{BrokerVersions, Call};
 use chronik_model::mutant;
 use chronik_protocol::api::{Api, Versions};
 
-use super::{Failure, Handle, LineId, Output, Peer, Request};
+use super::{ConnectionId, Failure, Handle, Output, Peer, Request};
 
 /// The words by which a failure says that another cluster than the source has answered.
 pub const OTHER_CLUSTER: &str = "the mirror's source is cluster";
 
 /// A connection that knows the versions of its broker. It never connects again, and is closed when it is dropped.
 #[derive(Debug)]
-pub struct Line {
+pub struct Connection {
     handle: Handle,
-    id: LineId,
+    id: ConnectionId,
     pub(super) peer: Peer,
     pub(crate) versions: BrokerVersions,
     /// A request was sent and its answer was not read. That stays so after a failure, or if the call was dropped.
     is_busy: bool,
 }
 
-impl Line {
+impl Connection {
     /// Connects, and asks for the versions. With `cluster_id` the broker must be one of that cluster.
     pub(super) async fn open(
         handle: &Handle,
@@ -35,21 +35,21 @@ impl Line {
         assert_eq!(cluster_id.is_some(), matches!(peer, Peer::Source { .. }));
         let id = {
             let mut state = handle.state();
-            state.lines_opened += 1;
-            let id = LineId(state.lines_opened);
+            state.connections_opened += 1;
+            let id = ConnectionId(state.connections_opened);
             state.arrivals.insert(id, None);
             state.out.push(Output::Open(id, peer.clone()));
             id
         };
-        let mut line = Self {
+        let mut connection = Self {
             handle: handle.clone(),
             id,
             peer,
             versions: BrokerVersions::default(),
             is_busy: false,
         };
-        match line.greet(cluster_id).await {
-            Ok(()) => Ok(line),
+        match connection.greet(cluster_id).await {
+            Ok(()) => Ok(connection),
             Err(failure) => Err(Failure::Unreachable(failure.to_string())),
         }
     }
@@ -74,7 +74,7 @@ impl Line {
     /// Sends a request in the highest common version, and waits for the answer.
     ///
     /// # Errors
-    /// [`Failure::Unsupported`]; [`Failure::Lost`] or [`Failure::Malformed`], after which the line is of no use.
+    /// [`Failure::Unsupported`]; [`Failure::Lost`] or [`Failure::Malformed`], after which the connection is of no use.
     pub async fn call<C: Call>(&mut self, call: &C) -> Result<C::Answer, Failure> {
         let version = self.version_of::<C::Request>(call.versions())?;
         let body = self.exchange(version, call).await?;
@@ -162,7 +162,7 @@ impl Line {
     }
 }
 
-impl Drop for Line {
+impl Drop for Connection {
     fn drop(&mut self) {
         let mut state = self.handle.state();
         let was_open = state.arrivals.remove(&self.id).is_some();

@@ -10,7 +10,7 @@ use chronik_protocol::own::mirror::{
     DescribedTopic, DocumentChange, MirrorRequest, NewMirroredTopic, Phase, TopicChange,
 };
 
-use super::{Attempt, Steward, Stored, settings};
+use super::{Attempt, MirrorCoordinator, Stored, settings};
 use crate::document::matches;
 use crate::runtime::{Failure, Target};
 
@@ -20,13 +20,13 @@ pub(super) const PERIOD: Duration = Duration::from_secs(1);
 type Named = (TopicName, TopicChange);
 
 /// One pass. Returns what can not follow.
-pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
-    let stored = steward.stored();
-    if stored.document.is_paused || stored.document.steward.is_finished {
+pub(super) async fn follow(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
+    let stored = mirror.stored();
+    if stored.document.is_paused || stored.document.state.is_finished {
         return Ok(Vec::new());
     }
-    let seen = list(steward).await?;
-    let (stored, view) = (steward.stored(), steward.handle.view());
+    let seen = list(mirror).await?;
+    let (stored, view) = (mirror.stored(), mirror.handle.view());
     let (mut changes, mut new, mut notes) = (Vec::new(), Vec::new(), Vec::new());
     for (name, there) in &seen {
         let Some(here) = view.image.topic_by_name(name.as_str()) else {
@@ -34,14 +34,14 @@ pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
             continue;
         };
         // The orphans of a mirror that was deleted go on in the next one.
-        let phase = steward.phase(here).or_else(|| {
+        let phase = mirror.phase(here).or_else(|| {
             let mirrored = here.mirrored.as_ref()?;
             let is_free = view.image.mirror(&mirrored.mirror).is_none();
             let is_orphan = mirrored.phase == Phase::Orphaned;
             (is_free && is_orphan && is_wanted(&stored, there, &seen)).then_some(Phase::Orphaned)
         });
         // A deleted mirror of the same name may have opened it.
-        let is_opened = stored.document.steward.opened.contains_key(name.as_str());
+        let is_opened = stored.document.state.opened.contains_key(name.as_str());
         let phase = phase.filter(|it| *it != Phase::Open || is_opened);
         let copier = here
             .mirrored
@@ -56,18 +56,18 @@ pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
             };
             notes.extend(is_wanted(&stored, there, &seen).then(note));
         } else if phase.is_some() || is_wanted(&stored, there, &seen) {
-            match decide(&steward.name, here, phase, there) {
+            match decide(&mirror.name, here, phase, there) {
                 Ok(decided) => changes.extend(decided.into_iter().map(|it| (name.clone(), it))),
                 Err(note) => notes.push(note),
             }
         }
     }
     for some in new.chunks(AT_ONCE) {
-        let creations = creations(steward, some, &mut notes).await?;
-        notes.extend(apply(steward, &stored, creations).await?);
+        let creations = creations(mirror, some, &mut notes).await?;
+        notes.extend(apply(mirror, &stored, creations).await?);
     }
     for some in changes.chunks(AT_ONCE) {
-        notes.extend(apply(steward, &stored, some.to_vec()).await?);
+        notes.extend(apply(mirror, &stored, some.to_vec()).await?);
     }
     Ok(notes)
 }
@@ -109,22 +109,22 @@ pub(super) fn is_gone(there: &Topic) -> bool {
 }
 
 /// All topics of the source, and its answer about each of ours that the list lacks: a list leaves out what we may not describe.
-async fn list(steward: &Steward) -> Attempt<BTreeMap<TopicName, Topic>> {
+async fn list(mirror: &MirrorCoordinator) -> Attempt<BTreeMap<TopicName, Topic>> {
     let named = |it: Topic| (it.name.clone(), it);
-    let all = steward.source.topics(None).await?;
+    let all = mirror.source.topics(None).await?;
     let mut seen: BTreeMap<_, _> = all.into_iter().map(named).collect();
-    let ours = steward.topics(&[Phase::Following, Phase::Orphaned]);
+    let ours = mirror.topics(&[Phase::Following, Phase::Orphaned]);
     let names = ours.iter().map(|it| it.name.clone());
     let missing: Vec<_> = names.filter(|it| !seen.contains_key(it)).collect();
     if !missing.is_empty() {
-        let answers = steward.source.topics(Some(&missing)).await?;
+        let answers = mirror.source.topics(Some(&missing)).await?;
         seen.extend(answers.into_iter().map(named));
     }
     Ok(seen)
 }
 
 fn is_wanted(stored: &Stored, topic: &Topic, all: &BTreeMap<TopicName, Topic>) -> bool {
-    let (name, state) = (topic.name.as_str(), &stored.document.steward);
+    let (name, state) = (topic.name.as_str(), &stored.document.state);
     // Each cluster writes to its own topic of this name.
     let is_aside = name
         .strip_suffix(crate::aside::SUFFIX)
@@ -182,14 +182,14 @@ fn decide(
 
 /// A topic is not created without its settings, since this cluster's defaults might compact it.
 async fn creations(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     new: &[&Topic],
     notes: &mut Vec<String>,
 ) -> Attempt<Vec<Named>> {
     let names: Vec<_> = new.iter().map(|it| it.name.clone()).collect();
-    let described = settings::describe(&steward.source, &Target::Any, &names).await?;
-    let defaults = settings::defaults(steward);
-    let own = own_descriptions(steward, &names).await?;
+    let described = settings::describe(&mirror.source, &Target::Any, &names).await?;
+    let defaults = settings::defaults(mirror);
+    let own = own_descriptions(mirror, &names).await?;
     let mut creations = Vec::new();
     for (topic, described) in new.iter().zip(described) {
         let Ok(described) =
@@ -205,7 +205,7 @@ async fn creations(
             continue;
         }
         let mut configs = described.wanted(&defaults).0;
-        if steward
+        if mirror
             .stored()
             .document
             .tiered
@@ -231,11 +231,11 @@ async fn creations(
 
 /// What only Chronik tells of its topics. `None` from another source, or without Describe on its cluster.
 async fn own_descriptions(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     names: &[TopicName],
 ) -> Attempt<Option<Vec<DescribedTopic>>> {
     let request = MirrorRequest::Describe(names.iter().map(ToString::to_string).collect());
-    match steward.source.mirror(&Target::Any, &request).await {
+    match mirror.source.mirror(&Target::Any, &request).await {
         Ok(answer) => Ok(Some(answer.topics)),
         Err(
             Failure::Unsupported(_) | Failure::Refused(ErrorCode::ClusterAuthorizationFailed, _),
@@ -246,18 +246,22 @@ async fn own_descriptions(
 
 /// Makes the changes that this cluster takes, and returns why it refuses the others. None is made if the document has changed
 /// since they were decided.
-async fn apply(steward: &Steward, stored: &Stored, changes: Vec<Named>) -> Attempt<Vec<String>> {
+async fn apply(
+    mirror: &MirrorCoordinator,
+    stored: &Stored,
+    changes: Vec<Named>,
+) -> Attempt<Vec<String>> {
     let (mut notes, mut lists) = (Vec::new(), vec![changes]);
     while let Some(mut list) = lists.pop() {
         let Some((name, _)) = list.first() else {
             continue;
         };
         let changes = list.iter().map(|it| it.1.clone()).collect();
-        match steward
+        match mirror
             .commit(stored.version, DocumentChange::Keep, changes)
             .await
         {
-            Ok(()) => list.iter().for_each(|it| tell(steward, it)),
+            Ok(()) => list.iter().for_each(|it| tell(mirror, it)),
             Err(Failure::Refused(code, why)) if !OF_NO_TOPIC.contains(&code) => {
                 if list.len() == 1 {
                     notes.push(format!("topic {name} does not follow the source: {why}"));
@@ -271,11 +275,11 @@ async fn apply(steward: &Steward, stored: &Stored, changes: Vec<Named>) -> Attem
     Ok(notes)
 }
 
-fn tell(steward: &Steward, (name, change): &Named) {
+fn tell(mirror: &MirrorCoordinator, (name, change): &Named) {
     if let TopicChange::Create(_) | TopicChange::Follow { .. } = change {
-        steward.info(&format!("topic {name} follows the source"));
+        mirror.info(&format!("topic {name} follows the source"));
     } else if let TopicChange::Grow { partitions, .. } = change {
-        steward.info(&format!("topic {name} has {partitions} partitions now"));
+        mirror.info(&format!("topic {name} has {partitions} partitions now"));
     }
 }
 

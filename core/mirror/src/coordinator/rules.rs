@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::acls::{applies_to, create_acls, delete_acls, fence_acl, read_acls};
-use super::{Attempt, Steward};
+use super::{Attempt, MirrorCoordinator};
 
 /// Which ACLs and quotas a mirror copies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,20 +27,20 @@ pub enum Rules {
 pub(super) const PERIOD: Duration = Duration::from_secs(3);
 
 /// One pass. Returns what can not follow.
-pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
+pub(super) async fn follow(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
     // A promotion makes a pass of its own. One with an older reading would remove what the other has created.
-    let is_free = || (steward.rules_turn.borrow().strong_count() == 0).then_some(());
-    steward.handle.until(is_free).await;
+    let is_free = || (mirror.rules_turn.borrow().strong_count() == 0).then_some(());
+    mirror.handle.until(is_free).await;
     let turn = Rc::new(());
-    steward.rules_turn.replace(Rc::downgrade(&turn));
-    let stored = steward.stored();
+    mirror.rules_turn.replace(Rc::downgrade(&turn));
+    let stored = mirror.stored();
     let document = &stored.document;
-    if document.is_paused || document.steward.is_finished || document.rules == Rules::None {
+    if document.is_paused || document.state.is_finished || document.rules == Rules::None {
         return Ok(Vec::new());
     }
-    let mut notes = acls::follow(steward).await?;
+    let mut notes = acls::follow(mirror).await?;
     if document.rules == Rules::All {
-        notes.extend(quotas::follow(steward).await?);
+        notes.extend(quotas::follow(mirror).await?);
     }
     Ok(notes)
 }

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 pub(super) struct Route {
     /// Below this offset both sides are equal.
-    pub(super) seam: i64,
+    #[serde(rename = "seam")]
+    pub(super) cutover: i64,
     /// The source's offset of the first record that is written back.
     pub(super) first: i64,
     /// The source is known to have all below this offset.
@@ -26,10 +27,10 @@ pub(super) struct Route {
 struct Run(i64, i64, i64);
 
 impl Route {
-    pub(super) fn new(seam: i64, first: i64) -> Self {
-        let runs = vec![Run(seam, first, 0)];
+    pub(super) fn new(cutover: i64, first: i64) -> Self {
+        let runs = vec![Run(cutover, first, 0)];
         Self {
-            seam,
+            cutover,
             first,
             done: first,
             runs,
@@ -50,7 +51,11 @@ impl Route {
     /// reader skips nothing.
     pub(super) fn there_of(&self, here: i64) -> i64 {
         let Some(index) = self.runs.iter().rposition(|it| it.0 <= here) else {
-            return if here < self.seam { here } else { self.first };
+            return if here < self.cutover {
+                here
+            } else {
+                self.first
+            };
         };
         let Run(start, there, count) = self.runs[index];
         let is_last = index + 1 == self.runs.len();

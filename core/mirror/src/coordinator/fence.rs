@@ -4,7 +4,7 @@
 //! and super users pass an ACL, so a topic gets both where it can. A topic without any ACL gets none: under
 //! `allow.everyone.if.no.acl.found` its first ACL would shut out all readers.
 //!
-//! The source has no compare-and-set for fences. So before the steward sets or lifts one, it asks
+//! The source has no compare-and-set for fences. So before the coordinator sets or lifts one, it asks
 //! the controller whether its document is the newest. A node that has lost its majority would
 //! otherwise set the fence again after an abort.
 
@@ -18,11 +18,11 @@ use chronik_protocol::own::mirror::{MirrorChange, MirrorRequest, TopicChange};
 use serde::{Deserialize, Serialize};
 
 use super::Obstacle::Unmet;
-use super::ends::{self, Place};
+use super::ends::{self, LocatedPartition};
 use super::rules::{applies_to, create_acls, delete_acls, fence_acl, read_acls};
 use super::settings;
 use super::state::{State, is_default};
-use super::{Attempt, Steward, Stored, listed, topics};
+use super::{Attempt, MirrorCoordinator, Stored, listed, topics};
 use crate::runtime::{Failure, Target};
 
 /// Of [`sweep`].
@@ -54,27 +54,30 @@ pub(super) type Fences = BTreeMap<String, Fence>;
 
 /// Chooses the fences. A fence that somebody else has set is not ours to lift, so it is left out. The second list has the topics
 /// that can get none.
-pub(super) async fn plan(steward: &Steward, topics: &[Topic]) -> Attempt<(Fences, Vec<String>)> {
+pub(super) async fn plan(
+    mirror: &MirrorCoordinator,
+    topics: &[Topic],
+) -> Attempt<(Fences, Vec<String>)> {
     let names: Vec<_> = topics.iter().map(|it| it.name.clone()).collect();
     if topics.is_empty() {
         return Ok(Default::default());
     }
     // What still shows of these is ours.
-    let lifted = steward.stored().document.steward.lifted.clone();
-    if let Some(fences) = plan_states(steward, &names, &lifted).await? {
+    let lifted = mirror.stored().document.state.lifted.clone();
+    if let Some(fences) = plan_states(mirror, &names, &lifted).await? {
         return Ok((fences, Vec::new()));
     }
-    let described = ends::all(settings::describe(&steward.source, &Target::Any, &names).await?)?;
+    let described = ends::all(settings::describe(&mirror.source, &Target::Any, &names).await?)?;
     let limits: Vec<_> = names
         .iter()
         .map(|it| (it.clone(), limit(Some(MARKER_BYTES))))
         .collect();
-    let trials = match settings::alter(&steward.source, &limits, true).await {
+    let trials = match settings::alter(&mirror.source, &limits, true).await {
         Err(unsupported @ Failure::Unsupported(_)) => vec![Err(unsupported); names.len()],
         trials => trials?,
     };
     assert_eq!((described.len(), trials.len()), (names.len(), names.len()));
-    let acls = changeable_acls(steward).await?;
+    let acls = changeable_acls(mirror).await?;
     let (mut fences, mut open) = (Fences::new(), Vec::new());
     for ((name, described), trial) in names
         .iter()
@@ -109,10 +112,10 @@ pub(super) async fn plan(steward: &Steward, topics: &[Topic]) -> Attempt<(Fences
 }
 
 /// Sets the fences unless they are there, and succeeds if each leader of these topics has its own.
-pub(super) async fn hold(steward: &Steward, stored: &Stored, topics: &[Topic]) -> Attempt {
-    let fenced = paired(topics, &stored.document.steward.fences);
+pub(super) async fn hold(mirror: &MirrorCoordinator, stored: &Stored, topics: &[Topic]) -> Attempt {
+    let fenced = paired(topics, &stored.document.state.fences);
     let check = async || {
-        let sights = sights(steward, &fenced).await?;
+        let sights = sights(mirror, &fenced).await?;
         sights.iter().find(|it| !it.1).map_or(Ok(()), |(topic, _)| {
             Err(Unmet(format!(
                 "a leader of {topic} at the source has not seen the fence"
@@ -122,33 +125,33 @@ pub(super) async fn hold(steward: &Steward, stored: &Stored, topics: &[Topic]) -
     if check().await.is_ok() {
         return Ok(());
     }
-    steward.confirm(stored).await?;
+    mirror.confirm(stored).await?;
     let having =
         |part: fn(&Fence) -> bool| fenced.iter().filter(move |it| part(it.1)).map(|it| it.0);
     let states = having(|it| it.has_state).map(|it| TopicChange::Fence(it.id));
-    change_states(steward, states.collect()).await?;
+    change_states(mirror, states.collect()).await?;
     let acls: Vec<_> = having(|it| it.has_acl)
         .map(|it| fence_acl(it.name.as_str()))
         .collect();
-    create_acls(&steward.source, &acls).await?;
+    create_acls(&mirror.source, &acls).await?;
     let limits =
         having(|it| it.old_size.is_some()).map(|it| (it.name.clone(), limit(Some(MARKER_BYTES))));
-    let results = settings::alter(&steward.source, &limits.collect::<Vec<_>>(), false).await?;
+    let results = settings::alter(&mirror.source, &limits.collect::<Vec<_>>(), false).await?;
     results.into_iter().try_for_each(|it| it)?;
-    steward.patiently(SPREAD, check).await
+    mirror.with_retries(SPREAD, check).await
 }
 
 /// Lifts these fences of `stored`, whether they were set or not. A limit that somebody else has chosen meanwhile stays.
-pub(super) async fn lift(steward: &Steward, stored: &Stored, fences: &Fences) -> Attempt {
+pub(super) async fn lift(mirror: &MirrorCoordinator, stored: &Stored, fences: &Fences) -> Attempt {
     if fences.is_empty() {
         return Ok(());
     }
-    let seen = living(steward, fences).await?;
+    let seen = living(mirror, fences).await?;
     let fenced = paired(&seen, fences);
     let limited =
         (fenced.iter()).filter_map(|it| Some((it.0.name.clone(), it.1.old_size.as_deref()?)));
     let (names, sizes): (Vec<_>, Vec<_>) = limited.unzip();
-    let described = ends::all(settings::describe(&steward.source, &Target::Any, &names).await?)?;
+    let described = ends::all(settings::describe(&mirror.source, &Target::Any, &names).await?)?;
     assert_eq!(described.len(), names.len(), "no limit may stay behind");
     let mut limits = Vec::new();
     for ((name, old), described) in names.into_iter().zip(sizes).zip(described) {
@@ -157,44 +160,44 @@ pub(super) async fn lift(steward: &Steward, stored: &Stored, fences: &Fences) ->
             limits.push((name, limit(Some(old).filter(|it| !it.is_empty()))));
         }
     }
-    steward.confirm(stored).await?;
+    mirror.confirm(stored).await?;
     let states = fenced.iter().filter(|it| it.1.has_state);
     change_states(
-        steward,
+        mirror,
         states.map(|it| TopicChange::Unfence(it.0.id)).collect(),
     )
     .await?;
-    let results = settings::alter(&steward.source, &limits, false).await?;
+    let results = settings::alter(&mirror.source, &limits, false).await?;
     let acls = fences.iter().filter(|it| it.1.has_acl);
     let acls: Vec<_> = acls.map(|it| fence_acl(it.0)).collect();
-    delete_acls(&steward.source, &acls).await?;
+    delete_acls(&mirror.source, &acls).await?;
     results.into_iter().try_for_each(|it| it)?;
     // Producers may come back as soon as this returns. A leader that does not answer is left to the sweep.
-    let is_gone = async || match sights(steward, &fenced).await?.iter().any(|it| it.1) {
+    let is_gone = async || match sights(mirror, &fenced).await?.iter().any(|it| it.1) {
         true => Err(Unmet(String::new())),
         false => Ok(()),
     };
-    drop(steward.patiently(SPREAD, is_gone).await);
+    drop(mirror.with_retries(SPREAD, is_gone).await);
     Ok(())
 }
 
 /// One pass: lifts the fences that are to be gone and still show. A request that sets one may be overtaken by the one that
 /// lifts it.
-pub(super) async fn sweep(steward: &Steward) -> Attempt<Vec<String>> {
-    let (stored, now_ms) = (steward.stored(), steward.handle.now().wall_ms);
+pub(super) async fn sweep(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
+    let (stored, now_ms) = (mirror.stored(), mirror.handle.now().wall_ms);
     let (mut fences, until_ms) = {
-        let state = &stored.document.steward;
+        let state = &stored.document.state;
         (state.lifted.clone(), state.lifted_until_ms)
     };
     if fences.is_empty() {
         return Ok(Vec::new());
     }
     let again = async {
-        let seen = living(steward, &fences).await?;
-        let sights = sights(steward, &paired(&seen, &fences)).await?.into_iter();
+        let seen = living(mirror, &fences).await?;
+        let sights = sights(mirror, &paired(&seen, &fences)).await?.into_iter();
         let shown: BTreeSet<_> = sights.filter(|it| it.1).map(|it| it.0).collect();
         fences.retain(|topic, _| shown.contains(topic.as_str()));
-        lift(steward, &stored, &fences).await
+        lift(mirror, &stored, &fences).await
     };
     let result = Box::pin(again).await;
     result.map_err(|why| format!("the source may still have a fence: {why}"))?;
@@ -204,7 +207,7 @@ pub(super) async fn sweep(steward: &Steward) -> Attempt<Vec<String>> {
         }
         Ok(Vec::new())
     };
-    steward.change(forget).await.map(|()| Vec::new())
+    mirror.change(forget).await.map(|()| Vec::new())
 }
 
 /// One line for each kind of fence. It has all that a person needs to lift it.
@@ -227,13 +230,13 @@ pub(super) fn lines(fences: &Fences) -> Vec<String> {
 }
 
 /// The topics of these fences that the source has neither deleted nor created anew.
-async fn living(steward: &Steward, fences: &Fences) -> Attempt<Vec<Topic>> {
+async fn living(mirror: &MirrorCoordinator, fences: &Fences) -> Attempt<Vec<Topic>> {
     let names = fences.keys().filter_map(|it| TopicName::new(it).ok());
-    let mut seen = steward
+    let mut seen = mirror
         .source
         .topics(Some(&names.collect::<Vec<_>>()))
         .await?;
-    let view = steward.handle.view();
+    let view = mirror.handle.view();
     seen.retain(|there| {
         let here = view.image.topic_by_name(there.name.as_str());
         !topics::is_gone(there)
@@ -258,15 +261,15 @@ fn paired<'a>(topics: &'a [Topic], fences: &'a Fences) -> Vec<(&'a Topic, &'a Fe
 
 /// `None` unless the source is Chronik, and lets us fence.
 async fn plan_states(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     names: &[TopicName],
     lifted: &Fences,
 ) -> Attempt<Option<Fences>> {
-    if !can_be_changed(steward).await? {
+    if !can_be_changed(mirror).await? {
         return Ok(None);
     }
     let request = MirrorRequest::Describe(Vec::new());
-    let topics = steward
+    let topics = mirror
         .source
         .mirror(&Target::Controller, &request)
         .await?
@@ -288,8 +291,8 @@ async fn plan_states(
 
 /// Whether the source is Chronik at a level with mirrors, and the mirror's user has Alter on that cluster. No topic has the id
 /// that this asks about.
-pub(super) async fn can_be_changed(steward: &Steward) -> Attempt<bool> {
-    match change_states(steward, vec![TopicChange::Unfence(TopicId::ZERO)]).await {
+pub(super) async fn can_be_changed(mirror: &MirrorCoordinator) -> Attempt<bool> {
+    match change_states(mirror, vec![TopicChange::Unfence(TopicId::ZERO)]).await {
         Ok(()) | Err(Failure::Refused(ErrorCode::UnknownTopicId, _)) => Ok(true),
         Err(Failure::Unsupported(_)) => Ok(false),
         Err(Failure::Refused(code, _)) if DENIALS.contains(&code) => Ok(false),
@@ -298,13 +301,13 @@ pub(super) async fn can_be_changed(steward: &Steward) -> Attempt<bool> {
 }
 
 /// The source's ACLs, or none if we may not add one. To delete an ACL that nobody has takes the same right.
-async fn changeable_acls(steward: &Steward) -> Attempt<BTreeSet<Acl>> {
+async fn changeable_acls(mirror: &MirrorCoordinator) -> Attempt<BTreeSet<Acl>> {
     let trial = async {
-        let acls = read_acls(&steward.source, &Target::Any)
+        let acls = read_acls(&mirror.source, &Target::Any)
             .await?
             .unwrap_or_default();
         if !acls.is_empty() {
-            delete_acls(&steward.source, &[fence_acl("no topic has this name")]).await?;
+            delete_acls(&mirror.source, &[fence_acl("no topic has this name")]).await?;
         }
         Ok(acls)
     };
@@ -314,25 +317,31 @@ async fn changeable_acls(steward: &Steward) -> Attempt<BTreeSet<Acl>> {
     }
 }
 
-async fn change_states(steward: &Steward, topics: Vec<TopicChange>) -> Result<(), Failure> {
+async fn change_states(
+    mirror: &MirrorCoordinator,
+    topics: Vec<TopicChange>,
+) -> Result<(), Failure> {
     if !topics.is_empty() {
         let request = MirrorRequest::Change(MirrorChange {
-            mirror: steward.name.to_string(),
+            mirror: mirror.name.to_string(),
             topics,
             ..MirrorChange::default()
         });
-        steward.source.mirror(&Target::Any, &request).await?;
+        mirror.source.mirror(&Target::Any, &request).await?;
     }
     Ok(())
 }
 
 /// For each part of each fence and each leader of its topic, whether that has it.
-async fn sights(steward: &Steward, fenced: &[(&Topic, &Fence)]) -> Attempt<Vec<(TopicName, bool)>> {
+async fn sights(
+    mirror: &MirrorCoordinator,
+    fenced: &[(&Topic, &Fence)],
+) -> Attempt<Vec<(TopicName, bool)>> {
     let with_state = fenced.iter().filter(|it| it.1.has_state);
-    let places = with_state.flat_map(|it| Place::there(it.0));
-    let places: Vec<_> = places.filter(|it| it.leader.is_some()).collect();
-    let states = ends::all(ends::exact(&steward.source, &places).await)?;
-    let states = places.into_iter().zip(states);
+    let partitions = with_state.flat_map(|it| LocatedPartition::there(it.0));
+    let partitions: Vec<_> = partitions.filter(|it| it.leader.is_some()).collect();
+    let states = ends::all(ends::exact(&mirror.source, &partitions).await)?;
+    let states = partitions.into_iter().zip(states);
     let mut led: BTreeMap<_, BTreeMap<&TopicName, &Fence>> = BTreeMap::new();
     for (topic, fence) in fenced.iter().filter(|it| !it.1.has_state) {
         for leader in topic.partitions.iter().filter_map(|it| it.leader) {
@@ -341,16 +350,16 @@ async fn sights(steward: &Steward, fenced: &[(&Topic, &Fence)]) -> Attempt<Vec<(
     }
     let others = led
         .iter()
-        .map(|(leader, fences)| sights_at(steward, *leader, fences));
+        .map(|(leader, fences)| sights_at(mirror, *leader, fences));
     let others = ends::all(join_all(others).await)?.into_iter().flatten();
     Ok(states
-        .map(|(place, ends)| (place.topic, ends.is_fenced))
+        .map(|(partition, ends)| (partition.topic, ends.is_fenced))
         .chain(others)
         .collect())
 }
 
 async fn sights_at(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     leader: NodeId,
     fences: &BTreeMap<&TopicName, &Fence>,
 ) -> Attempt<Vec<(TopicName, bool)>> {
@@ -360,13 +369,13 @@ async fn sights_at(
     };
     let (limited, denied) = (having(|it| it.old_size.is_some()), having(|it| it.has_acl));
     let leader = Target::Broker(leader);
-    let described = ends::all(settings::describe(&steward.source, &leader, &limited).await?)?;
+    let described = ends::all(settings::describe(&mirror.source, &leader, &limited).await?)?;
     let limits = described
         .iter()
         .map(|it| it.own.get(SIZE_KEY).is_some_and(|it| it == MARKER_BYTES));
     let acls = match denied.is_empty() {
         true => None,
-        false => read_acls(&steward.source, &leader).await?,
+        false => read_acls(&mirror.source, &leader).await?,
     };
     let acls = acls.unwrap_or_default();
     let denials = denied.into_iter().map(|topic| {

@@ -17,36 +17,39 @@ use chronik_model::{LeaderEpoch, Offset, mutant};
 use chronik_protocol::own::mirror::{Ends, Field, Phase, Seam, TopicChange};
 
 use super::Obstacle::{Fatal, Refused, Unmet};
-use super::ends::{self, Key, Mark, Place};
+use super::ends::{self, Key, LocatedPartition, Mark};
 use super::fence::{self, Fences};
 use super::state::{Kind, Order, Promotion, State, Step};
 use super::watch::Watch;
-use super::{Attempt, Steward, listed, readiness, reverse, rules, settings, topics};
+use super::{Attempt, MirrorCoordinator, listed, readiness, reverse, rules, settings, topics};
 use crate::document::matches;
 use crate::groups;
 use crate::progress::{self, Progress};
 
-pub(super) async fn step(steward: &Steward, order: &Order, asked: &Promotion) -> Attempt {
+pub(super) async fn step(mirror: &MirrorCoordinator, order: &Order, asked: &Promotion) -> Attempt {
     match order.step {
-        Step::Checking => match Box::pin(check(steward, order, asked)).await {
-            Ok((chosen, fences)) => begin(steward, order, asked, (&chosen, &fences)).await,
+        Step::Checking => match Box::pin(check(mirror, order, asked)).await {
+            Ok((chosen, fences)) => begin(mirror, order, asked, (&chosen, &fences)).await,
             Err(why) if order.topics.is_empty() => Err(Refused(why.to_string())),
             Err(why) => Err(why),
         },
-        Step::Fencing => Box::pin(drain(steward, order, asked)).await,
+        Step::Fencing => Box::pin(drain(mirror, order, asked)).await,
         Step::Sealed | Step::Turning | Step::Undoing => {
-            Box::pin(finish(steward, order, asked)).await
+            Box::pin(finish(mirror, order, asked)).await
         }
     }
 }
 
 /// The ends of sealed topics, once the whole ISR of each partition has exactly that log.
-pub(super) async fn settled(steward: &Steward, places: &[Place]) -> Attempt<Vec<Ends>> {
-    let ends = ends::all(ends::exact(&steward.here, places).await)?;
-    for (place, ends) in places.iter().zip(&ends) {
+pub(super) async fn settled(
+    mirror: &MirrorCoordinator,
+    partitions: &[LocatedPartition],
+) -> Attempt<Vec<Ends>> {
+    let ends = ends::all(ends::exact(&mirror.here, partitions).await)?;
+    for (partition, ends) in partitions.iter().zip(&ends) {
         if !is_final(ends) {
             return Err(Unmet(format!(
-                "not all replicas in the ISR of {place} have its last records, or they are too few"
+                "not all replicas in the ISR of {partition} have its last records, or they are too few"
             )));
         }
     }
@@ -69,7 +72,7 @@ pub(super) fn open(
     let partitions: usize = topics.iter().map(|it| it.partitions.len()).sum();
     assert_eq!(ends.len(), partitions);
     debug_assert!(ends.iter().all(is_final));
-    let mut seams = ends.iter().map(|it| Seam {
+    let mut cutovers = ends.iter().map(|it| Seam {
         leader_epoch: it.leader_epoch,
         end: it.log_end,
         last_epoch: it.last_epoch,
@@ -82,7 +85,7 @@ pub(super) fn open(
         state.tails.remove(topic.name.as_str());
         TopicChange::Open {
             topic: topic.id,
-            seams: seams.by_ref().take(topic.partitions.len()).collect(),
+            seams: cutovers.by_ref().take(topic.partitions.len()).collect(),
         }
     };
     let changes = topics.iter().map(open).collect();
@@ -103,8 +106,8 @@ pub(super) fn size(topics: &[Arc<TopicImage>]) -> String {
     )
 }
 
-fn chosen(steward: &Steward, asked: &Promotion) -> Vec<Arc<TopicImage>> {
-    let mut topics = steward.topics(&[Phase::Following, Phase::Sealed, Phase::Orphaned]);
+fn chosen(mirror: &MirrorCoordinator, asked: &Promotion) -> Vec<Arc<TopicImage>> {
+    let mut topics = mirror.topics(&[Phase::Following, Phase::Sealed, Phase::Orphaned]);
     let is_named = |name: &str| asked.patterns.iter().any(|it| matches(it, name));
     topics.retain(|it| asked.patterns.is_empty() || is_named(it.name.as_str()));
     topics
@@ -116,17 +119,17 @@ fn chosen(steward: &Steward, asked: &Promotion) -> Vec<Arc<TopicImage>> {
 /// fails at once. The questions to the source are repeated, as it may be in an election. The lag comes last, because it is
 /// measured against the source's ends, and these must be fresh when the fence stops the producers.
 async fn check(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     order: &Order,
     asked: &Promotion,
 ) -> Attempt<(Vec<Arc<TopicImage>>, Fences)> {
-    if steward.stored().document.is_paused {
+    if mirror.stored().document.is_paused {
         return Err(Unmet("the mirror is paused. Resume it first".to_owned()));
     }
-    steward
-        .patiently(MAX_LAG, async || topics::follow(steward).await)
+    mirror
+        .with_retries(MAX_LAG, async || topics::follow(mirror).await)
         .await?;
-    let chosen = chosen(steward, asked);
+    let chosen = chosen(mirror, asked);
     let is_unused = |pattern: &&String| !chosen.iter().any(|it| matches(pattern, it.name.as_str()));
     if let Some(pattern) = asked.patterns.iter().find(is_unused) {
         return Err(Unmet(format!(
@@ -136,60 +139,60 @@ async fn check(
     if chosen.is_empty() {
         return Err(Unmet("no topic is left to promote".to_owned()));
     }
-    readiness::check(steward, asked, &chosen)?;
+    readiness::check(mirror, asked, &chosen)?;
     let new = |phases: &[Phase]| {
-        let mut topics = steward.topics(phases);
+        let mut topics = mirror.topics(phases);
         topics.retain(|it| {
             chosen.iter().any(|one| one.id == it.id) && !order.topics.contains(it.name.as_str())
         });
         topics
     };
-    let fences = steward.patiently(MAX_LAG, async || {
+    let fences = mirror.with_retries(MAX_LAG, async || {
         if let Some(topic) = new(&[Phase::Sealed]).first() {
             return Err(Unmet(format!("the log of {} is still being cut. See `mirror status`", topic.name)));
         }
-        check_orphans(steward, &new(&[Phase::Orphaned])).await?;
+        check_orphans(mirror, &new(&[Phase::Orphaned])).await?;
         let following = new(&[Phase::Following]);
-        let seen = ends::twins(steward, &following).await?;
-        check_readers(steward, asked, &following).await?;
-        settings::follow(steward).await?;
-        Box::pin(groups::prepare(&steward.source, &steward.here, &steward.name, asked.is_dry_run)).await?;
-        let (fences, open) = fence::plan(steward, &seen).await?;
+        let seen = ends::twins(mirror, &following).await?;
+        check_readers(mirror, asked, &following).await?;
+        settings::follow(mirror).await?;
+        Box::pin(groups::prepare(&mirror.source, &mirror.here, &mirror.name, asked.is_dry_run)).await?;
+        let (fences, open) = fence::plan(mirror, &seen).await?;
         if !open.is_empty() && !asked.is_cut_off {
             return Err(Unmet(format!(
                 "the mirror may not fence {} at the source. Give its user AlterConfigs on these topics, or cut the clients off and use --fenced",
                 listed(&open)
             )));
         }
-        let places: Vec<_> = seen.iter().flat_map(Place::there).collect();
-        let ends = ends::all(ends::marks(&steward.source, &places, Mark::End).await)?;
-        Ok((fences, places.iter().map(Place::key).zip(ends).collect::<BTreeMap<_, _>>()))
+        let partitions: Vec<_> = seen.iter().flat_map(LocatedPartition::there).collect();
+        let ends = ends::all(ends::marks(&mirror.source, &partitions, Mark::End).await)?;
+        Ok((fences, partitions.iter().map(LocatedPartition::key).zip(ends).collect::<BTreeMap<_, _>>()))
     });
     let (fences, goals) = Box::pin(fences).await?;
     let has_caught_up = async || {
-        let places = Place::here(&new(&[Phase::Following]));
-        let goals: Vec<_> = places
+        let partitions = LocatedPartition::here(&new(&[Phase::Following]));
+        let goals: Vec<_> = partitions
             .iter()
             .map(|it| goals.get(&it.key()).copied().unwrap_or_default())
             .collect();
-        reached(steward, &places, &goals).await
+        reached(mirror, &partitions, &goals).await
     };
-    let lag = steward.patiently(MAX_LAG, has_caught_up).await;
+    let lag = mirror.with_retries(MAX_LAG, has_caught_up).await;
     lag.map_err(|why| format!("{why}. Try again when `mirror status` shows no lag"))?;
     Ok((chosen, fences))
 }
 
 /// An orphan whose name lives on at the source would hide the new topic's records.
-async fn check_orphans(steward: &Steward, orphans: &[Arc<TopicImage>]) -> Attempt {
-    let seen = ends::seen(steward, orphans).await?;
+async fn check_orphans(mirror: &MirrorCoordinator, orphans: &[Arc<TopicImage>]) -> Attempt {
+    let seen = ends::seen(mirror, orphans).await?;
     seen.iter().find(|it| !topics::is_gone(it)).map_or(Ok(()), |it| {
         let name = &it.name;
-        Err(Unmet(format!("topic {name} is orphaned, and the source has another of its name. This may be the last copy. To serve it from this cluster: `mirror failover {} --accept-data-loss`. To delete it and copy the new one: `topic delete {name}`", steward.name)))
+        Err(Unmet(format!("topic {name} is orphaned, and the source has another of its name. This may be the last copy. To serve it from this cluster: `mirror failover {} --accept-data-loss`. To delete it and copy the new one: `topic delete {name}`", mirror.name)))
     })
 }
 
 async fn check_readers(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     asked: &Promotion,
     topics: &[Arc<TopicImage>],
 ) -> Attempt {
@@ -197,7 +200,7 @@ async fn check_readers(
     if asked.is_cut_off || names.is_empty() {
         return Ok(());
     }
-    match groups::readers(&steward.source, &names).await?.as_slice() {
+    match groups::readers(&mirror.source, &names).await?.as_slice() {
         [] => Ok(()),
         readers => Err(Unmet(format!(
             "groups still read these topics at the source, and would get no more records: {}. Move their consumers here first",
@@ -207,22 +210,22 @@ async fn check_readers(
 }
 
 async fn begin(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     order: &Order,
     asked: &Promotion,
     (chosen, fences): (&[Arc<TopicImage>], &Fences),
 ) -> Attempt {
     assert!(!chosen.is_empty());
     // Rules are not copied after the last promotion, so those of the last seconds have to come now.
-    let rules = steward.patiently(MAX_LAG, async || rules::follow(steward).await);
+    let rules = mirror.with_retries(MAX_LAG, async || rules::follow(mirror).await);
     let rules = Box::pin(rules).await;
     let mut notes =
         rules.unwrap_or_else(|why| vec![format!("ACLs and quotas may be missing: {why}")]);
     if asked.patterns.is_empty() {
-        notes.extend(topics::follow(steward).await?);
+        notes.extend(topics::follow(mirror).await?);
     }
-    notes.extend(readiness::note(steward, chosen));
-    let mut all = steward.stored().document.steward.idle_fences();
+    notes.extend(readiness::note(mirror, chosen));
+    let mut all = mirror.stored().document.state.idle_fences();
     all.extend(fences.clone());
     let mut lines = fence::lines(&all);
     lines.extend(super::few(notes).iter().map(|it| format!("Note: {it}.")));
@@ -235,11 +238,11 @@ async fn begin(
             report.clone_from(&lines);
             Vec::new()
         };
-        return steward.conclude(order, None, report).await;
+        return mirror.conclude(order, None, report).await;
     }
-    let now_ms = steward.handle.now().wall_ms;
+    let now_ms = mirror.handle.now().wall_ms;
     // The source stays fenced if this cluster dies, and then only the log says how.
-    fence::lines(fences).iter().for_each(|it| steward.info(it));
+    fence::lines(fences).iter().for_each(|it| mirror.info(it));
     let fence = |state: &mut State, order: &mut Order| {
         state.fences.extend(fences.clone());
         order
@@ -253,47 +256,47 @@ async fn begin(
         order.step = Step::Fencing;
         Ok(Vec::new())
     };
-    steward.advance(order, fence).await
+    mirror.advance(order, fence).await
 }
 
-async fn drain(steward: &Steward, order: &Order, asked: &Promotion) -> Attempt {
-    let stored = steward.stored();
-    let fences = &stored.document.steward.fences;
-    let following = steward.topics_of(order, &[Phase::Following]);
-    let seen = ends::twins(steward, &following).await?;
+async fn drain(mirror: &MirrorCoordinator, order: &Order, asked: &Promotion) -> Attempt {
+    let stored = mirror.stored();
+    let fences = &stored.document.state.fences;
+    let following = mirror.topics_of(order, &[Phase::Following]);
+    let seen = ends::twins(mirror, &following).await?;
     let still = async || {
         if !mutant!(PromotedUnfenced) {
-            Box::pin(fence::hold(steward, &stored, &seen)).await?;
+            Box::pin(fence::hold(mirror, &stored, &seen)).await?;
         }
-        stable_ends(steward, fences, &seen).await
+        stable_ends(mirror, fences, &seen).await
     };
-    let (goals, still_at) = (still().await?, steward.handle.now().mono + STILLNESS);
+    let (goals, still_at) = (still().await?, mirror.handle.now().mono + STILLNESS);
     // Leaders here may change meanwhile.
     let has_arrived = async || {
         let ids = following.iter().map(|it| it.id);
-        let view = steward.handle.view();
+        let view = mirror.handle.view();
         let now: Option<Vec<_>> = ids.map(|it| view.image.topic(it).cloned()).collect();
-        let places = Place::here(&now.ok_or("a topic was deleted here")?);
-        reached(steward, &places, &goals).await
+        let partitions = LocatedPartition::here(&now.ok_or("a topic was deleted here")?);
+        reached(mirror, &partitions, &goals).await
     };
-    if let Err(why) = steward.patiently(LAST_RECORDS, has_arrived).await {
-        let stopped = readiness::stopped(steward, &following).await;
+    if let Err(why) = mirror.with_retries(LAST_RECORDS, has_arrived).await {
+        let stopped = readiness::stopped(mirror, &following).await;
         return Err(stopped.map_or(why, Fatal));
     }
     if !is_exact(fences, &seen) && !mutant!(PromotedUnfenced) {
-        steward.handle.sleep_until(still_at).await;
-        let places = seen.iter().flat_map(Place::there);
-        if let Some((place, _)) = places
+        mirror.handle.sleep_until(still_at).await;
+        let partitions = seen.iter().flat_map(LocatedPartition::there);
+        if let Some((partition, _)) = partitions
             .zip(goals.iter().zip(still().await?))
             .find(|(_, (old, new))| *old != new)
         {
             return Err(Unmet(format!(
-                "somebody still writes to {place} at the source"
+                "somebody still writes to {partition} at the source"
             )));
         }
     }
     let seal = |_: &mut State, order: &mut Order| {
-        let chosen = chosen(steward, asked);
+        let chosen = chosen(mirror, asked);
         // A topic that came meanwhile has no fence yet.
         if chosen
             .iter()
@@ -312,39 +315,39 @@ async fn drain(steward: &Steward, order: &Order, asked: &Promotion) -> Attempt {
             .chain(chosen.iter().map(|it| TopicChange::Seal(it.id)))
             .collect())
     };
-    steward.advance(order, seal).await
+    mirror.advance(order, seal).await
 }
 
-async fn finish(steward: &Steward, order: &Order, asked: &Promotion) -> Attempt {
-    let topics = steward.topics_of(order, &[Phase::Sealed]);
-    let ends = settled(steward, &Place::here(&topics)).await?;
+async fn finish(mirror: &MirrorCoordinator, order: &Order, asked: &Promotion) -> Attempt {
+    let topics = mirror.topics_of(order, &[Phase::Sealed]);
+    let ends = settled(mirror, &LocatedPartition::here(&topics)).await?;
     if topics.is_empty() {
         return Err(Unmet("its topics were deleted here".to_owned()));
     }
     // The source has neither records nor offsets of an orphan, so the offsets here stay.
-    let seen = topics.iter().zip(ends::seen(steward, &topics).await?);
+    let seen = topics.iter().zip(ends::seen(mirror, &topics).await?);
     let living = seen.filter(|(_, there)| !topics::is_gone(there));
     let living: Vec<_> = living.map(|it| Arc::clone(it.0)).collect();
     let names: Vec<_> = living.iter().map(|it| it.name.clone()).collect();
-    let finished = groups::finish(&steward.source, &steward.here, &steward.name, &names);
+    let finished = groups::finish(&mirror.source, &mirror.here, &mirror.name, &names);
     match Box::pin(finished).await {
         Err(failure) if failure.is_final() => return Err(Fatal(failure.to_string())),
         result => result?,
     }
-    let ours = Place::here(&topics)
+    let ours = LocatedPartition::here(&topics)
         .iter()
-        .map(Place::key)
+        .map(LocatedPartition::key)
         .zip(&ends)
         .collect();
-    if let Err(why) = Box::pin(compare(steward, asked, &living, &ours)).await {
+    if let Err(why) = Box::pin(compare(mirror, asked, &living, &ours)).await {
         let unseal = |_: &mut State, order: &mut Order| {
             (order.step, order.waits_for) = (Step::Fencing, why.to_string());
             Ok(topics.iter().map(|it| TopicChange::Unseal(it.id)).collect())
         };
-        steward.handle.sleep(STILLNESS / 5).await;
-        return steward.advance(order, unseal).await;
+        mirror.handle.sleep(STILLNESS / 5).await;
+        return mirror.advance(order, unseal).await;
     }
-    let now_ms = steward.handle.now().wall_ms;
+    let now_ms = mirror.handle.now().wall_ms;
     let pause_ms = now_ms.saturating_sub(order.fenced_ms.unwrap_or(now_ms));
     let opened = |state: &mut State, lines: &mut Vec<String>| {
         lines.insert(
@@ -355,7 +358,7 @@ async fn finish(steward: &Steward, order: &Order, asked: &Promotion) -> Attempt 
         open(state, &topics, &ends, 0, now_ms)
     };
     let Some(way) = &asked.reverse else {
-        return steward.conclude(order, None, opened).await;
+        return mirror.conclude(order, None, opened).await;
     };
     let turn = |state: &mut State, order: &mut Order| {
         (order.kind, order.step) = (Kind::Reverse(way.clone()), Step::Checking);
@@ -364,12 +367,12 @@ async fn finish(steward: &Steward, order: &Order, asked: &Promotion) -> Attempt 
             .max(now_ms.saturating_add(reverse::LEAST_MS));
         Ok(opened(state, &mut order.lines))
     };
-    steward.advance(order, turn).await
+    mirror.advance(order, turn).await
 }
 
 /// Whether the sealed logs of these topics are still those of the fenced source.
 async fn compare(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     asked: &Promotion,
     topics: &[Arc<TopicImage>],
     ours: &BTreeMap<Key, &Ends>,
@@ -378,22 +381,30 @@ async fn compare(
     if is_hasty || mutant!(PromotedUnfenced) {
         return Ok(());
     }
-    let (stored, seen) = (steward.stored(), ends::twins(steward, topics).await?);
-    Box::pin(fence::hold(steward, &stored, &seen)).await?;
-    let places: Vec<_> = seen.iter().flat_map(Place::there).collect();
-    let theirs = stable_ends(steward, &stored.document.steward.fences, &seen).await?;
-    let last_epoch = |it: &Place| {
+    let (stored, seen) = (mirror.stored(), ends::twins(mirror, topics).await?);
+    Box::pin(fence::hold(mirror, &stored, &seen)).await?;
+    let partitions: Vec<_> = seen.iter().flat_map(LocatedPartition::there).collect();
+    let theirs = stable_ends(mirror, &stored.document.state.fences, &seen).await?;
+    let last_epoch = |it: &LocatedPartition| {
         ours.get(&it.key())
             .map_or(LeaderEpoch::NONE, |it| it.last_epoch)
     };
-    let epochs = ends::all(ends::of_epochs(&steward.source, &places, last_epoch).await)?;
-    assert_eq!((theirs.len(), epochs.len()), (places.len(), places.len()));
-    for ((place, end), epoch_end) in places.iter().zip(theirs).zip(epochs) {
-        check_same(place, ours.get(&place.key()).copied(), end, epoch_end)?;
+    let epochs = ends::all(ends::of_epochs(&mirror.source, &partitions, last_epoch).await)?;
+    assert_eq!(
+        (theirs.len(), epochs.len()),
+        (partitions.len(), partitions.len())
+    );
+    for ((partition, end), epoch_end) in partitions.iter().zip(theirs).zip(epochs) {
+        check_same(
+            partition,
+            ours.get(&partition.key()).copied(),
+            end,
+            epoch_end,
+        )?;
     }
     if asked.patterns.is_empty() {
-        topics::follow(steward).await?;
-        let new = steward.topics(&[Phase::Following]);
+        topics::follow(mirror).await?;
+        let new = mirror.topics(&[Phase::Following]);
         new.first().map_or(Ok(()), |it| {
             Err(Unmet(format!("topic {} is new at the source", it.name)))
         })?;
@@ -403,18 +414,18 @@ async fn compare(
 
 /// The source's log ends at `end` without an open transaction, and this is its answer about our last leader epoch.
 fn check_same(
-    place: &impl Display,
+    partition: &impl Display,
     ours: Option<&Ends>,
     end: Offset,
     (epoch, epoch_end): (LeaderEpoch, Offset),
 ) -> Attempt {
     let ours = ours.filter(|it| it.log_end == end);
-    let ours = ours.ok_or_else(|| format!("the end of {place} has moved at the source"))?;
+    let ours = ours.ok_or_else(|| format!("the end of {partition} has moved at the source"))?;
     // The opening would abort it, and hide records that the source shows.
     let unended = ours.open_transactions.first();
     if let Some((_, first)) = unended.filter(|_| !mutant!(PromotedInTransaction)) {
         return Err(Unmet(format!(
-            "{place} lacks the marker of the transaction from offset {}, which has ended at the source. Delete the topic here to have it copied again",
+            "{partition} lacks the marker of the transaction from offset {}, which has ended at the source. Delete the topic here to have it copied again",
             first.0
         )));
     }
@@ -422,7 +433,7 @@ fn check_same(
     let is_known = ours.log_start < end && epoch != LeaderEpoch::NONE;
     match is_known && epoch_end < end {
         true => Err(Unmet(format!(
-            "the last records of {place} are not those of the source"
+            "the last records of {partition} are not those of the source"
         ))),
         false => Ok(()),
     }
@@ -435,24 +446,28 @@ fn is_exact(fences: &Fences, seen: &[Topic]) -> bool {
 }
 
 /// The log ends of the source, if all records below them are committed and in no open transaction.
-async fn stable_ends(steward: &Steward, fences: &Fences, seen: &[Topic]) -> Attempt<Vec<Offset>> {
-    let places: Vec<_> = seen.iter().flat_map(Place::there).collect();
+async fn stable_ends(
+    mirror: &MirrorCoordinator,
+    fences: &Fences,
+    seen: &[Topic],
+) -> Attempt<Vec<Offset>> {
+    let partitions: Vec<_> = seen.iter().flat_map(LocatedPartition::there).collect();
     let marks: Vec<_> = if is_exact(fences, seen) {
-        let ends = ends::all(ends::exact(&steward.source, &places).await)?;
+        let ends = ends::all(ends::exact(&mirror.source, &partitions).await)?;
         ends.iter().map(|it| (it.last_stable, it.log_end)).collect()
     } else {
-        let stable = ends::all(ends::marks(&steward.source, &places, Mark::Stable).await)?;
-        let ends = ends::all(ends::marks(&steward.source, &places, Mark::End).await)?;
+        let stable = ends::all(ends::marks(&mirror.source, &partitions, Mark::Stable).await)?;
+        let ends = ends::all(ends::marks(&mirror.source, &partitions, Mark::End).await)?;
         stable.into_iter().zip(ends).collect()
     };
-    assert_eq!(marks.len(), places.len());
-    let open = places
+    assert_eq!(marks.len(), partitions.len());
+    let open = partitions
         .iter()
         .zip(&marks)
         .find(|(_, (stable, end))| stable != end);
     match open.filter(|_| !mutant!(PromotedInTransaction)) {
-        Some((place, (stable, _))) => Err(Unmet(format!(
-            "{place} has a transaction open at the source from offset {}, or records that its replicas lack",
+        Some((partition, (stable, _))) => Err(Unmet(format!(
+            "{partition} has a transaction open at the source from offset {}, or records that its replicas lack",
             stable.0
         ))),
         None => Ok(marks.into_iter().map(|it| it.1).collect()),
@@ -460,25 +475,29 @@ async fn stable_ends(steward: &Steward, fences: &Fences, seen: &[Topic]) -> Atte
 }
 
 /// Whether each partition here has passed its comparison with the source, has its ISR, and has the records up to its goal.
-async fn reached(steward: &Steward, places: &[Place], goals: &[Offset]) -> Attempt {
-    let ends = ends::all(ends::exact(&steward.here, places).await)?;
-    for ((place, ends), goal) in places.iter().zip(ends).zip(goals) {
+async fn reached(
+    mirror: &MirrorCoordinator,
+    partitions: &[LocatedPartition],
+    goals: &[Offset],
+) -> Attempt {
+    let ends = ends::all(ends::exact(&mirror.here, partitions).await)?;
+    for ((partition, ends), goal) in partitions.iter().zip(ends).zip(goals) {
         let progress = Progress::decode(&ends.progress).unwrap_or_default();
         if !ends.has_min_isr {
             return Err(Unmet(format!(
-                "the ISR of {place} is below min.insync.replicas"
+                "the ISR of {partition} is below min.insync.replicas"
             )));
         }
         if progress.state != progress::State::Copying {
             let colon = if progress.reason.is_empty() { "" } else { ": " };
             return Err(Unmet(format!(
-                "{place} is not being copied{colon}{}",
+                "{partition} is not being copied{colon}{}",
                 progress.reason
             )));
         }
         if ends.log_end < *goal && !mutant!(PromotedBehind) {
             return Err(Unmet(format!(
-                "{place} is {} offsets behind the source",
+                "{partition} is {} offsets behind the source",
                 goal.0.saturating_sub(ends.log_end.0)
             )));
         }

@@ -9,7 +9,7 @@ use chronik_model::batch::{
 };
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 
-use crate::steward::Attempt;
+use crate::coordinator::Attempt;
 
 /// What one Produce brings of a partition.
 #[derive(Debug, Default)]

@@ -6,10 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_client_core::Call;
-use chronik_client_core::calls;
 use chronik_client_core::calls::{
-    ByPartition, EARLIEST, FetchOptions, FetchPosition, FetchedRecords, IsolationLevel, LATEST,
-    PartitionName, ReadLimit, Topic,
+    self, ByPartition, EARLIEST, FetchOptions, FetchPosition, FetchedRecords, IsolationLevel,
+    LATEST, PartitionName, ReadLimit, Topic,
 };
 use chronik_controller::TopicImage;
 use chronik_executor::join_all;
@@ -17,12 +16,12 @@ use chronik_model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, Topi
 use chronik_protocol::own::mirror::{Ends, MirrorRequest};
 
 use super::Obstacle::Unmet;
-use super::{Attempt, Steward, topics};
+use super::{Attempt, MirrorCoordinator, topics};
 use crate::runtime::{Cluster, Failure, Target};
 
 /// A partition in one cluster, and who led it a moment ago.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct LocatedPartition {
     pub(super) topic: TopicName,
     pub(super) id: TopicPartition,
     pub(super) leader: Option<NodeId>,
@@ -41,7 +40,7 @@ pub(super) enum Mark {
     End,
 }
 
-impl Place {
+impl LocatedPartition {
     /// The partitions of these topics here, in order.
     pub(super) fn here(topics: &[Arc<TopicImage>]) -> Vec<Self> {
         let all = topics.iter().flat_map(|topic| {
@@ -84,19 +83,22 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for LocatedPartition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} [{}]", self.topic, self.index().0)
     }
 }
 
 /// What the source says of each of these topics, in order.
-pub(super) async fn seen(steward: &Steward, ours: &[Arc<TopicImage>]) -> Attempt<Vec<Topic>> {
+pub(super) async fn seen(
+    mirror: &MirrorCoordinator,
+    ours: &[Arc<TopicImage>],
+) -> Attempt<Vec<Topic>> {
     if ours.is_empty() {
         return Ok(Vec::new());
     }
     let names: Vec<_> = ours.iter().map(|it| it.name.clone()).collect();
-    let seen = steward.source.topics(Some(&names)).await?.into_iter();
+    let seen = mirror.source.topics(Some(&names)).await?.into_iter();
     let mut seen: BTreeMap<_, _> = seen.map(|it| (it.name.clone(), it)).collect();
     let found = |name| {
         seen.remove(name)
@@ -106,8 +108,11 @@ pub(super) async fn seen(steward: &Steward, ours: &[Arc<TopicImage>]) -> Attempt
 }
 
 /// The same if each is the topic that was copied, and has as many partitions.
-pub(super) async fn twins(steward: &Steward, ours: &[Arc<TopicImage>]) -> Attempt<Vec<Topic>> {
-    let seen = seen(steward, ours).await?;
+pub(super) async fn twins(
+    mirror: &MirrorCoordinator,
+    ours: &[Arc<TopicImage>],
+) -> Attempt<Vec<Topic>> {
+    let seen = seen(mirror, ours).await?;
     for (here, there) in ours.iter().zip(&seen) {
         assert_eq!(here.name, there.name);
         let name = &here.name;
@@ -128,44 +133,47 @@ pub(super) async fn twins(steward: &Steward, ours: &[Arc<TopicImage>]) -> Attemp
     Ok(seen)
 }
 
-/// Asks all leaders side by side, each about its partitions. Returns a result for each place, in order.
+/// Asks all leaders side by side, each about its partitions. Returns a result for each partition, in order.
 pub(super) async fn of_leaders<T>(
-    places: &[Place],
-    ask: impl AsyncFn(Target, &[&Place]) -> Attempt<Vec<(PartitionName, Attempt<T>)>>,
+    partitions: &[LocatedPartition],
+    ask: impl AsyncFn(Target, &[&LocatedPartition]) -> Attempt<Vec<(PartitionName, Attempt<T>)>>,
 ) -> Vec<Attempt<T>> {
-    let mut led: BTreeMap<NodeId, Vec<&Place>> = BTreeMap::new();
-    for (place, leader) in places.iter().filter_map(|it| Some((it, it.leader?))) {
-        led.entry(leader).or_default().push(place);
+    let mut led: BTreeMap<NodeId, Vec<&LocatedPartition>> = BTreeMap::new();
+    for (partition, leader) in partitions.iter().filter_map(|it| Some((it, it.leader?))) {
+        led.entry(leader).or_default().push(partition);
     }
     let calls = led
         .iter()
-        .map(|(leader, places)| ask(Target::Broker(*leader), places));
+        .map(|(leader, partitions)| ask(Target::Broker(*leader), partitions));
     let mut found = BTreeMap::new();
-    for (places, answer) in led.values().zip(join_all(calls).await) {
+    for (partitions, answer) in led.values().zip(join_all(calls).await) {
         match answer {
             Ok(answers) => found.extend(answers),
-            Err(why) => found.extend(places.iter().map(|it| (it.name(), Err(why.clone())))),
+            Err(why) => found.extend(partitions.iter().map(|it| (it.name(), Err(why.clone())))),
         }
     }
-    let result = |it: &Place| {
+    let result = |it: &LocatedPartition| {
         found
             .remove(&it.name())
             .unwrap_or_else(|| Err(Unmet(format!("{it} has no leader"))))
     };
-    places.iter().map(result).collect()
+    partitions.iter().map(result).collect()
 }
 
 /// The same with one call for each leader. An error code says "could not `what`" of its partition.
 pub(super) async fn call_leaders<T, C: Call<Answer = ByPartition<T>>>(
     cluster: &Cluster,
-    places: &[Place],
+    partitions: &[LocatedPartition],
     what: &str,
-    call: impl Fn(&[&Place]) -> C,
+    call: impl Fn(&[&LocatedPartition]) -> C,
 ) -> Vec<Attempt<T>> {
-    let ask = async |leader: Target, places: &[&Place]| {
-        Ok(explained(cluster.call(&leader, &call(places)).await?, what))
+    let ask = async |leader: Target, partitions: &[&LocatedPartition]| {
+        Ok(explained(
+            cluster.call(&leader, &call(partitions)).await?,
+            what,
+        ))
     };
-    of_leaders(places, ask).await
+    of_leaders(partitions, ask).await
 }
 
 fn explained<T>(answers: ByPartition<T>, what: &str) -> Vec<(PartitionName, Attempt<T>)> {
@@ -183,52 +191,60 @@ pub(super) fn all<T>(results: Vec<Attempt<T>>) -> Attempt<Vec<T>> {
 }
 
 /// From a cluster of Chronik.
-pub(super) async fn exact(cluster: &Cluster, places: &[Place]) -> Vec<Attempt<Ends>> {
-    let ask = async |leader: Target, places: &[&Place]| {
-        let request = MirrorRequest::Ends(places.iter().map(|it| it.id).collect());
+pub(super) async fn exact(
+    cluster: &Cluster,
+    partitions: &[LocatedPartition],
+) -> Vec<Attempt<Ends>> {
+    let ask = async |leader: Target, partitions: &[&LocatedPartition]| {
+        let request = MirrorRequest::Ends(partitions.iter().map(|it| it.id).collect());
         let ends = cluster.mirror(&leader, &request).await?.ends;
-        let answers = places.iter().zip(ends).map(|(place, ends)| {
-            let refused = |code| Failure::refused(code, format!("read the ends of {place}")).into();
-            (place.name(), ends.map_err(|it| refused(it.code.code())))
+        let answers = partitions.iter().zip(ends).map(|(partition, ends)| {
+            let refused =
+                |code| Failure::refused(code, format!("read the ends of {partition}")).into();
+            (partition.name(), ends.map_err(|it| refused(it.code.code())))
         });
         Ok(answers.collect())
     };
-    of_leaders(places, ask).await
+    of_leaders(partitions, ask).await
 }
 
 /// From any cluster.
-pub(super) async fn marks(cluster: &Cluster, places: &[Place], mark: Mark) -> Vec<Attempt<Offset>> {
+pub(super) async fn marks(
+    cluster: &Cluster,
+    partitions: &[LocatedPartition],
+    mark: Mark,
+) -> Vec<Attempt<Offset>> {
     let (time, limit) = match mark {
         Mark::Start => (EARLIEST, ReadLimit::HighWatermark),
         Mark::Stable => (LATEST, ReadLimit::LastStable),
         Mark::End => (LATEST, ReadLimit::LogEnd),
     };
-    let call = |places: &[&Place]| {
-        let asked = places.iter().map(|it| (it.name(), it.epoch));
+    let call = |partitions: &[&LocatedPartition]| {
+        let asked = partitions.iter().map(|it| (it.name(), it.epoch));
         calls::list_offsets(&Vec::from_iter(asked), time, limit)
     };
-    call_leaders(cluster, places, "read the offsets of", call).await
+    call_leaders(cluster, partitions, "read the offsets of", call).await
 }
 
-/// For each place the newest epoch of its log that is not above `epoch` of it, and where that ends. Both are -1 if the leader
+/// For each partition the newest epoch of its log that is not above `epoch` of it, and where that ends. Both are -1 if the leader
 /// can not tell.
 pub(super) async fn of_epochs(
     cluster: &Cluster,
-    places: &[Place],
-    epoch: impl Fn(&Place) -> LeaderEpoch,
+    partitions: &[LocatedPartition],
+    epoch: impl Fn(&LocatedPartition) -> LeaderEpoch,
 ) -> Vec<Attempt<(LeaderEpoch, Offset)>> {
-    let call = |places: &[&Place]| {
-        let asked = places.iter().map(|it| (it.name(), it.epoch, epoch(it)));
+    let call = |partitions: &[&LocatedPartition]| {
+        let asked = partitions.iter().map(|it| (it.name(), it.epoch, epoch(it)));
         calls::epoch_ends(&Vec::from_iter(asked))
     };
-    call_leaders(cluster, places, "read the epochs of", call).await
+    call_leaders(cluster, partitions, "read the epochs of", call).await
 }
 
-/// Reads each place from its offset on, without waiting. Leaders fill their answer in the order of the places.
+/// Reads each partition from its offset on, without waiting. Leaders fill their answer in the order of the partitions.
 pub(super) async fn fetch(
     cluster: &Cluster,
-    places: &[Place],
-    from: impl Fn(&Place) -> Offset,
+    partitions: &[LocatedPartition],
+    from: impl Fn(&LocatedPartition) -> Offset,
     isolation: IsolationLevel,
 ) -> Vec<Attempt<FetchedRecords>> {
     let options = FetchOptions {
@@ -236,8 +252,8 @@ pub(super) async fn fetch(
         min_bytes: 0,
         ..FetchOptions::up_to(ANSWER_BYTES)
     };
-    let ask = async |leader: Target, places: &[&Place]| {
-        let positions = places.iter().map(|it| FetchPosition {
+    let ask = async |leader: Target, partitions: &[&LocatedPartition]| {
+        let positions = partitions.iter().map(|it| FetchPosition {
             epoch: it.epoch,
             ..FetchPosition::new(it.name(), from(it), PARTITION_BYTES)
         });
@@ -245,13 +261,23 @@ pub(super) async fn fetch(
         let answer = cluster.call(&leader, &call).await?;
         Ok(explained(answer.partitions, "read"))
     };
-    of_leaders(places, ask).await
+    of_leaders(partitions, ask).await
 }
 
-/// The batches of one place from an offset on, committed or not.
-pub(super) async fn fetch_one(cluster: &Cluster, place: &Place, from: Offset) -> Attempt<Bytes> {
-    let places = std::slice::from_ref(place);
-    let answers = all(fetch(cluster, places, |_| from, IsolationLevel::ReadUncommitted).await)?;
+/// The batches of one partition from an offset on, committed or not.
+pub(super) async fn fetch_one(
+    cluster: &Cluster,
+    partition: &LocatedPartition,
+    from: Offset,
+) -> Attempt<Bytes> {
+    let partitions = std::slice::from_ref(partition);
+    let answers = all(fetch(
+        cluster,
+        partitions,
+        |_| from,
+        IsolationLevel::ReadUncommitted,
+    )
+    .await)?;
     Ok(answers.into_iter().next().unwrap_or_default().records)
 }
 

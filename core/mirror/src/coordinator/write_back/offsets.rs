@@ -6,13 +6,13 @@ use chronik_client_core::calls::{self, CommittedOffset};
 use chronik_model::{ErrorCode, TopicName};
 use chronik_protocol::own::handover::CopiedOffset;
 
+use crate::coordinator::ends::Key;
+use crate::coordinator::{Attempt, Kind, MirrorCoordinator};
 use crate::groups;
 use crate::runtime::{Failure, Target};
-use crate::steward::ends::Key;
-use crate::steward::{Attempt, Kind, Steward};
 
 /// By partition and group, the offsets here at the last pass.
-pub(in crate::steward) type Committed = BTreeMap<Key, BTreeMap<String, i64>>;
+pub(in crate::coordinator) type Committed = BTreeMap<Key, BTreeMap<String, i64>>;
 
 /// What a pass has not written back.
 #[derive(Debug, Default)]
@@ -26,16 +26,20 @@ pub(super) struct Left {
 /// One pass.
 ///
 /// An offset at the source goes back only if the group was seen to go back here: a group may have returned already.
-pub(super) async fn copy(steward: &Steward, topics: &[TopicName], is_last: bool) -> Attempt<Left> {
-    let chosen = steward.stored().document.groups.clone();
-    let ours = groups::committed(&steward.here, topics, |it| chosen.has(it), is_last).await?;
+pub(super) async fn copy(
+    mirror: &MirrorCoordinator,
+    topics: &[TopicName],
+    is_last: bool,
+) -> Attempt<Left> {
+    let chosen = mirror.stored().document.groups.clone();
+    let ours = groups::committed(&mirror.here, topics, |it| chosen.has(it), is_last).await?;
     let theirs =
-        groups::committed(&steward.source, topics, |it| ours.contains_key(it), is_last).await?;
-    let (known, mut now) = (steward.committed.borrow().clone(), Committed::new());
+        groups::committed(&mirror.source, topics, |it| ours.contains_key(it), is_last).await?;
+    let (known, mut now) = (mirror.committed.borrow().clone(), Committed::new());
     let mut left = Left::default();
     for (group, offsets) in ours {
-        let stored = steward.stored();
-        let order = stored.document.steward.order();
+        let stored = mirror.stored();
+        let order = stored.document.state.order();
         // An older reading must not follow the last one.
         if !is_last && order.is_some_and(|it| it.kind == Kind::HandBack) {
             return Ok(left);
@@ -45,9 +49,9 @@ pub(super) async fn copy(steward: &Steward, topics: &[TopicName], is_last: bool)
         let (mut changed, mut is_ahead) = (Vec::new(), false);
         for offset in offsets {
             let (key, here) = (key(&offset), offset.offset.0);
-            let routes = stored.document.steward.write_back.get(&key.0);
+            let routes = stored.document.state.write_back.get(&key.0);
             let route = routes.and_then(|it| it.routes.get(&key.1));
-            let written = steward.written.borrow().get(&key).map(|it| it.there);
+            let written = mirror.written.borrow().get(&key).map(|it| it.there);
             let has_gone_back = known
                 .get(&key)
                 .and_then(|it| it.get(&group))
@@ -63,7 +67,7 @@ pub(super) async fn copy(steward: &Steward, topics: &[TopicName], is_last: bool)
             now.entry(key).or_default().insert(group.clone(), here);
         }
         left.ahead.extend(is_ahead.then(|| group.clone()));
-        match commit(steward, &group, &changed).await {
+        match commit(mirror, &group, &changed).await {
             Err(Failure::Refused(ErrorCode::UnknownMemberId, _)) => {
                 left.refusals.push(format!(
                     "group {group} has members at the source, so its offsets are not written back"
@@ -75,7 +79,7 @@ pub(super) async fn copy(steward: &Steward, topics: &[TopicName], is_last: bool)
             result => result?,
         }
     }
-    steward.committed.replace(now);
+    mirror.committed.replace(now);
     Ok(left)
 }
 
@@ -84,7 +88,7 @@ fn key(offset: &CopiedOffset) -> Key {
 }
 
 async fn commit(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     group: &str,
     offsets: &[(CopiedOffset, i64)],
 ) -> Result<(), Failure> {
@@ -100,6 +104,6 @@ async fn commit(
     let call = calls::commit_offsets(group, None, &Vec::from_iter(offsets));
     let target = Target::Group(group.to_owned());
     let code = |codes: &Vec<i16>| codes.first().copied().unwrap_or(0);
-    let answer = steward.source.call_with_retries(&target, &call, code);
+    let answer = mirror.source.call_with_retries(&target, &call, code);
     answer.await.map(drop)
 }

@@ -1,4 +1,5 @@
-//! The former source's part of `reverse`: it sets aside what its logs have behind the seams, and cuts them there.
+//! The former source's part of `reverse`. A cutover point is the offset at which the other cluster has opened a partition to its own
+//! producers. Records beyond it exist only here, so they are copied to `NAME.aside`, and the log is truncated.
 //!
 //! Leader epochs alone can not find that place: after a failover both clusters may have written under the same ones.
 
@@ -12,40 +13,40 @@ use chronik_protocol::own::mirror::{Ends, Phase, Seam, TopicChange};
 use serde::{Deserialize, Serialize};
 
 use super::Obstacle::Unmet;
-use super::ends::{self, Place};
+use super::ends::{self, LocatedPartition};
 use super::state::State;
-use super::{Attempt, Steward, promotion};
+use super::{Attempt, MirrorCoordinator, promotion};
 use crate::decision::Remedy;
 use crate::{aside, reads};
 
 pub(super) const PERIOD: Duration = Duration::from_millis(250);
 
-/// The end and the last leader epoch of the other cluster's seam; the offset up to which the tail is set aside, and its bytes so far.
+/// The end and the last leader epoch of the other cluster's cutover point; the offset up to which the tail is set aside, and its bytes so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Tail(i64, i32, i64, u64);
 
 impl Tail {
-    /// Without a seam all records are behind it: the partition was added after the opening.
-    pub(super) fn behind(seam: Option<&Seam>) -> Self {
-        seam.map_or(Self(0, -1, 0, 0), |it| {
+    /// Without a cutover point all records are behind it: the partition was added after the opening.
+    pub(super) fn behind(cutover: Option<&Seam>) -> Self {
+        cutover.map_or(Self(0, -1, 0, 0), |it| {
             Self(it.end.0, it.last_epoch.0, 0, 0)
         })
     }
 }
 
 /// One pass. Returns what is in the way.
-pub(super) async fn cut(steward: &Steward) -> Attempt<Vec<String>> {
-    let stored = steward.stored();
-    let tails = &stored.document.steward.tails;
+pub(super) async fn cut(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
+    let stored = mirror.stored();
+    let tails = &stored.document.state.tails;
     if tails.is_empty() || stored.document.is_paused {
         return Ok(Vec::new());
     }
-    let (sealed, mut failures) = (steward.topics(&[Phase::Sealed]), Vec::new());
+    let (sealed, mut failures) = (mirror.topics(&[Phase::Sealed]), Vec::new());
     for (name, tails) in tails {
         let result = match sealed.iter().find(|it| it.name.as_str() == name) {
-            Some(topic) => Box::pin(cut_topic(steward, topic, tails)).await,
+            Some(topic) => Box::pin(cut_topic(mirror, topic, tails)).await,
             None => {
-                steward
+                mirror
                     .change(|state| forget(state, name, tails).map(|()| Vec::new()))
                     .await
             }
@@ -55,29 +56,30 @@ pub(super) async fn cut(steward: &Steward) -> Attempt<Vec<String>> {
     failures.into_iter().next().map_or(Ok(Vec::new()), Err)
 }
 
-async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -> Attempt {
+async fn cut_topic(mirror: &MirrorCoordinator, topic: &Arc<TopicImage>, tails: &[Tail]) -> Attempt {
     let topics = std::slice::from_ref(topic);
-    let places = Place::here(topics);
-    let ends = promotion::settled(steward, &places).await?;
-    let seen = ends::seen(steward, topics).await?;
+    let partitions = LocatedPartition::here(topics);
+    let ends = promotion::settled(mirror, &partitions).await?;
+    let seen = ends::seen(mirror, topics).await?;
     let theirs: Vec<_> = seen
         .iter()
-        .flat_map(Place::there)
-        .take(places.len())
+        .flat_map(LocatedPartition::there)
+        .take(partitions.len())
         .collect();
-    if theirs.len() != places.len() || tails.len() != places.len() {
+    if theirs.len() != partitions.len() || tails.len() != partitions.len() {
         return Err(Unmet(format!(
             "the source lacks partitions of topic {}",
             topic.name
         )));
     }
-    let points = points(steward, [&places, &theirs], tails).await?;
-    assert_eq!(points.len(), places.len(), "no log may keep its tail");
-    let remedy = remedy(steward, topic, &points, &ends)?;
+    let points = points(mirror, [&partitions, &theirs], tails).await?;
+    assert_eq!(points.len(), partitions.len(), "no log may keep its tail");
+    let remedy = remedy(mirror, topic, &points, &ends)?;
     let (mut changes, mut lines) = (Vec::new(), Vec::new());
-    for (index, ((place, ends), point)) in places.iter().zip(&ends).zip(points).enumerate() {
+    for (index, ((partition, ends), point)) in partitions.iter().zip(&ends).zip(points).enumerate()
+    {
         let cut_at = |end| TopicChange::Cut {
-            partition: place.id,
+            partition: partition.id,
             leader_epoch: ends.leader_epoch,
             end,
         };
@@ -88,7 +90,7 @@ async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -
         }
         let fate = match remedy {
             Remedy::SetAside => {
-                Box::pin(keep(steward, place, index, point, ends)).await?;
+                Box::pin(keep(mirror, partition, index, point, ends)).await?;
                 format!("in {}.aside", topic.name)
             }
             Remedy::Discard => "discarded".to_owned(),
@@ -99,7 +101,7 @@ async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -
             point
         }));
         lines.push(format!(
-            "{place} is cut at offset {point}; its records up to {} are {fate}",
+            "{partition} is cut at offset {point}; its records up to {} are {fate}",
             ends.log_end
         ));
     }
@@ -113,12 +115,10 @@ async fn cut_topic(steward: &Steward, topic: &Arc<TopicImage>, tails: &[Tail]) -
             .extend((!cuts.is_empty()).then(|| (CUTS.to_owned(), cuts)));
         Ok(changes.clone())
     };
-    steward.change(follow).await?;
-    lines.iter().for_each(|it| {
-        steward
-            .handle
-            .warn(format!("mirror {}: {it}", steward.name))
-    });
+    mirror.change(follow).await?;
+    lines
+        .iter()
+        .for_each(|it| mirror.handle.warn(format!("mirror {}: {it}", mirror.name)));
     Ok(())
 }
 
@@ -130,7 +130,7 @@ fn is_anew(point: Offset, ends: &Ends) -> bool {
 
 /// What becomes of the tails of a topic. Only the operator has a tiered one copied anew; `reverse` has removed older decisions.
 fn remedy(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     topic: &TopicImage,
     points: &[Offset],
     ends: &[Ends],
@@ -140,10 +140,10 @@ fn remedy(
     let older: i64 = anew
         .map(|(point, ends)| point.since(ends.log_start).max(0))
         .sum();
-    if older == 0 || !steward.handle.view().image.is_tiered(topic) {
+    if older == 0 || !mirror.handle.view().image.is_tiered(topic) {
         return Ok(Remedy::SetAside);
     }
-    let decision = steward
+    let decision = mirror
         .stored()
         .document
         .decisions
@@ -151,44 +151,45 @@ fn remedy(
         .copied();
     decision.map(|it| it.remedy).ok_or_else(|| {
         let tail: i64 = all().map(|(point, ends)| ends.log_end.since(point).max(0)).sum();
-        let command = Remedy::SetAside.command(&steward.name, topic.name.as_str());
+        let command = Remedy::SetAside.command(&mirror.name, topic.name.as_str());
         Unmet(format!("{command} at the former source quarantines {tail} offsets that only it has. As its bucket can not be cut, that also deletes {older} older ones there, and copies them anew"))
     })
 }
 
-/// Where each log parts from the other cluster's: at the seam, or earlier if this cluster had lost and replaced records that the
-/// other had copied. Below the seam an epoch and an offset name one batch, so the search is that of a follower (KIP-279).
+/// Where each log parts from the other cluster's: at the cutover point, or earlier if this cluster had lost and replaced records that the
+/// other had copied. Below the cutover point an epoch and an offset name one batch, so the search is that of a follower (KIP-279).
 async fn points(
-    steward: &Steward,
-    [ours, theirs]: [&[Place]; 2],
+    mirror: &MirrorCoordinator,
+    [ours, theirs]: [&[LocatedPartition]; 2],
     tails: &[Tail],
 ) -> Attempt<Vec<Offset>> {
-    let seam = |it: &Tail| {
+    let cutover = |it: &Tail| {
         if mutant!(ReverseCutsByEpochs) {
             (i64::MAX, i32::MAX)
         } else {
             (it.0, it.1)
         }
     };
-    let start = ours.iter().zip(tails.iter().map(seam));
+    let start = ours.iter().zip(tails.iter().map(cutover));
     let mut found: BTreeMap<_, _> = start
-        .map(|(place, it)| (place.index(), (Offset(it.0), LeaderEpoch(it.1))))
+        .map(|(partition, it)| (partition.index(), (Offset(it.0), LeaderEpoch(it.1))))
         .collect();
     for _ in 0..MAX_ROUNDS {
         let before = found.clone();
-        for (cluster, places) in [(&steward.here, ours), (&steward.source, theirs)] {
-            let epoch = |it: &Place| found.get(&it.index()).map_or(LeaderEpoch::NONE, |it| it.1);
-            let asked: Vec<_> = places
+        for (cluster, partitions) in [(&mirror.here, ours), (&mirror.source, theirs)] {
+            let epoch =
+                |it: &LocatedPartition| found.get(&it.index()).map_or(LeaderEpoch::NONE, |it| it.1);
+            let asked: Vec<_> = partitions
                 .iter()
                 .filter(|it| epoch(it).0 >= 0)
                 .cloned()
                 .collect();
             let answers = ends::all(ends::of_epochs(cluster, &asked, epoch).await)?;
-            for (place, (epoch, end)) in
+            for (partition, (epoch, end)) in
                 asked.iter().zip(answers).filter(|(_, (_, end))| end.0 >= 0)
             {
                 found
-                    .entry(place.index())
+                    .entry(partition.index())
                     .and_modify(|it| *it = (it.0.min(end), it.1.min(epoch)));
             }
         }
@@ -203,20 +204,20 @@ async fn points(
 
 /// Sets the records from `point` on aside, from where another node has left off.
 async fn keep(
-    steward: &Steward,
-    place: &Place,
+    mirror: &MirrorCoordinator,
+    partition: &LocatedPartition,
     index: usize,
     point: Offset,
     ends: &Ends,
 ) -> Attempt {
     assert!(point < ends.log_end);
-    let topic = place.topic.as_str();
+    let topic = partition.topic.as_str();
     let tail = || {
         Some(
-            *steward
+            *mirror
                 .stored()
                 .document
-                .steward
+                .state
                 .tails
                 .get(topic)?
                 .get(index)?,
@@ -226,22 +227,22 @@ async fn keep(
         .max(ends.log_start)
         .max(Offset(tail().unwrap_or_default().2));
     while from < ends.log_end {
-        if tail().unwrap_or_default().3 > steward.aside_limit() {
+        if tail().unwrap_or_default().3 > mirror.aside_limit() {
             return Err(Unmet(format!(
-                "{place} has too much behind its seam, and waits. Allow more with `mirror resume {} --aside-limit {}`",
-                steward.name,
-                steward.aside_limit().saturating_mul(10)
+                "{partition} has too much behind its seam, and waits. Allow more with `mirror resume {} --aside-limit {}`",
+                mirror.name,
+                mirror.aside_limit().saturating_mul(10)
             )));
         }
-        let bytes = ends::fetch_one(&steward.here, place, from).await?;
+        let bytes = ends::fetch_one(&mirror.here, partition, from).await?;
         let last = reads::end_of(&bytes);
         let reached = last
             .filter(|it| *it > from)
-            .ok_or_else(|| format!("{place} has no batch at offset {}", from.0))?;
+            .ok_or_else(|| format!("{partition} has no batch at offset {}", from.0))?;
         aside::store(
-            &steward.here,
-            &place.topic,
-            place.index(),
+            &mirror.here,
+            &partition.topic,
+            partition.index(),
             &bytes,
             from,
             "reverse",
@@ -253,18 +254,18 @@ async fn keep(
             (tail.2, tail.3) = (tail.2.max(reached.0), tail.3 + bytes.len() as u64);
             Ok(Vec::new())
         };
-        steward.change(note).await?;
+        mirror.change(note).await?;
         from = reached;
     }
     Ok(())
 }
 
 fn forget(state: &mut State, topic: &str, known: &[Tail]) -> Attempt {
-    let seams = |tails: &[Tail]| tails.iter().map(|it| (it.0, it.1)).collect::<Vec<_>>();
+    let cutovers = |tails: &[Tail]| tails.iter().map(|it| (it.0, it.1)).collect::<Vec<_>>();
     let removed = state
         .tails
         .remove(topic)
-        .filter(|it| seams(it) == seams(known));
+        .filter(|it| cutovers(it) == cutovers(known));
     removed
         .map(drop)
         .ok_or_else(|| Unmet(format!("the logs of {topic} were cut meanwhile")))

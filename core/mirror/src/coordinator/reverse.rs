@@ -1,6 +1,6 @@
 //! Makes the source follow the topics that were opened here.
 //!
-//! A source that is Chronik gets a mirror of the same name, whose steward cuts the logs ([`super::tails`]). Any other gets the
+//! A source that is Chronik gets a mirror of the same name, whose coordinator cuts the logs ([`super::tails`]). Any other gets the
 //! records by Produce ([`super::write_back`]).
 
 use std::sync::Arc;
@@ -14,23 +14,23 @@ use chronik_protocol::own::mirror::{
 };
 
 use super::Obstacle::{Refused, Unmet};
-use super::ends::{self, Mark, Place};
+use super::ends::{self, LocatedPartition, Mark};
 use super::state::{Order, State, Step};
 use super::tails::{CUTS, Tail};
 use super::write_back::{self, WriteBack};
-use super::{Attempt, Rules, Steward, fence, listed, promotion, put, topics};
+use super::{Attempt, MirrorCoordinator, Rules, fence, listed, promotion, put, topics};
 use crate::document::{Document, Names, Source};
 use crate::runtime::{Failure, Target};
 
 /// The time that a reverse has at least, after the promotion that it follows.
 pub(super) const LEAST_MS: i64 = 30_000;
 
-pub(super) async fn step(steward: &Steward, order: &Order, way: &Source) -> Attempt {
+pub(super) async fn step(mirror: &MirrorCoordinator, order: &Order, way: &Source) -> Attempt {
     if order.step != Step::Checking {
-        return Box::pin(turn(steward, order, way)).await;
+        return Box::pin(turn(mirror, order, way)).await;
     }
     let (topics, routes) =
-        match Box::pin(steward.patiently(PATIENCE, async || check(steward, way).await)).await {
+        match Box::pin(mirror.with_retries(RETRY_TIME, async || check(mirror, way).await)).await {
             Ok(checked) => checked,
             Err(why) => return Err(Refused(why.to_string())),
         };
@@ -49,21 +49,21 @@ pub(super) async fn step(steward: &Steward, order: &Order, way: &Source) -> Atte
         }
         Ok(Vec::new())
     };
-    steward.advance(order, begin).await
+    mirror.advance(order, begin).await
 }
 
 /// The topics to reverse, and for a source that is not Chronik how each is written back.
 async fn check(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     way: &Source,
 ) -> Attempt<(Vec<Arc<TopicImage>>, Vec<(String, WriteBack)>)> {
-    let (stored, open) = (steward.stored(), steward.topics(&[Phase::Open]));
+    let (stored, open) = (mirror.stored(), mirror.topics(&[Phase::Open]));
     if open.is_empty() {
         return Err(Unmet(
             "no topic of the mirror is open. Promote it first, or fail over".to_owned(),
         ));
     }
-    let seen = ends::seen(steward, &open).await?;
+    let seen = ends::seen(mirror, &open).await?;
     let (mut topics, mut twins) = (Vec::new(), Vec::new());
     for (here, there) in open
         .into_iter()
@@ -74,19 +74,19 @@ async fn check(
         topics.push(here);
         twins.push(there);
     }
-    let described = match describe(steward, &topics).await {
+    let described = match describe(mirror, &topics).await {
         Err(Failure::Unsupported(_)) => {
-            let routes = write_back::plan(steward, &topics, &twins).await?;
+            let routes = write_back::plan(mirror, &topics, &twins).await?;
             return Ok((topics, routes));
         }
         described => described?,
     };
-    if !fence::can_be_changed(steward).await? {
+    if !fence::can_be_changed(mirror).await? {
         return Err(Unmet("the source takes no mirror. Give this mirror's user Alter on that cluster, and raise its chronik.version to 1".to_owned()));
     }
-    plan(steward, way, &topics, &described)?;
+    plan(mirror, way, &topics, &described)?;
     if stored.document.since_ms.is_some() {
-        check_starts(steward, &topics, &twins).await?;
+        check_starts(mirror, &topics, &twins).await?;
     }
     Ok((topics, Vec::new()))
 }
@@ -111,21 +111,25 @@ fn check_twin(here: &TopicImage, there: &Topic) -> Attempt {
 }
 
 /// The log start of a mirror follows its source, so the records that were never copied would go.
-async fn check_starts(steward: &Steward, topics: &[Arc<TopicImage>], twins: &[Topic]) -> Attempt {
+async fn check_starts(
+    mirror: &MirrorCoordinator,
+    topics: &[Arc<TopicImage>],
+    twins: &[Topic],
+) -> Attempt {
     for (topic, twin) in topics.iter().zip(twins) {
         let (ours, theirs): (_, Vec<_>) = (
-            Place::here(std::slice::from_ref(topic)),
-            Place::there(twin).collect(),
+            LocatedPartition::here(std::slice::from_ref(topic)),
+            LocatedPartition::there(twin).collect(),
         );
-        let here = ends::all(ends::marks(&steward.here, &ours, Mark::Start).await)?;
-        let there = ends::all(ends::marks(&steward.source, &theirs, Mark::Start).await)?;
-        if let Some((place, (start, _))) = ours
+        let here = ends::all(ends::marks(&mirror.here, &ours, Mark::Start).await)?;
+        let there = ends::all(ends::marks(&mirror.source, &theirs, Mark::Start).await)?;
+        if let Some((partition, (start, _))) = ours
             .iter()
             .zip(here.into_iter().zip(there))
             .find(|(_, it)| it.1 < it.0)
         {
             return Err(Unmet(format!(
-                "the source would lose the records of {place} below offset {}, which --since left out. Delete them there first",
+                "the source would lose the records of {partition} below offset {}, which --since left out. Delete them there first",
                 start.0
             )));
         }
@@ -133,9 +137,9 @@ async fn check_starts(steward: &Steward, topics: &[Arc<TopicImage>], twins: &[To
     Ok(())
 }
 
-async fn turn(steward: &Steward, order: &Order, way: &Source) -> Attempt {
-    let (stored, topics) = (steward.stored(), steward.topics_of(order, &[Phase::Open]));
-    let state = &stored.document.steward;
+async fn turn(mirror: &MirrorCoordinator, order: &Order, way: &Source) -> Attempt {
+    let (stored, topics) = (mirror.stored(), mirror.topics_of(order, &[Phase::Open]));
+    let state = &stored.document.state;
     let mut fences = state.fences.clone();
     fences.retain(|topic, _| order.topics.contains(topic));
     let mut report = Vec::new();
@@ -147,48 +151,45 @@ async fn turn(steward: &Steward, order: &Order, way: &Source) -> Attempt {
         report.push(format!(
             "The new records of {} are written back to the source. Before clients return there, run `mirror reverse {} --finish`.",
             promotion::size(&topics),
-            steward.name
+            mirror.name
         ));
     } else {
         report.push(format!(
             "The source follows {}, as mirror {}.",
             promotion::size(&topics),
-            steward.name
+            mirror.name
         ));
-        report.extend(Box::pin(install(steward, way, &topics)).await?);
+        report.extend(Box::pin(install(mirror, way, &topics)).await?);
     }
-    Box::pin(fence::lift(steward, &stored, &fences)).await?;
-    let now_ms = steward.handle.now().wall_ms;
+    Box::pin(fence::lift(mirror, &stored, &fences)).await?;
+    let now_ms = mirror.handle.now().wall_ms;
     let end = |state: &mut State, lines: &mut Vec<String>| {
         state.retire(&fences, now_ms);
         lines.extend(report.iter().cloned());
         Vec::new()
     };
-    steward.conclude(order, None, end).await
+    mirror.conclude(order, None, end).await
 }
 
 /// Gives the source its mirror. Succeeds once that has reached this cluster and cut its logs, and returns what it has cut.
 async fn install(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     way: &Source,
     topics: &[Arc<TopicImage>],
 ) -> Attempt<Vec<String>> {
-    let described = describe(steward, topics).await?;
-    let (document, changes) = plan(steward, way, topics, &described)?;
-    let old = described
-        .mirrors
-        .iter()
-        .find(|it| *it.name == *steward.name);
+    let described = describe(mirror, topics).await?;
+    let (document, changes) = plan(mirror, way, topics, &described)?;
+    let old = described.mirrors.iter().find(|it| *it.name == *mirror.name);
     if !changes.is_empty() || old.is_none_or(|it| it.document != document.encode()) {
         let request = MirrorRequest::Change(MirrorChange {
-            mirror: steward.name.to_string(),
+            mirror: mirror.name.to_string(),
             expected_version: Some(old.map_or(0, |it| it.version)),
             document: put(&document)?,
             topics: changes,
         });
-        steward.source.mirror(&Target::Controller, &request).await?;
+        mirror.source.mirror(&Target::Controller, &request).await?;
     }
-    let theirs = &document.steward;
+    let theirs = &document.state;
     if theirs.tails.is_empty() {
         let cuts = theirs.notes.get(CUTS).into_iter().flatten();
         return Ok(cuts.map(|it| format!("At the source, {it}.")).collect());
@@ -205,21 +206,21 @@ async fn install(
 }
 
 async fn describe(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     topics: &[Arc<TopicImage>],
 ) -> Result<MirrorResponse, Failure> {
     let request = MirrorRequest::Describe(topics.iter().map(|it| it.name.to_string()).collect());
-    steward.source.mirror(&Target::Controller, &request).await
+    mirror.source.mirror(&Target::Controller, &request).await
 }
 
 /// The source's document, and the changes of its topics that do not follow yet.
 fn plan(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     way: &Source,
     topics: &[Arc<TopicImage>],
     described: &MirrorResponse,
 ) -> Attempt<(Document, Vec<TopicChange>)> {
-    let (mut document, mut changes) = (base(steward, way, described)?, Vec::new());
+    let (mut document, mut changes) = (base(mirror, way, described)?, Vec::new());
     for here in topics {
         let name = here.name.as_str();
         let there = described
@@ -229,7 +230,7 @@ fn plan(
         let there = there.ok_or_else(|| format!("the source has deleted topic {name}"))?;
         let theirs = there.mirrored.as_ref().filter(|it| it.phase != Phase::Open);
         match theirs {
-            Some(it) if *it.mirror == *steward.name && it.source_id == here.id => continue,
+            Some(it) if *it.mirror == *mirror.name && it.source_id == here.id => continue,
             Some(it) => {
                 return Err(Unmet(format!(
                     "topic {name} belongs to mirror {} at the source",
@@ -239,9 +240,9 @@ fn plan(
             None => {}
         }
         check_order(here, there)?;
-        let state = &mut document.steward;
-        let seams = here.mirrored.as_ref().map_or(&[][..], |it| &it.seams);
-        let tail = |index: usize| Tail::behind(seams.get(index));
+        let state = &mut document.state;
+        let cutovers = here.mirrored.as_ref().map_or(&[][..], |it| &it.seams);
+        let tail = |index: usize| Tail::behind(cutovers.get(index));
         state.tails.insert(
             name.to_owned(),
             (0..there.leaders.len()).map(tail).collect(),
@@ -272,7 +273,7 @@ fn plan(
     Ok((document, changes))
 }
 
-/// If both sides have opened a topic, the one that did so last has its clients. Its seam has the higher leader epoch.
+/// If both sides have opened a topic, the one that did so last has its clients. Its cutover point has the higher leader epoch.
 fn check_order(here: &TopicImage, there: &DescribedTopic) -> Attempt {
     let epoch = |it: &Mirrored| Some(it.seams.first()?.leader_epoch);
     let theirs = there.mirrored.as_ref().filter(|it| it.source_id == here.id);
@@ -286,9 +287,9 @@ fn check_order(here: &TopicImage, there: &DescribedTopic) -> Attempt {
 }
 
 /// The source's document before its topics are added. A mirror that still copies topics from here goes on with them.
-fn base(steward: &Steward, way: &Source, described: &MirrorResponse) -> Attempt<Document> {
-    let (stored, view) = (steward.stored(), steward.handle.view());
-    let (ours, name) = (&stored.document, &steward.name);
+fn base(mirror: &MirrorCoordinator, way: &Source, described: &MirrorResponse) -> Attempt<Document> {
+    let (stored, view) = (mirror.stored(), mirror.handle.view());
+    let (ours, name) = (&stored.document, &mirror.name);
     let cluster_id = view.image.cluster_id().unwrap_or_default().to_owned();
     let old = described.mirrors.iter().find(|it| *it.name == **name);
     let old = old.map(|it| {
@@ -300,25 +301,25 @@ fn base(steward: &Steward, way: &Source, described: &MirrorResponse) -> Attempt<
     let foreign =
         || format!("the source has a mirror {name} of another cluster. Delete it there first");
     let mut document = old.map_or_else(|| Ok(Document::default()), |it| it.ok_or_else(foreign))?;
-    if let Some(order) = document.steward.order() {
+    if let Some(order) = document.state.order() {
         return Err(Unmet(format!(
             "mirror {name} of the source is busy ({})",
             order.line()
         )));
     }
-    let is_idle = is_new || document.steward.is_finished;
+    let is_idle = is_new || document.state.is_finished;
     if is_idle {
-        let opened = ours.steward.opened.keys().cloned();
+        let opened = ours.state.opened.keys().cloned();
         document.topics = Names {
             included: opened.collect(),
             excluded: Vec::new(),
         };
         (document.groups, document.rules) = (ours.groups.clone(), Rules::None);
         (document.since_ms, document.is_paused) = (None, false);
-        document.created_ms = steward.handle.now().wall_ms;
-        document.steward.is_finished = false;
+        document.created_ms = mirror.handle.now().wall_ms;
+        document.state.is_finished = false;
     }
-    if ours.steward.is_finished && (is_idle || ours.topics.included.is_empty()) {
+    if ours.state.is_finished && (is_idle || ours.topics.included.is_empty()) {
         (document.topics, document.rules) = (ours.topics.clone(), ours.rules);
     }
     document.replaces_groups = true;
@@ -330,4 +331,4 @@ fn base(steward: &Steward, way: &Source, described: &MirrorResponse) -> Attempt<
 }
 
 /// For an election at the source.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_TIME: Duration = Duration::from_secs(5);

@@ -10,38 +10,38 @@ use chronik_protocol::own::mirror::{Phase, TopicChange};
 
 use super::Obstacle::{Call, Fatal, Refused, Unmet};
 use super::state::{Kind, Order, State, Step};
-use super::{Attempt, Steward, failover, fence, promotion, reverse, write_back};
+use super::{Attempt, MirrorCoordinator, failover, fence, promotion, reverse, write_back};
 
-pub(super) async fn run(steward: Steward) {
-    let current = || steward.stored().document.steward.order.clone();
+pub(super) async fn run(mirror: MirrorCoordinator) {
+    let current = || mirror.stored().document.state.order.clone();
     loop {
-        let order = steward.handle.until_view(|_| current()).await;
-        steward.info(&order.line());
-        let (worker, known) = (steward.clone(), order.clone());
-        let _step = steward
+        let order = mirror.handle.until_view(|_| current()).await;
+        mirror.info(&order.line());
+        let (worker, known) = (mirror.clone(), order.clone());
+        let _step = mirror
             .handle
             .spawn(async move { Box::pin(take(&worker, &known)).await });
         let is_over = |now: Option<Order>| now.is_none_or(|it| !is_at(&it, &order));
-        steward
+        mirror
             .handle
             .until_view(|_| is_over(current()).then_some(()))
             .await;
-        if let Some(outcome) = steward.stored().document.steward.outcome(order.id) {
+        if let Some(outcome) = mirror.stored().document.state.outcome(order.id) {
             let name = order.kind.name();
             match &outcome.failure {
                 None => outcome
                     .lines
                     .iter()
-                    .for_each(|it| steward.info(&format!("{name}: {it}"))),
-                Some(why) => steward
+                    .for_each(|it| mirror.info(&format!("{name}: {it}"))),
+                Some(why) => mirror
                     .handle
-                    .warn(format!("mirror {}: {name} has failed: {why}", steward.name)),
+                    .warn(format!("mirror {}: {name} has failed: {why}", mirror.name)),
             }
         }
     }
 }
 
-impl Steward {
+impl MirrorCoordinator {
     /// [`Self::change`], unless the order has gone to another step or was aborted meanwhile.
     pub(super) async fn advance(
         &self,
@@ -86,7 +86,7 @@ impl Steward {
     }
 
     /// Tries until `attempt` succeeds or the time is over, and returns its last result.
-    pub(super) async fn patiently<T>(
+    pub(super) async fn with_retries<T>(
         &self,
         time: Duration,
         attempt: impl AsyncFn() -> Attempt<T>,
@@ -106,12 +106,12 @@ impl Steward {
 }
 
 /// Takes the order's step until the document has another. [`run`] drops it then.
-async fn take(steward: &Steward, order: &Order) {
+async fn take(mirror: &MirrorCoordinator, order: &Order) {
     let obstacle = RefCell::new(order.waits_for.clone());
     let is_undoing = order.step == Step::Undoing;
     let attempts = async {
-        let tried = steward.patiently(Duration::from_secs(u32::MAX.into()), async || {
-            let result = Box::pin(attempt(steward, order)).await;
+        let tried = mirror.with_retries(Duration::from_secs(u32::MAX.into()), async || {
+            let result = Box::pin(attempt(mirror, order)).await;
             obstacle.replace(result.err().map(|it| it.to_string()).unwrap_or_default());
             Err::<(), _>(Unmet(String::new()))
         });
@@ -119,77 +119,77 @@ async fn take(steward: &Steward, order: &Order) {
     };
     let reports = async {
         loop {
-            steward.handle.sleep(REPORT_PERIOD).await;
+            mirror.handle.sleep(REPORT_PERIOD).await;
             let line = super::few(vec![obstacle.borrow().clone()]).concat();
             let report = |_: &mut State, order: &mut Order| {
                 order.waits_for.clone_from(&line);
                 Ok(Vec::new())
             };
-            drop(steward.advance(order, report).await);
+            drop(mirror.advance(order, report).await);
         }
     };
     let both: [std::pin::Pin<Box<dyn Future<Output = ()>>>; 2] =
         [Box::pin(attempts), Box::pin(reports)];
     let left_ms = order
         .deadline_ms
-        .saturating_sub(steward.handle.now().wall_ms);
+        .saturating_sub(mirror.handle.now().wall_ms);
     let left = Duration::from_millis(u64::try_from(left_ms).unwrap_or(0).min(u32::MAX.into()));
     if is_undoing {
         join_all(both).await;
     } else if !order.is_aborted && !left.is_zero() {
-        steward.handle.within(left, join_all(both)).await;
+        mirror.handle.within(left, join_all(both)).await;
     }
     let why = match (order.is_aborted, obstacle.take()) {
         (true, _) => "it was aborted".to_owned(),
         (false, obstacle) if obstacle.is_empty() => "its time is over".to_owned(),
         (false, obstacle) => format!("its time is over, and {obstacle}"),
     };
-    while give_up(steward, order, &why).await.is_err() {
-        steward.handle.sleep(LONGEST_PAUSE).await;
+    while give_up(mirror, order, &why).await.is_err() {
+        mirror.handle.sleep(LONGEST_PAUSE).await;
     }
 }
 
-async fn attempt(steward: &Steward, order: &Order) -> Attempt {
+async fn attempt(mirror: &MirrorCoordinator, order: &Order) -> Attempt {
     let result = match (&order.kind, order.step) {
-        (_, Step::Undoing) => undo(steward, order).await,
-        (Kind::Promote(asked), _) => Box::pin(promotion::step(steward, order, asked)).await,
-        (Kind::Failover { skip }, _) => Box::pin(failover::step(steward, order, *skip)).await,
-        (Kind::Reverse(way), _) => Box::pin(reverse::step(steward, order, way)).await,
-        (Kind::HandBack, _) => Box::pin(write_back::hand_back(steward, order)).await,
+        (_, Step::Undoing) => undo(mirror, order).await,
+        (Kind::Promote(asked), _) => Box::pin(promotion::step(mirror, order, asked)).await,
+        (Kind::Failover { skip }, _) => Box::pin(failover::step(mirror, order, *skip)).await,
+        (Kind::Reverse(way), _) => Box::pin(reverse::step(mirror, order, way)).await,
+        (Kind::HandBack, _) => Box::pin(write_back::hand_back(mirror, order)).await,
     };
     match result {
-        Err(Refused(why)) => steward.conclude(order, Some(&why), |_, _| Vec::new()).await,
-        Err(Fatal(why)) => give_up(steward, order, &why).await,
+        Err(Refused(why)) => mirror.conclude(order, Some(&why), |_, _| Vec::new()).await,
+        Err(Fatal(why)) => give_up(mirror, order, &why).await,
         Ok(()) | Err(Call(_) | Unmet(_)) => result,
     }
 }
 
 /// The topics here go on as before. The fences of the source come next.
-async fn give_up(steward: &Steward, order: &Order, why: &str) -> Attempt {
+async fn give_up(mirror: &MirrorCoordinator, order: &Order, why: &str) -> Attempt {
     assert_ne!(order.step, Step::Undoing, "the first failure must stay");
     let undo = |state: &mut State, order: &mut Order| {
         (order.step, order.failure) = (Step::Undoing, Some(why.to_owned()));
         if order.kind == Kind::HandBack {
-            let fenced = steward.topics_of(order, &[Phase::Open]).into_iter();
+            let fenced = mirror.topics_of(order, &[Phase::Open]).into_iter();
             return Ok(fenced.map(|it| TopicChange::Unfence(it.id)).collect());
         }
-        let sealed = steward.topics(&[Phase::Sealed]).into_iter();
+        let sealed = mirror.topics(&[Phase::Sealed]).into_iter();
         let sealed = sealed.filter(|it| !state.tails.contains_key(it.name.as_str()));
         Ok(sealed.map(|it| TopicChange::Unseal(it.id)).collect())
     };
-    steward.advance(order, undo).await
+    mirror.advance(order, undo).await
 }
 
 /// Lifts the fence of each topic that is not open. A failover may have taken over those of a promotion.
-async fn undo(steward: &Steward, order: &Order) -> Attempt {
-    let stored = steward.stored();
-    let state = &stored.document.steward;
+async fn undo(mirror: &MirrorCoordinator, order: &Order) -> Attempt {
+    let stored = mirror.stored();
+    let state = &stored.document.state;
     let fences = state.idle_fences();
-    Box::pin(fence::lift(steward, &stored, &fences)).await?;
+    Box::pin(fence::lift(mirror, &stored, &fences)).await?;
     let is_turned = |topic| (state.opened.get(topic)).is_some_and(|it| it.until_s == 0);
     let is_half_turned =
         matches!(order.kind, Kind::Reverse(_)) && order.topics.iter().any(is_turned);
-    let now_ms = steward.handle.now().wall_ms;
+    let now_ms = mirror.handle.now().wall_ms;
     let forget = |state: &mut State, lines: &mut Vec<String>| {
         state.retire(&fences, now_ms);
         let again = "The source may follow in part. Run `mirror reverse` again to complete that.";
@@ -197,7 +197,7 @@ async fn undo(steward: &Steward, order: &Order) -> Attempt {
         lines.extend((!fences.is_empty()).then(|| "The source takes records again.".to_owned()));
         Vec::new()
     };
-    steward
+    mirror
         .conclude(order, order.failure.as_deref(), forget)
         .await
 }

@@ -8,15 +8,19 @@ use chronik_model::config::ValidationLevel;
 use chronik_protocol::own::mirror::Field;
 
 use super::Obstacle::Unmet;
-use super::ends::{self, Place};
+use super::ends::{self, LocatedPartition};
 use super::state::Promotion;
-use super::{Attempt, Steward, listed};
+use super::{Attempt, MirrorCoordinator, listed};
 use crate::document::is_written_by_brokers;
 use crate::progress::{Progress, State};
 
 /// Refuses topics whose fence would harm the source, and topics that would take no record here.
-pub(super) fn check(steward: &Steward, asked: &Promotion, topics: &[Arc<TopicImage>]) -> Attempt {
-    let (stored, view, mirror) = (steward.stored(), steward.handle.view(), &steward.name);
+pub(super) fn check(
+    mirror: &MirrorCoordinator,
+    asked: &Promotion,
+    topics: &[Arc<TopicImage>],
+) -> Attempt {
+    let (stored, view, mirror) = (mirror.stored(), mirror.handle.view(), &mirror.name);
     let named = || {
         stored
             .document
@@ -55,8 +59,8 @@ pub(super) fn check(steward: &Steward, asked: &Promotion, topics: &[Arc<TopicIma
 }
 
 /// A line for the report, if these topics need schemas and no mirror has brought them.
-pub(super) fn note(steward: &Steward, topics: &[Arc<TopicImage>]) -> Option<String> {
-    let view = steward.handle.view();
+pub(super) fn note(mirror: &MirrorCoordinator, topics: &[Arc<TopicImage>]) -> Option<String> {
+    let view = mirror.handle.view();
     let (validated, schemas) = (
         validated(&view, topics),
         view.image.topic_by_name(view.registry_topic()),
@@ -67,13 +71,16 @@ pub(super) fn note(steward: &Steward, topics: &[Arc<TopicImage>]) -> Option<Stri
 }
 
 /// Why a partition of these topics has stopped, if one has.
-pub(super) async fn stopped(steward: &Steward, topics: &[Arc<TopicImage>]) -> Option<String> {
-    let places = Place::here(topics);
-    let ends = ends::exact(&steward.here, &places).await;
-    places.iter().zip(ends).find_map(|(place, ends)| {
+pub(super) async fn stopped(
+    mirror: &MirrorCoordinator,
+    topics: &[Arc<TopicImage>],
+) -> Option<String> {
+    let partitions = LocatedPartition::here(topics);
+    let ends = ends::exact(&mirror.here, &partitions).await;
+    partitions.iter().zip(ends).find_map(|(partition, ends)| {
         let progress = Progress::decode(&ends.ok()?.progress).ok()?;
         (progress.state >= State::Stopped)
-            .then(|| format!("{place} is not being copied: {}", progress.reason))
+            .then(|| format!("{partition} is not being copied: {}", progress.reason))
     })
 }
 

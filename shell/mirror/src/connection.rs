@@ -6,14 +6,14 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use chronik_http::Lease;
-use chronik_mirror::runtime::{Input, LineId, Peer, Request};
+use chronik_mirror::runtime::{ConnectionId, Input, Peer, Request};
 use chronik_runtime::spawn;
 
 use crate::dial::{Dialler, reason};
 
 /// The machine's end of a connection. Its thread ends when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct ConnectionThread {
     /// The machine sends one at a time.
     requests: Sender<Request>,
     socket: Arc<OnceLock<TcpStream>>,
@@ -21,7 +21,7 @@ pub(crate) struct Line {
 
 /// The thread's end.
 struct Worker {
-    id: LineId,
+    id: ConnectionId,
     dialler: Arc<Dialler>,
     requests: Receiver<Request>,
     socket: Arc<OnceLock<TcpStream>>,
@@ -33,10 +33,10 @@ struct Leased {
     _lease: Box<dyn Lease>,
 }
 
-impl Line {
-    /// Answers and the loss of the line go to `inputs`.
+impl ConnectionThread {
+    /// Answers and the loss of the connection go to `inputs`.
     pub(crate) fn open(
-        id: LineId,
+        id: ConnectionId,
         peer: Peer,
         dialler: &Arc<Dialler>,
         inputs: &Sender<Input>,
@@ -66,7 +66,7 @@ impl Line {
     }
 }
 
-impl Drop for Line {
+impl Drop for ConnectionThread {
     fn drop(&mut self) {
         if let Some(socket) = self.socket.get() {
             drop(socket.shutdown(Shutdown::Both));

@@ -1,6 +1,6 @@
 //! The work for a mirror that only one node does: topics, settings, ACLs and quotas, and the operator's orders.
 //!
-//! A steward keeps nothing that matters in memory. Each step of an [`Order`] is in the document before it is taken, and may
+//! A mirror coordinator keeps nothing that matters in memory. Each step of an [`Order`] is in the document before it is taken, and may
 //! be taken twice. So another node can go on at any time, and a compare-and-set stops the node that it replaces.
 
 mod ends;
@@ -40,7 +40,7 @@ use crate::runtime::{Cluster, Failure, Handle, Target};
 
 /// One task's way to its mirror and to both clusters.
 #[derive(Debug, Clone)]
-struct Steward {
+struct MirrorCoordinator {
     handle: Handle,
     name: Rc<str>,
     here: Cluster,
@@ -63,7 +63,7 @@ struct Stored {
 /// Looks after one mirror until it is dropped.
 pub(crate) async fn run(handle: Handle, name: String) {
     let stored = handle.until_view(|it| Stored::of(it, &name)).await;
-    let steward = Steward {
+    let mirror = MirrorCoordinator {
         name: name.as_str().into(),
         here: handle.here(),
         source: handle.source(&stored.document.source),
@@ -74,16 +74,16 @@ pub(crate) async fn run(handle: Handle, name: String) {
         handle: handle.clone(),
     };
     let _tasks = [
-        steward.repeat("topics", topics::PERIOD, topics::follow),
-        steward.repeat("settings", settings::PERIOD, settings::follow),
-        steward.repeat("rules", rules::PERIOD, rules::follow),
-        steward.repeat("tails", tails::PERIOD, tails::cut),
-        steward.repeat("fences", fence::PERIOD, fence::sweep),
-        steward.repeat("watch", watch::PERIOD, watch::look),
-        handle.spawn(write_back::run(steward.fork())),
+        mirror.repeat("topics", topics::PERIOD, topics::follow),
+        mirror.repeat("settings", settings::PERIOD, settings::follow),
+        mirror.repeat("rules", rules::PERIOD, rules::follow),
+        mirror.repeat("tails", tails::PERIOD, tails::cut),
+        mirror.repeat("fences", fence::PERIOD, fence::sweep),
+        mirror.repeat("watch", watch::PERIOD, watch::look),
+        handle.spawn(write_back::run(mirror.fork())),
         handle.spawn(crate::groups::follow(handle.clone(), name)),
     ];
-    orders::run(steward).await;
+    orders::run(mirror).await;
 }
 
 impl Stored {
@@ -93,7 +93,7 @@ impl Stored {
     }
 }
 
-impl Steward {
+impl MirrorCoordinator {
     /// The same with connections of its own, so that no task waits for the calls of another.
     fn fork(&self) -> Self {
         Self {
@@ -110,20 +110,20 @@ impl Steward {
         period: Duration,
         pass: impl AsyncFn(&Self) -> Attempt<Vec<String>> + 'static,
     ) -> Task<()> {
-        let steward = self.fork();
+        let mirror = self.fork();
         self.handle.spawn(async move {
             let mut has_failed = false;
             loop {
-                let result = Box::pin(pass(&steward)).await;
+                let result = Box::pin(pass(&mirror)).await;
                 // An election is no news.
                 let is_first_failure = result.is_err() && !has_failed;
                 has_failed = result.is_err();
                 if !is_first_failure {
                     let lines = result.unwrap_or_else(|why| vec![why.to_string()]);
-                    steward.note(subject, lines).await;
+                    mirror.note(subject, lines).await;
                 }
                 let pause = if is_first_failure { period / 4 } else { period };
-                steward.handle.sleep(pause).await;
+                mirror.handle.sleep(pause).await;
             }
         })
     }
@@ -162,7 +162,7 @@ impl Steward {
         for _ in 0..MAX_CONFLICTS {
             let stored = self.stored();
             let mut document = stored.document.clone();
-            let topics = edit(&mut document.steward)?;
+            let topics = edit(&mut document.state)?;
             if topics.is_empty() && document == stored.document {
                 return Ok(());
             }
@@ -170,7 +170,7 @@ impl Steward {
                 Err(Failure::Refused(ErrorCode::InvalidUpdateVersion, _)) => {
                     let is_newer = || (self.stored().version != stored.version).then_some(());
                     let newer = self.handle.until_view(|_| is_newer());
-                    self.handle.within(VIEW_PATIENCE, newer).await;
+                    self.handle.within(VIEW_TIMEOUT, newer).await;
                 }
                 result => return Ok(result?),
             }
@@ -180,11 +180,11 @@ impl Steward {
         ))
     }
 
-    /// Succeeds if the controller still has the fences of `known`. The source can not tell a steward that was replaced from its
+    /// Succeeds if the controller still has the fences of `known`. The source can not tell a mirror coordinator that was replaced from its
     /// heir, so each change of a fence there asks this first.
     async fn confirm(&self, known: &Stored) -> Attempt {
         let stored = self.stored();
-        let (before, now) = (&known.document.steward, &stored.document.steward);
+        let (before, now) = (&known.document.state, &stored.document.state);
         if (&before.fences, &before.lifted) != (&now.fences, &now.lifted) {
             return Err(Obstacle::Unmet("the fences have changed".to_owned()));
         }
@@ -213,14 +213,14 @@ impl Steward {
         let shown = self
             .handle
             .until_view(|it| (it.image.offset() >= offset).then_some(()));
-        let shown = self.handle.within(VIEW_PATIENCE, shown).await;
+        let shown = self.handle.within(VIEW_TIMEOUT, shown).await;
         shown.ok_or_else(|| Failure::Lost("this node's metadata is behind".to_owned()))
     }
 
     /// Replaces the notes of one subject, and logs those that are new. After a failure the next pass does it.
     async fn note(&self, subject: &str, lines: Vec<String>) {
         let (lines, stored) = (few(lines), self.stored());
-        let old = stored.document.steward.notes.get(subject);
+        let old = stored.document.state.notes.get(subject);
         let old = old.map_or(&[][..], Vec::as_slice);
         if old == lines {
             return;
@@ -293,4 +293,4 @@ const MAX_LINES: usize = 50;
 const MAX_LINE_BYTES: usize = 500;
 const MAX_NAMES: usize = 5;
 /// How long an entry may take to reach this node's view.
-const VIEW_PATIENCE: Duration = Duration::from_secs(2);
+const VIEW_TIMEOUT: Duration = Duration::from_secs(2);

@@ -2,18 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client_core::calls;
-use chronik_client_core::calls::{ACKS_ALL, IsolationLevel};
+use chronik_client_core::calls::{self, ACKS_ALL, IsolationLevel};
 use chronik_model::batch::{ProducerState, batches};
 use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, mutant};
 
 use super::parcel::{Limits, Parcel};
 use super::route::Route;
 use super::{Position, topics_of};
+use crate::coordinator::Obstacle::Unmet;
+use crate::coordinator::ends::{self, Key, LocatedPartition, Mark};
+use crate::coordinator::{Attempt, MirrorCoordinator, Obstacle, State, topics};
 use crate::runtime::{Failure, Target};
-use crate::steward::Obstacle::Unmet;
-use crate::steward::ends::{self, Key, Mark, Place};
-use crate::steward::{Attempt, Obstacle, State, Steward, topics};
 
 /// What a round has seen.
 #[derive(Debug, Default)]
@@ -29,61 +28,61 @@ pub(super) struct Round {
 /// A partition on both sides.
 #[derive(Debug)]
 struct Pair {
-    here: Place,
-    there: Place,
+    here: LocatedPartition,
+    there: LocatedPartition,
     producer: ProducerId,
     route: Route,
 }
 
 impl Round {
     /// `turn` counts the rounds, so that each partition is the first of a Fetch at times.
-    pub(super) async fn make(steward: &Steward, turn: usize) -> Attempt<Self> {
+    pub(super) async fn make(mirror: &MirrorCoordinator, turn: usize) -> Attempt<Self> {
         let mut round = Self::default();
-        let mut pairs = round.pairs(steward).await?;
+        let mut pairs = round.pairs(mirror).await?;
         let theirs: Vec<_> = pairs.values().map(|it| it.there.clone()).collect();
-        let their_ends = ends::marks(&steward.source, &theirs, Mark::End).await;
+        let their_ends = ends::marks(&mirror.source, &theirs, Mark::End).await;
         for ((key, pair), end) in pairs.iter().zip(their_ends) {
-            let found = async { find(steward, pair, end?).await };
+            let found = async { find(mirror, pair, end?).await };
             round
                 .obstacles
                 .extend(Box::pin(found).await.err().map(|why| (key.clone(), why)));
         }
         pairs.retain(|key, _| !round.obstacles.contains_key(key));
-        let parcels = Box::pin(round.pack(steward, &pairs, turn)).await;
-        Box::pin(round.pass_deleted(steward, &pairs)).await;
+        let parcels = Box::pin(round.pack(mirror, &pairs, turn)).await;
+        Box::pin(round.pass_deleted(mirror, &pairs)).await;
         let note =
-            |state: &mut State| note(steward, state, &parcels, pairs.len()).map(|()| Vec::new());
+            |state: &mut State| note(mirror, state, &parcels, pairs.len()).map(|()| Vec::new());
         if !mutant!(GapNotedLate) {
-            steward.change(note).await?;
+            mirror.change(note).await?;
         }
-        let before = steward.written.borrow().clone();
-        Box::pin(round.send(steward, &pairs, &parcels)).await;
+        let before = mirror.written.borrow().clone();
+        Box::pin(round.send(mirror, &pairs, &parcels)).await;
         if mutant!(GapNotedLate) {
-            let after = steward.written.replace(before);
-            steward.change(note).await?;
-            steward.written.replace(after);
+            let after = mirror.written.replace(before);
+            mirror.change(note).await?;
+            mirror.written.replace(after);
         }
         Ok(round)
     }
 
     /// A partition that was added on both sides gets its route here.
-    async fn pairs(&mut self, steward: &Steward) -> Attempt<BTreeMap<Key, Pair>> {
-        let ours = topics_of(steward);
-        let seen = ends::seen(steward, &ours).await?;
+    async fn pairs(&mut self, mirror: &MirrorCoordinator) -> Attempt<BTreeMap<Key, Pair>> {
+        let ours = topics_of(mirror);
+        let seen = ends::seen(mirror, &ours).await?;
         let same = ours
             .iter()
             .zip(&seen)
             .filter(|(here, there)| topics::is_same(here, there));
         let mut theirs: BTreeMap<_, _> = same
-            .flat_map(|it| Place::there(it.1))
+            .flat_map(|it| LocatedPartition::there(it.1))
             .map(|it| (it.key(), it))
             .collect();
-        let (stored, mut pairs) = (steward.stored(), BTreeMap::new());
-        for here in Place::here(&ours) {
+        let (stored, mut pairs) = (mirror.stored(), BTreeMap::new());
+        for here in LocatedPartition::here(&ours) {
             let key = here.key();
             let (Some(there), Some(topic)) = (
                 theirs.remove(&key),
-                stored.document.steward.write_back.get(&key.0),
+                stored.document.state.write_back.get(&key.0),
             ) else {
                 self.obstacles.insert(
                     key,
@@ -105,7 +104,7 @@ impl Round {
                         .or_insert_with(|| Route::new(0, 0));
                     Ok(Vec::new())
                 };
-                steward.change(add).await?;
+                mirror.change(add).await?;
                 continue;
             };
             let producer = ProducerId(topic.producer);
@@ -124,23 +123,23 @@ impl Round {
 
     async fn pack(
         &mut self,
-        steward: &Steward,
+        mirror: &MirrorCoordinator,
         pairs: &BTreeMap<Key, Pair>,
         turn: usize,
     ) -> BTreeMap<Key, Parcel> {
-        let mut places: Vec<_> = pairs.values().map(|it| it.here.clone()).collect();
-        places.rotate_left(turn % pairs.len().max(1));
-        let positions = steward.written.borrow().clone();
+        let mut partitions: Vec<_> = pairs.values().map(|it| it.here.clone()).collect();
+        partitions.rotate_left(turn % pairs.len().max(1));
+        let positions = mirror.written.borrow().clone();
         let position = |key: &Key| positions.get(key).copied().unwrap_or_default();
         let fetched = ends::fetch(
-            &steward.here,
-            &places,
+            &mirror.here,
+            &partitions,
             |it| Offset(position(&it.key()).here),
             IsolationLevel::ReadCommitted,
         )
         .await;
         let mut parcels = BTreeMap::new();
-        for (key, fetched) in places.iter().map(Place::key).zip(fetched) {
+        for (key, fetched) in partitions.iter().map(LocatedPartition::key).zip(fetched) {
             let (at, pair) = (position(&key), &pairs[&key]);
             let producer = ProducerState {
                 id: pair.producer,
@@ -174,46 +173,50 @@ impl Round {
 
     /// A partition that could not be read goes on at its log start, if that has passed its position. Kafka Streams deletes the
     /// records of a repartition topic as soon as it has processed them.
-    async fn pass_deleted(&mut self, steward: &Steward, pairs: &BTreeMap<Key, Pair>) {
+    async fn pass_deleted(&mut self, mirror: &MirrorCoordinator, pairs: &BTreeMap<Key, Pair>) {
         let unread = pairs.iter().filter(|it| self.obstacles.contains_key(it.0));
-        let places: Vec<_> = unread.map(|it| it.1.here.clone()).collect();
-        let starts = ends::marks(&steward.here, &places, Mark::Start).await;
-        let mut positions = steward.written.borrow_mut();
-        for (place, start) in places.iter().zip(starts) {
-            if let (Some(at), Ok(Offset(start))) = (positions.get_mut(&place.key()), start)
+        let partitions: Vec<_> = unread.map(|it| it.1.here.clone()).collect();
+        let starts = ends::marks(&mirror.here, &partitions, Mark::Start).await;
+        let mut positions = mirror.written.borrow_mut();
+        for (partition, start) in partitions.iter().zip(starts) {
+            if let (Some(at), Ok(Offset(start))) = (positions.get_mut(&partition.key()), start)
                 && at.here < start
             {
-                steward.handle.warn(format!(
-                    "mirror {}: offsets {} to {} of {place} were deleted here before they were written back",
-                    steward.name,
+                mirror.handle.warn(format!(
+                    "mirror {}: offsets {} to {} of {partition} were deleted here before they were written back",
+                    mirror.name,
                     at.here,
                     start - 1
                 ));
                 at.here = start;
-                self.obstacles.remove(&place.key());
+                self.obstacles.remove(&partition.key());
             }
         }
     }
 
     async fn send(
         &mut self,
-        steward: &Steward,
+        mirror: &MirrorCoordinator,
         pairs: &BTreeMap<Key, Pair>,
         parcels: &BTreeMap<Key, Parcel>,
     ) {
         let filled = parcels.iter().filter(|it| !it.1.batch.is_empty());
-        let places: Vec<_> = filled.map(|it| pairs[it.0].there.clone()).collect();
-        let ask = async |leader: Target, places: &[&Place]| {
-            let batch = |it: &&Place| (it.name(), parcels[&it.key()].batch.clone());
-            let batches = Vec::from_iter(places.iter().map(batch));
+        let partitions: Vec<_> = filled.map(|it| pairs[it.0].there.clone()).collect();
+        let ask = async |leader: Target, partitions: &[&LocatedPartition]| {
+            let batch = |it: &&LocatedPartition| (it.name(), parcels[&it.key()].batch.clone());
+            let batches = Vec::from_iter(partitions.iter().map(batch));
             let call = calls::produce(&batches, ACKS_ALL, TIMEOUT_MS);
-            let answers = steward.source.call(&leader, &call).await?.into_iter();
+            let answers = mirror.source.call(&leader, &call).await?.into_iter();
             let answers = answers.map(|(name, it)| (name, Ok((it.error_code, it.base_offset))));
             Ok(answers.collect())
         };
-        let answers = ends::of_leaders(&places, ask).await;
-        let mut answers: BTreeMap<_, _> = places.iter().map(Place::key).zip(answers).collect();
-        let mut positions = steward.written.borrow_mut();
+        let answers = ends::of_leaders(&partitions, ask).await;
+        let mut answers: BTreeMap<_, _> = partitions
+            .iter()
+            .map(LocatedPartition::key)
+            .zip(answers)
+            .collect();
+        let mut positions = mirror.written.borrow_mut();
         for (key, parcel) in parcels {
             let at = positions.entry(key.clone()).or_default();
             let stored =
@@ -243,9 +246,9 @@ impl Round {
 
 /// Makes the position of a partition fit the source's log end. Unless we have just written up to there, the last batch must be
 /// ours, with the sequence number of its offset: then nobody else has written since the first.
-async fn find(steward: &Steward, pair: &Pair, end: Offset) -> Attempt {
-    let (place, route, key) = (&pair.there, &pair.route, pair.here.key());
-    if steward
+async fn find(mirror: &MirrorCoordinator, pair: &Pair, end: Offset) -> Attempt {
+    let (partition, route, key) = (&pair.there, &pair.route, pair.here.key());
+    if mirror
         .written
         .borrow()
         .get(&key)
@@ -254,21 +257,21 @@ async fn find(steward: &Steward, pair: &Pair, end: Offset) -> Attempt {
         return Ok(());
     }
     let lost =
-        || format!("{place} is not written back any more: the source has lost records of it");
+        || format!("{partition} is not written back any more: the source has lost records of it");
     let here = route.here_of(end.0).ok_or_else(lost)?;
     let starts =
-        ends::all(ends::marks(&steward.source, std::slice::from_ref(place), Mark::Start).await)?;
+        ends::all(ends::marks(&mirror.source, std::slice::from_ref(partition), Mark::Start).await)?;
     if end.0 > route.first && starts.iter().all(|it| *it < end) {
-        let bytes = ends::fetch_one(&steward.source, place, Offset(end.0 - 1)).await?;
+        let bytes = ends::fetch_one(&mirror.source, partition, Offset(end.0 - 1)).await?;
         let last = batches(&bytes).map_while(Result::ok).next();
-        let last =
-            last.ok_or_else(|| format!("the source has not committed the last batch of {place}"))?;
+        let last = last
+            .ok_or_else(|| format!("the source has not committed the last batch of {partition}"))?;
         let header = last.header();
         if (header.producer_id(), header.last_sequence())
             != (pair.producer, route.sequence(header.last_offset().0))
         {
             return Err(Unmet(format!(
-                "{place} is not written back any more: somebody else has written to it at the source"
+                "{partition} is not written back any more: somebody else has written to it at the source"
             )));
         }
     }
@@ -277,13 +280,13 @@ async fn find(steward: &Steward, pair: &Pair, end: Offset) -> Attempt {
         there: end.0,
         narrow_parcels: 0,
     };
-    steward.written.borrow_mut().insert(key, position);
+    mirror.written.borrow_mut().insert(key, position);
     Ok(())
 }
 
 /// A gap is in the document before the batch behind it is sent. So the source's log end tells any node where to go on.
 fn note(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     state: &mut State,
     parcels: &BTreeMap<Key, Parcel>,
     partitions: usize,
@@ -296,11 +299,11 @@ fn note(
         let route = route.ok_or("the topic is not written back any more")?;
         let (before, there) = (
             route.clone(),
-            steward.written.borrow().get(key).map_or(0, |it| it.there),
+            mirror.written.borrow().get(key).map_or(0, |it| it.there),
         );
         route.place(there, &parcel.runs)?;
         if *route != before {
-            let wanted: Vec<_> = (steward.committed.borrow())
+            let wanted: Vec<_> = (mirror.committed.borrow())
                 .get(key)
                 .into_iter()
                 .flat_map(|it| it.values().copied())

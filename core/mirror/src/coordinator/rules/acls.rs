@@ -8,11 +8,11 @@ use chronik_model::{ErrorCode, mutant};
 use chronik_protocol::own::mirror::{Mirrored, Phase};
 
 use super::{AT_ONCE, Rules, digest};
+use crate::coordinator::{Attempt, MirrorCoordinator, State};
 use crate::runtime::{Cluster, Failure, Target};
-use crate::steward::{Attempt, State, Steward};
 
 /// Denies everybody to write to this topic.
-pub(in crate::steward) fn fence_acl(topic: &str) -> Acl {
+pub(in crate::coordinator) fn fence_acl(topic: &str) -> Acl {
     Acl {
         permission: DENY,
         resource_type: TOPIC,
@@ -24,7 +24,7 @@ pub(in crate::steward) fn fence_acl(topic: &str) -> Acl {
     }
 }
 
-pub(in crate::steward) fn applies_to(acl: &Acl, topic: &str) -> bool {
+pub(in crate::coordinator) fn applies_to(acl: &Acl, topic: &str) -> bool {
     acl.resource_type == TOPIC
         && match acl.pattern {
             LITERAL => acl.name == topic || acl.name == "*",
@@ -33,9 +33,9 @@ pub(in crate::steward) fn applies_to(acl: &Acl, topic: &str) -> bool {
         }
 }
 
-pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
-    let before = steward.stored();
-    let mut wanted = match read_acls(&steward.source, &Target::Any).await {
+pub(super) async fn follow(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
+    let before = mirror.stored();
+    let mut wanted = match read_acls(&mirror.source, &Target::Any).await {
         Ok(Some(acls)) => acls,
         Ok(None) => return Ok(Vec::new()),
         Err(Failure::Refused(ErrorCode::ClusterAuthorizationFailed, _)) => {
@@ -44,17 +44,17 @@ pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
         }
         Err(failure) => return Err(failure.into()),
     };
-    let after = steward.stored();
-    let view = steward.handle.view();
+    let after = mirror.stored();
+    let view = mirror.handle.view();
     let is_fence = |acl: &Acl| {
         let (name, states) = (
             acl.name.as_str(),
-            [&before, &after].map(|it| &it.document.steward),
+            [&before, &after].map(|it| &it.document.state),
         );
         let mut fences = states.iter().flat_map(|it| [&it.fences, &it.lifted]);
         // Another mirror may have fenced its topic at the same source, also one that was deleted since.
         let is_foreign = |it: &Mirrored| {
-            *it.mirror != *steward.name
+            *it.mirror != *mirror.name
                 || (it.phase == Phase::Open && !states[1].opened.contains_key(name))
         };
         *acl == fence_acl(name)
@@ -64,7 +64,7 @@ pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
     };
     wanted.retain(|it| !is_fence(it) || mutant!(FenceIsCopied));
     if after.document.rules == Rules::Topics {
-        let topics = steward.topics(&[
+        let topics = mirror.topics(&[
             Phase::Following,
             Phase::Sealed,
             Phase::Orphaned,
@@ -72,7 +72,7 @@ pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
         ]);
         wanted = narrowed(&wanted, topics.iter().map(|it| it.name.as_str()));
     }
-    let Some(present) = read_acls(&steward.here, &Target::Any).await? else {
+    let Some(present) = read_acls(&mirror.here, &Target::Any).await? else {
         let note =
             "ACLs are not copied: this cluster has no authorizer, so everybody may use the topics";
         return Ok((!wanted.is_empty())
@@ -80,18 +80,18 @@ pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
             .into_iter()
             .collect());
     };
-    apply(steward, &wanted, &present).await
+    apply(mirror, &wanted, &present).await
 }
 
 /// At no time does somebody have a right that they had neither before nor afterwards. New grants come before old ones go: under
 /// `allow.everyone.if.no.acl.found` a resource without any entry is open to all.
 async fn apply(
-    steward: &Steward,
+    mirror: &MirrorCoordinator,
     wanted: &BTreeSet<Acl>,
     present: &BTreeSet<Acl>,
 ) -> Attempt<Vec<String>> {
-    let stored = steward.stored();
-    let is_ours = |it: &&Acl| stored.document.steward.acls.contains(&digest(it));
+    let stored = mirror.stored();
+    let is_ours = |it: &&Acl| stored.document.state.acls.contains(&digest(it));
     let old = present.difference(wanted).filter(is_ours).cloned();
     let (old_denials, old_grants): (Vec<_>, Vec<_>) = old.partition(|it| it.permission == DENY);
     let new = wanted.difference(present).cloned();
@@ -100,17 +100,17 @@ async fn apply(
         state.acls.extend(denials.iter().chain(&grants).map(digest));
         Ok(Vec::new())
     };
-    steward.change(claim).await?;
-    create_acls(&steward.here, &denials).await?;
-    let refusal = create_acls(&steward.here, &grants).await.err();
-    delete_acls(&steward.here, &old_grants).await?;
-    delete_acls(&steward.here, &old_denials).await?;
+    mirror.change(claim).await?;
+    create_acls(&mirror.here, &denials).await?;
+    let refusal = create_acls(&mirror.here, &grants).await.err();
+    delete_acls(&mirror.here, &old_grants).await?;
+    delete_acls(&mirror.here, &old_denials).await?;
     let kept: BTreeSet<_> = wanted.iter().map(digest).collect();
     let release = |state: &mut State| {
         state.acls.retain(|it| kept.contains(it));
         Ok(Vec::new())
     };
-    steward.change(release).await?;
+    mirror.change(release).await?;
     Ok(refusal.into_iter().map(String::from).collect())
 }
 
@@ -128,7 +128,7 @@ fn narrowed<'a>(acls: &BTreeSet<Acl>, topics: impl Iterator<Item = &'a str>) -> 
 }
 
 /// All ACLs that one broker has; `None` without an authorizer.
-pub(in crate::steward) async fn read_acls(
+pub(in crate::coordinator) async fn read_acls(
     cluster: &Cluster,
     broker: &Target,
 ) -> Result<Option<BTreeSet<Acl>>, Failure> {
@@ -140,7 +140,7 @@ pub(in crate::steward) async fn read_acls(
 }
 
 /// Tries all, and returns the first refusal.
-pub(in crate::steward) async fn create_acls(
+pub(in crate::coordinator) async fn create_acls(
     cluster: &Cluster,
     acls: &[Acl],
 ) -> Result<(), Failure> {
@@ -153,7 +153,7 @@ pub(in crate::steward) async fn create_acls(
     result
 }
 
-pub(in crate::steward) async fn delete_acls(
+pub(in crate::coordinator) async fn delete_acls(
     cluster: &Cluster,
     acls: &[Acl],
 ) -> Result<(), Failure> {

@@ -6,14 +6,14 @@ use chronik_client_core::calls::{self, ProducerState};
 use chronik_protocol::own::mirror::{Ends, Field, Phase, TopicChange};
 
 use super::Obstacle::Refused;
-use super::ends::{self, Place};
+use super::ends::{self, LocatedPartition};
 use super::state::{Order, State, Step};
-use super::{Attempt, MAX_LINES, Steward, listed, promotion};
+use super::{Attempt, MAX_LINES, MirrorCoordinator, listed, promotion};
 use crate::progress::Progress;
 
-pub(super) async fn step(steward: &Steward, order: &Order, skip: i32) -> Attempt {
-    let waiting = || steward.topics(&[Phase::Following, Phase::Orphaned]);
-    let topics = steward.topics(&[Phase::Sealed]);
+pub(super) async fn step(mirror: &MirrorCoordinator, order: &Order, skip: i32) -> Attempt {
+    let waiting = || mirror.topics(&[Phase::Following, Phase::Orphaned]);
+    let topics = mirror.topics(&[Phase::Sealed]);
     if waiting().is_empty() && topics.is_empty() {
         return Err(Refused("no topic is left to fail over".to_owned()));
     }
@@ -25,37 +25,37 @@ pub(super) async fn step(steward: &Steward, order: &Order, skip: i32) -> Attempt
                 .map(|it| TopicChange::Seal(it.id))
                 .collect())
         };
-        return steward.advance(order, seal).await;
+        return mirror.advance(order, seal).await;
     }
-    let places = Place::here(&topics);
-    let ends = promotion::settled(steward, &places).await?;
-    let now_ms = steward.handle.now().wall_ms;
+    let partitions = LocatedPartition::here(&topics);
+    let ends = promotion::settled(mirror, &partitions).await?;
+    let now_ms = mirror.handle.now().wall_ms;
     let mut report = vec![format!(
         "Opened {} without the source.",
         promotion::size(&topics)
     )];
     report.push("The source is not fenced. If it runs or returns, keep its producers away: for 24 hours the mirror quarantines their records.".to_owned());
     // A report is cut short, so what matters most comes first.
-    let (torn, aborted) = transactions(steward, &places, &ends).await?;
-    let (sums, lags) = lags(&places, &ends, now_ms);
+    let (torn, aborted) = transactions(mirror, &partitions, &ends).await?;
+    let (sums, lags) = lags(&partitions, &ends, now_ms);
     report.extend([torn, sums, aborted, lags].concat());
-    (report.iter().skip(MAX_LINES - 1)).for_each(|it| steward.info(&format!("failover: {it}")));
+    (report.iter().skip(MAX_LINES - 1)).for_each(|it| mirror.info(&format!("failover: {it}")));
     let open = |state: &mut State, lines: &mut Vec<String>| {
         lines.clone_from(&report);
         state.is_finished = true;
         promotion::open(state, &topics, &ends, skip, now_ms)
     };
-    steward.conclude(order, None, open).await
+    mirror.conclude(order, None, open).await
 }
 
 /// The sums, and each partition that is known to lack records.
-fn lags(places: &[Place], ends: &[Ends], now_ms: i64) -> (Vec<String>, Vec<String>) {
-    assert_eq!(places.len(), ends.len());
+fn lags(partitions: &[LocatedPartition], ends: &[Ends], now_ms: i64) -> (Vec<String>, Vec<String>) {
+    assert_eq!(partitions.len(), ends.len());
     let (mut lines, mut unknown, mut sum, mut oldest_ms) = (Vec::new(), Vec::new(), 0i64, None);
-    for (place, ends) in places.iter().zip(ends) {
+    for (partition, ends) in partitions.iter().zip(ends) {
         let progress = Progress::decode(&ends.progress).unwrap_or_default();
         let Some(source_end) = progress.source_end else {
-            unknown.push(place.to_string());
+            unknown.push(partition.to_string());
             continue;
         };
         oldest_ms = progress.caught_up_ms.into_iter().chain(oldest_ms).min();
@@ -65,8 +65,9 @@ fn lags(places: &[Place], ends: &[Ends], now_ms: i64) -> (Vec<String>, Vec<Strin
         );
         sum = sum.saturating_add(lag);
         lines.extend(
-            (lag > 0)
-                .then(|| format!("{place} ends at offset {end}, and was {lag} offsets behind.")),
+            (lag > 0).then(|| {
+                format!("{partition} ends at offset {end}, and was {lag} offsets behind.")
+            }),
         );
     }
     let seconds = oldest_ms.map(|it| now_ms.saturating_sub(it).max(0) / 1000 + 1);
@@ -83,20 +84,20 @@ fn lags(places: &[Place], ends: &[Ends], now_ms: i64) -> (Vec<String>, Vec<Strin
 
 /// One line for each transaction that the leaders will abort: those that may be torn, and the others.
 async fn transactions(
-    steward: &Steward,
-    places: &[Place],
+    mirror: &MirrorCoordinator,
+    partitions: &[LocatedPartition],
     ends: &[Ends],
 ) -> Attempt<(Vec<String>, Vec<String>)> {
     if ends.iter().all(|it| it.open_transactions.is_empty()) {
         return Ok(Default::default());
     }
-    let mut by_producer: BTreeMap<i64, Vec<(&Place, ProducerState)>> = BTreeMap::new();
-    for (place, states) in places.iter().zip(producers(steward, places).await?) {
+    let mut by_producer: BTreeMap<i64, Vec<(&LocatedPartition, ProducerState)>> = BTreeMap::new();
+    for (partition, states) in partitions.iter().zip(producers(mirror, partitions).await?) {
         for state in states {
             by_producer
                 .entry(state.producer_id.0)
                 .or_default()
-                .push((place, state));
+                .push((partition, state));
         }
     }
     let (mut torn, mut whole) = (Vec::new(), Vec::new());
@@ -107,7 +108,7 @@ async fn transactions(
         let Some(begun) = open.iter().map(|it| age(&it.1)).min() else {
             continue;
         };
-        let from = |it: &&(&Place, ProducerState)| {
+        let from = |it: &&(&LocatedPartition, ProducerState)| {
             format!("{} from offset {}", it.0, it.1.current_txn_start_offset)
         };
         let aborted = listed(&open.iter().map(from).collect::<Vec<_>>());
@@ -124,9 +125,12 @@ async fn transactions(
     Ok((torn, whole))
 }
 
-async fn producers(steward: &Steward, places: &[Place]) -> Attempt<Vec<Vec<ProducerState>>> {
-    let call = |places: &[&Place]| {
-        calls::describe_producers(&Vec::from_iter(places.iter().map(|it| it.name())))
+async fn producers(
+    mirror: &MirrorCoordinator,
+    partitions: &[LocatedPartition],
+) -> Attempt<Vec<Vec<ProducerState>>> {
+    let call = |partitions: &[&LocatedPartition]| {
+        calls::describe_producers(&Vec::from_iter(partitions.iter().map(|it| it.name())))
     };
-    ends::all(ends::call_leaders(&steward.here, places, "read the producers of", call).await)
+    ends::all(ends::call_leaders(&mirror.here, partitions, "read the producers of", call).await)
 }

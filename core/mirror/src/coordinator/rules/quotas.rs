@@ -6,14 +6,14 @@ use chronik_client_core::calls;
 use chronik_model::ErrorCode;
 
 use super::digest;
+use crate::coordinator::{Attempt, MirrorCoordinator, State};
 use crate::runtime::{Cluster, Failure, Target};
-use crate::steward::{Attempt, State, Steward};
 
 /// An entity as names by type, where `None` is the default; and a key.
 type Quota = (BTreeMap<String, Option<String>>, String);
 
-pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
-    let wanted = match read(&steward.source).await {
+pub(super) async fn follow(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
+    let wanted = match read(&mirror.source).await {
         Ok(quotas) => quotas,
         Err(Failure::Unsupported(_)) => return Ok(Vec::new()),
         Err(Failure::Refused(ErrorCode::ClusterAuthorizationFailed, _)) => {
@@ -23,14 +23,14 @@ pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
         }
         Err(failure) => return Err(failure.into()),
     };
-    let present = read(&steward.here).await?;
+    let present = read(&mirror.here).await?;
     let claim = |state: &mut State| {
         let new = wanted.keys().filter(|it| !present.contains_key(it));
         state.quotas.extend(new.map(digest));
         Ok(Vec::new())
     };
-    steward.change(claim).await?;
-    let (stored, mut notes) = (steward.stored(), Vec::new());
+    mirror.change(claim).await?;
+    let (stored, mut notes) = (mirror.stored(), Vec::new());
     let mut kept: BTreeSet<_> = wanted.keys().map(digest).collect();
     let all: BTreeSet<_> = wanted.keys().chain(present.keys()).collect();
     for quota in all
@@ -38,11 +38,11 @@ pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
         .filter(|it| wanted.get(it) != present.get(it))
     {
         let value = wanted.get(quota).copied();
-        if !stored.document.steward.quotas.contains(&digest(quota)) {
+        if !stored.document.state.quotas.contains(&digest(quota)) {
             notes.extend(
                 value.map(|_| format!("{} is not copied: this cluster has its own", title(quota))),
             );
-        } else if let Err(failure) = alter(&steward.here, quota, value).await {
+        } else if let Err(failure) = alter(&mirror.here, quota, value).await {
             kept.insert(digest(quota));
             notes.push(failure.into());
         }
@@ -51,7 +51,7 @@ pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
         state.quotas.retain(|it| kept.contains(it));
         Ok(Vec::new())
     };
-    steward.change(release).await?;
+    mirror.change(release).await?;
     Ok(notes)
 }
 

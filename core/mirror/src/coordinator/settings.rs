@@ -11,7 +11,7 @@ use chronik_protocol::own::mirror::Phase;
 
 use super::fence::{MARKER_BYTES, SIZE_KEY};
 use super::state::State;
-use super::{Attempt, Steward, listed};
+use super::{Attempt, MirrorCoordinator, listed};
 use crate::check::Settings;
 use crate::runtime::{Cluster, Failure, Target};
 
@@ -41,24 +41,23 @@ pub(super) struct Described {
 }
 
 /// One pass. Returns what is left out.
-pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
-    let stored = steward.stored();
+pub(super) async fn follow(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
+    let stored = mirror.stored();
     if stored.document.is_paused {
         return Ok(Vec::new());
     }
-    let mut topics = steward.topics(&[Phase::Following]);
-    topics.retain(|it| {
-        !stored.document.steward.is_leaving(it.name.as_str()) || mutant!(FenceIsCopied)
-    });
+    let mut topics = mirror.topics(&[Phase::Following]);
+    topics
+        .retain(|it| !stored.document.state.is_leaving(it.name.as_str()) || mutant!(FenceIsCopied));
     let names: Vec<_> = topics.iter().map(|it| it.name.clone()).collect();
-    let described = describe(&steward.source, &Target::Any, &names).await?;
+    let described = describe(&mirror.source, &Target::Any, &names).await?;
     // The name may be that of a new topic by now, whose retention is not meant for the old records.
     let seen = match names.is_empty() {
         true => Vec::new(),
-        false => steward.source.topics(Some(&names)).await?,
+        false => mirror.source.topics(Some(&names)).await?,
     };
     let seen: BTreeMap<_, _> = seen.iter().map(|it| (&it.name, it)).collect();
-    let (defaults, view) = (defaults(steward), steward.handle.view());
+    let (defaults, view) = (defaults(mirror), mirror.handle.view());
     let (mut notes, mut changes, mut purged) = (Vec::new(), Vec::new(), Vec::new());
     let mut left_out: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (topic, described) in topics.iter().zip(described) {
@@ -66,7 +65,7 @@ pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
         let is_same =
             there.is_some_and(|it| it.error_code == 0 && super::topics::is_same(topic, it));
         let now = view.image.topic(topic.id);
-        let Some(now) = now.filter(|it| is_same && steward.phase(it) == Some(Phase::Following))
+        let Some(now) = now.filter(|it| is_same && mirror.phase(it) == Some(Phase::Following))
         else {
             continue;
         };
@@ -87,8 +86,8 @@ pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
         }
         changes.extend((!edits.is_empty()).then(|| (topic.name.clone(), edits)));
     }
-    note_purges(steward, &purged).await?;
-    let results = alter(&steward.here, &changes, false).await?;
+    note_purges(mirror, &purged).await?;
+    let results = alter(&mirror.here, &changes, false).await?;
     notes.extend(
         results
             .into_iter()
@@ -103,11 +102,11 @@ pub(super) async fn follow(steward: &Steward) -> Attempt<Vec<String>> {
 
 /// Comes before these topics lose this `delete.retention.ms`. A copier that lags would judge by the new value what the source has
 /// removed under the old one.
-async fn note_purges(steward: &Steward, topics: &[(&TopicName, i64)]) -> Attempt {
+async fn note_purges(mirror: &MirrorCoordinator, topics: &[(&TopicName, i64)]) -> Attempt {
     if topics.is_empty() {
         return Ok(());
     }
-    let (view, now_ms) = (steward.handle.view(), steward.handle.now().wall_ms);
+    let (view, now_ms) = (mirror.handle.view(), mirror.handle.now().wall_ms);
     let note = |state: &mut State| {
         let topic = |name: &str| view.image.topic_by_name(name);
         (state.purged_ms)
@@ -118,12 +117,12 @@ async fn note_purges(steward: &Steward, topics: &[(&TopicName, i64)]) -> Attempt
         }
         Ok(Vec::new())
     };
-    steward.change(note).await
+    mirror.change(note).await
 }
 
 /// The values of the [`INHERITED_KEYS`] for a topic here that sets none.
-pub(super) fn defaults(steward: &Steward) -> Settings {
-    let view = steward.handle.view();
+pub(super) fn defaults(mirror: &MirrorCoordinator) -> Settings {
+    let view = mirror.handle.view();
     let all = describe_topic(&Settings::new(), &view.layers()).into_iter();
     let all = all.filter(|it| INHERITED_KEYS.contains(&it.key.name));
     all.filter_map(|it| Some((it.name.into_owned(), it.value?)))

@@ -1,4 +1,4 @@
-//! The steward's part of the document, and what the operator's commands do to it.
+//! The coordinator's part of the document, and what the operator's commands do to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::watch::Watch;
 use super::write_back::WriteBack;
 use crate::document::Source;
 
-/// What the steward has done, and the step that it is at.
+/// What the coordinator has done, and the step that it is at.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[expect(clippy::partial_pub_fields, reason = "commands read two of them")]
@@ -49,7 +49,7 @@ pub struct Order {
     pub id: u64,
     /// What is to be done.
     pub kind: Kind,
-    /// From this time on, in ms since 1970, the steward undoes the order.
+    /// From this time on, in ms since 1970, the coordinator undoes the order.
     pub deadline_ms: i64,
     /// How far it is.
     pub step: Step,
@@ -130,7 +130,7 @@ pub struct Outcome {
 }
 
 impl Order {
-    /// An order that the steward has not seen yet.
+    /// An order that the coordinator has not seen yet.
     #[must_use]
     pub const fn new(id: u64, kind: Kind, deadline_ms: i64) -> Self {
         Self {
@@ -232,7 +232,7 @@ impl State {
         self.is_finished
     }
 
-    /// The records that reached the source behind a seam, and were set aside here.
+    /// The records that reached the source behind a cutover point, and were set aside here.
     #[must_use]
     pub fn late_records(&self) -> u64 {
         self.opened.values().map(|it| it.records).sum()
