@@ -1,11 +1,9 @@
 //! The committed records of a Fetch, as one batch for the source.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use chronik_client_core::calls::FetchedRecords;
 use chronik_model::batch::{
-    BatchBuilder, BatchSpec, BatchView, ControlKind, EndTxnMarker, ProducerState, batches, records,
+    Aborted, BatchBuilder, BatchSpec, BatchView, ProducerState, batches, records,
 };
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 
@@ -113,25 +111,13 @@ impl Parcel {
 
 /// Each batch, and whether a `read_committed` consumer sees its records.
 fn judged(fetched: &FetchedRecords) -> Attempt<Vec<(BatchView<'_>, bool)>> {
-    let aborted = fetched.aborted.iter();
-    let mut coming = BTreeSet::from_iter(aborted.map(|it| (it.first_offset.0, it.producer_id.0)));
-    let (mut aborting, mut judged) = (BTreeSet::new(), Vec::new());
+    let (mut aborted, mut judged) = (fetched.aborted.clone(), Vec::new());
     for batch in batches(&fetched.records) {
         let batch = batch
             .and_then(|it| it.check_crc().map(|()| it))
             .map_err(|it| it.to_string())?;
-        let (header, producer) = (batch.header(), batch.header().producer_id().0);
-        while coming
-            .first()
-            .is_some_and(|it| it.0 <= header.last_offset().0)
-        {
-            aborting.extend(coming.pop_first().map(|it| it.1));
-        }
-        if EndTxnMarker::of_batch(&batch).is_some_and(|it| it.kind == ControlKind::Abort) {
-            aborting.remove(&producer);
-        }
-        let is_hidden =
-            header.is_control() || (header.is_transactional() && aborting.contains(&producer));
+        let header = batch.header();
+        let is_hidden = Aborted::covers(&mut aborted, header) || header.is_control();
         judged.push((batch, !is_hidden));
     }
     Ok(judged)
@@ -143,11 +129,12 @@ const MAX_UNPACKED_BYTES: usize = 4 << 20;
 #[cfg(test)]
 mod tests {
     use chronik_model::batch::{
-        Aborted, BatchBuilder, BatchSpec, ControlKind, ProducerState, batches, end_txn_marker,
+        Aborted, BatchBuilder, BatchSpec, ControlKind, EndTxnMarker, ProducerState, batches,
+        end_txn_marker,
     };
     use chronik_model::{Offset, ProducerEpoch, ProducerId};
 
-    use super::{EndTxnMarker, FetchedRecords, Limits, Parcel};
+    use super::{FetchedRecords, Limits, Parcel};
 
     const PRODUCER: ProducerState = ProducerState {
         id: ProducerId(7),
