@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from bench_tool.benching import OK, UNREACHABLE, bench
-from support.harness import die_with_parent, program
+from support.harness import die_with_parent, free_port, program
 
 pytestmark = pytest.mark.chronik_only
 
@@ -17,17 +17,21 @@ COMPARED_BYTES = 1 << 20
 
 
 def test_acks_all_waits_for_every_follower_and_acks_1_for_none(tmp_path: Path):
+    ports = [free_port() for _ in "123"]
+    addresses = [f"127.0.0.1:{port}" for port in ports]
     with ExitStack() as processes:
 
-        def start(name: str, *flags: str) -> tuple[subprocess.Popen[str], str]:
-            command = [str(program("chronik-reference")), "--journal", str(tmp_path / name), *flags]
+        def start(name: str, port: int) -> subprocess.Popen[str]:
+            flags = ["--journal", str(tmp_path / name), "--port", str(port), "--nodes", ",".join(addresses)]
+            command = [str(program("chronik-reference")), *flags]
             process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, preexec_fn=die_with_parent)
             processes.callback(processes.enter_context(process).kill)
-            return process, process.stdout.readline().split()[-1]
+            return process
 
-        (_, second), (paused, third) = start("2", "--follow"), start("3", "--follow")
-        _, leader = start("1", "--followers", f"{second},{third}")
-        load = ["-b", leader, "--driver", "native", "--partitions", 3, "-s", RECORD_BYTES, "-c", 1]
+        nodes = list(map(start, "123", ports))
+        assert [node.stdout.readline().split()[-1] for node in nodes] == addresses
+        leader, paused = addresses[0], nodes[2]
+        load = ["-b", leader, "--driver", "native", "--partitions", 1, "-s", RECORD_BYTES, "-c", 1]
         write = lambda *more: bench(*load, "--message-count", 10, *more)
 
         write("--acks", "all").expect(OK)

@@ -146,7 +146,7 @@ impl<'a> Cluster<'a> {
     /// The load generator. It knows all brokers, so that it outlives one of them.
     pub(crate) fn bench(&self) -> Bench {
         let all: Vec<_> = self
-            .brokers()
+            .nodes
             .iter()
             .map(|it| it.address.clients.to_string())
             .collect();
@@ -175,7 +175,7 @@ impl<'a> Cluster<'a> {
         if self.nodes.len() == 1 {
             return self.wait_for("answer", |it| it.api_versions().map(drop));
         }
-        let count = self.brokers().len();
+        let count = self.nodes.len();
         self.wait_for("three brokers", |it| {
             require(it.metadata(None)?.brokers.len() == count)
         })
@@ -213,9 +213,16 @@ impl<'a> Cluster<'a> {
         let flush_messages = if system.syncs() { 1 } else { i64::MAX }.to_string();
         let config = [config, &[("flush.messages", &flush_messages)]].concat();
         let began = Instant::now();
-        let created = Connection::open(self.address())
-            .and_then(|mut it| it.create_topic(name, partitions, self.layout.nodes, &config));
-        created.map_err(|error| format!("no topic can be created: {error}"))?;
+        // The nodes of the reference tell each other nothing but batches.
+        let told = match self.layout.product {
+            Product::Reference => &self.nodes,
+            Product::Chronik | Product::Kafka => &self.nodes[..1],
+        };
+        for node in told {
+            let created = Connection::open(node.address.clients)
+                .and_then(|mut it| it.create_topic(name, partitions, self.layout.nodes, &config));
+            created.map_err(|error| format!("no topic can be created: {error}"))?;
+        }
         self.creations.push(began.elapsed());
         if self.nodes.len() == 1 {
             return self.wait_for("first record", |it| it.produce(name));
@@ -232,7 +239,7 @@ impl<'a> Cluster<'a> {
 
     /// Waits until every node says that all replicas of a topic are in sync. Returns the leader of a partition of it.
     pub(crate) fn wait_in_sync(&mut self, topic: &str) -> Result<u32, String> {
-        let count = self.brokers().len();
+        let count = self.nodes.len();
         self.wait_for("three replicas in sync", |connection| {
             let topics = connection.metadata(Some(topic))?.topics;
             let partitions = || topics.iter().flat_map(|it| &it.partitions);
@@ -249,14 +256,6 @@ impl<'a> Cluster<'a> {
         running.try_for_each(|it| it.check("a node"))
     }
 
-    /// The nodes that clients know. The reference hides its followers.
-    fn brokers(&self) -> &[Node] {
-        match self.layout.product {
-            Product::Reference => &self.nodes[..1],
-            Product::Chronik | Product::Kafka => &self.nodes,
-        }
-    }
-
     /// Asks every broker, again and again until none fails. Returns the last answer.
     fn wait_for<T>(
         &mut self,
@@ -268,12 +267,7 @@ impl<'a> Cluster<'a> {
         let began = Instant::now();
         loop {
             let ask = |node: &Node| ask(&mut Connection::open(node.address.clients)?);
-            match self
-                .brokers()
-                .iter()
-                .map(ask)
-                .collect::<io::Result<Vec<T>>>()
-            {
+            match self.nodes.iter().map(ask).collect::<io::Result<Vec<T>>>() {
                 Ok(mut answers) => return Ok(answers.pop().expect("there is a broker")),
                 Err(error) if began.elapsed() > READY_DEADLINE => {
                     return Err(format!("no {what} within {READY_DEADLINE:?}: {error}"));

@@ -72,8 +72,8 @@ impl Filler {
     }
 }
 
-/// One part in this many may stay free: the kernel keeps about as much for itself.
-const FREE_SHARE: u64 = 80;
+/// One part in this many may stay free: some kernels keep nearly as much for itself.
+const FREE_SHARE: u64 = 16;
 const READ_BYTES: usize = 4 << 20;
 
 #[cfg(test)]

@@ -223,21 +223,13 @@ impl Node {
         Ok(java(&format!("{JVM_FLAGS} kafka.Kafka server.properties")))
     }
 
-    /// The first node leads.
     fn reference(&self, programs: &Programs, all: &[Address]) -> Vec<String> {
         let (host, port) = (self.address.clients.ip(), self.address.clients.port());
-        let followers = all[1..]
-            .iter()
-            .map(|it| format!(" --followers={}", it.clients));
-        let leads = self.address.id == all[0].id;
-        let role = if leads {
-            followers.collect()
-        } else {
-            "--follow".to_owned()
-        };
+        let nodes = all.iter().map(|it| format!(" --nodes={}", it.clients));
+        let nodes: String = nodes.collect();
         command(
             &programs.reference,
-            &format!("--journal disk/data --host={host} --port={port} {role}"),
+            &format!("--journal disk/data --host={host} --port={port}{nodes}"),
         )
     }
 

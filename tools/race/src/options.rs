@@ -41,6 +41,7 @@ pub(crate) struct Options {
     pub(crate) queues: bool,
     /// Measure on volumes of 125 MB/s and 3,000 operations/s, and print a table. It needs root, and 8 GB of memory. --only takes
     /// large, large-one, small-one, alone, alone-one, copy, busy, busy-one, reader, reader-one, sizing-5, sizing-25 and sizing-80.
+    /// On the machine's own disk it has local-background, local-compaction, local-creation, local-costs, local-rounds and local-kills.
     #[arg(long, conflicts_with_all = ["nodes", "mirror", "tiered", "queues", "json", "from", "write"])]
     pub(crate) volumes: bool,
     /// With --volumes: a second chronik-server, which takes turns with the first.

@@ -233,6 +233,17 @@ pub(crate) fn memory_mb(pids: &[u32], name: &str) -> f64 {
         .sum()
 }
 
+/// Bytes that these processes have given to disks, or to the page cache.
+pub(crate) fn written_bytes(pids: &[u32]) -> f64 {
+    let of = |pid| {
+        field(
+            &fs::read_to_string(format!("/proc/{pid}/io")).ok()?,
+            "write_bytes",
+        )
+    };
+    pids.iter().filter_map(of).sum()
+}
+
 /// From now on the peak is counted anew.
 pub(crate) fn forget_peak(pids: &[u32]) {
     for pid in pids {

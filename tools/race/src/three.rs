@@ -7,7 +7,7 @@ mod troubles;
 
 pub(crate) use faults::Fault;
 pub(crate) use network::{Network, enter_namespaces};
-pub(crate) use troubles::{Load, Victim, now_s};
+pub(crate) use troubles::{Load, SHORT_BACKOFF_MS, Victim, kill, now_s};
 
 use std::thread;
 use std::time::Duration;
@@ -213,7 +213,7 @@ fn measure(
                 (Product::Chronik, Victim::Leader) => KILLS,
                 _ => 1,
             };
-            troubles::kill(cluster, &topic, victim, kills)
+            kill(cluster, &topic, victim, kills, SHORT_BACKOFF_MS)
         }
         Kind::Read(_)
         | Kind::BesideColdRead(_)

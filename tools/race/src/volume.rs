@@ -7,6 +7,7 @@
 
 mod budget;
 mod fuse;
+mod memory;
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;

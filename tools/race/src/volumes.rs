@@ -1,8 +1,8 @@
-//! Chronik with each node on a volume with a cloud's limits, alone or beside an earlier build of itself.
+//! Chronik with each node on a volume with a cloud's limits, or on the machine's disk: alone or beside an earlier build of itself.
 
 mod scenes;
 
-use self::scenes::{SCENES, Stage};
+use self::scenes::{LOCAL, SCENES, Stage};
 use crate::cluster::{Cluster, Disks, Layout};
 use crate::filler::Filler;
 use crate::names::Product;
@@ -46,7 +46,11 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
                 programs,
                 race: &folder.0,
                 network: None,
-                disks: Disks::Volumes,
+                disks: if name.starts_with(LOCAL) {
+                    Disks::Shared
+                } else {
+                    Disks::Volumes
+                },
             };
             let mut note = |Figure(title, goal), value| {
                 eprintln!("  {title}: {}", short(value));
@@ -56,6 +60,8 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
             let result = Cluster::start(layout, &Life::default()).and_then(|cluster| {
                 let mut stage = Stage {
                     cluster,
+                    server: &programs.server,
+                    part: "",
                     lengths: options.lengths(),
                     note: &mut note,
                 };

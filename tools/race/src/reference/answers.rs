@@ -40,7 +40,6 @@ const SERVED: [(ApiKey, i16, i16); 8] = [
     (ApiKey::CreateTopics, 2, 4),
     (ApiKey::InitProducerId, 0, 4),
 ];
-const THIS_BROKER: BrokerId = BrokerId(1);
 const MOST_PARTITIONS: i32 = 100_000;
 
 /// One reply, and what has to be written before it leaves.
@@ -55,7 +54,8 @@ pub(crate) struct Answer {
 
 #[derive(Debug)]
 pub(crate) struct Answers {
-    address: SocketAddr,
+    /// Their ids count from 1.
+    nodes: Vec<SocketAddr>,
     /// The partitions of each topic. One that nobody has created has one.
     created: BTreeMap<TopicName, i32>,
     next_offsets: BTreeMap<String, BTreeMap<PartitionIndex, i64>>,
@@ -63,9 +63,9 @@ pub(crate) struct Answers {
 }
 
 impl Answers {
-    pub(crate) const fn new(address: SocketAddr) -> Self {
+    pub(crate) const fn new(nodes: Vec<SocketAddr>) -> Self {
         Self {
-            address,
+            nodes,
             created: BTreeMap::new(),
             next_offsets: BTreeMap::new(),
             next_producer: 1,
@@ -175,7 +175,7 @@ impl Answers {
         ListOffsetsResponse::default().with_topics(topics.collect())
     }
 
-    /// All that is remembered of a topic is the number of its partitions.
+    /// All that is remembered of a topic is the number of its partitions. Each node has to be told.
     fn create(&mut self, request: CreateTopicsRequest) -> CreateTopicsResponse {
         let topics = request.topics.into_iter().map(|topic| {
             let result = CreatableTopicResult::default().with_name(topic.name.clone());
@@ -194,29 +194,40 @@ impl Answers {
     fn metadata(&self, request: &MetadataRequest) -> MetadataResponse {
         let asked = request.topics.iter().flatten();
         let topics = asked.filter_map(|topic| Some(self.topic(topic.name.clone()?)));
-        let broker = MetadataResponseBroker::default()
-            .with_node_id(THIS_BROKER)
-            .with_host(StrBytes::from_string(self.address.ip().to_string()))
-            .with_port(i32::from(self.address.port()));
+        let broker = |(id, address): (BrokerId, &SocketAddr)| {
+            MetadataResponseBroker::default()
+                .with_node_id(id)
+                .with_host(StrBytes::from_string(address.ip().to_string()))
+                .with_port(i32::from(address.port()))
+        };
         MetadataResponse::default()
-            .with_brokers(vec![broker])
-            .with_controller_id(THIS_BROKER)
+            .with_brokers(self.ids().zip(&self.nodes).map(broker).collect())
+            .with_controller_id(BrokerId(1))
             .with_topics(topics.collect())
     }
 
+    fn ids(&self) -> impl Iterator<Item = BrokerId> + Clone {
+        (1..).map(BrokerId).take(self.nodes.len())
+    }
+
     fn topic(&self, name: TopicName) -> MetadataResponseTopic {
-        let partition = |index| {
+        let partition = |(index, leader)| {
             MetadataResponsePartition::default()
                 .with_partition_index(index)
-                .with_leader_id(THIS_BROKER)
-                .with_replica_nodes(vec![THIS_BROKER])
-                .with_isr_nodes(vec![THIS_BROKER])
+                .with_leader_id(leader)
+                .with_replica_nodes(self.ids().collect())
+                .with_isr_nodes(self.ids().collect())
         };
         let partitions = *self.created.get(&name).unwrap_or(&1);
         MetadataResponseTopic::default()
             .with_name(Some(name))
             .with_topic_id(chronik_protocol::messages::uuid(TopicId::ZERO))
-            .with_partitions((0..partitions).map(partition).collect())
+            .with_partitions(
+                (0..partitions)
+                    .zip(self.ids().cycle())
+                    .map(partition)
+                    .collect(),
+            )
     }
 }
 

@@ -12,7 +12,7 @@ use mio::net::TcpStream;
 pub(crate) struct Written {
     /// On this node.
     pub(crate) here: u64,
-    /// On every follower.
+    /// On every follower, of the batches that this node leads.
     pub(crate) by_followers: u64,
 }
 

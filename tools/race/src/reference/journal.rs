@@ -32,8 +32,10 @@ pub(crate) struct Journal {
     shared: Arc<Shared>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Shared {
+    /// Held by whoever writes, with the bytes of that write.
+    ring: Mutex<(Ring, Vec<u8>)>,
     waiting: Mutex<Waiting>,
     wake: Condvar,
     /// Bytes that are as safe as they are to be.
@@ -50,13 +52,17 @@ struct Waiting {
 impl Journal {
     /// Prepares the file and starts the thread, which wakes the loop behind every write.
     pub(crate) fn start(directory: &Path, safety: Safety, waker: Waker) -> io::Result<Self> {
-        let mut ring = Ring::prepare(directory, safety)?;
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(Shared {
+            ring: Mutex::new((Ring::prepare(directory, safety)?, Vec::new())),
+            waiting: Mutex::default(),
+            wake: Condvar::new(),
+            written: AtomicU64::new(0),
+        });
         let theirs = Arc::clone(&shared);
         thread::Builder::new()
             .name("journal".to_owned())
             .spawn(move || {
-                if let Err(error) = write_forever(&mut ring, &theirs, &waker) {
+                if let Err(error) = write_forever(&theirs, &waker) {
                     // Clients wait for answers that can not come any more.
                     drop(writeln!(io::stderr(), "the journal failed: {error}"));
                     std::process::exit(1);
@@ -65,17 +71,24 @@ impl Journal {
         Ok(Self { shared })
     }
 
-    /// Hands over batches of one turn and returns their end, in bytes since the start.
+    /// Takes the batches of one turn and returns their end, in bytes since the start.
     pub(crate) fn append(&self, batches: &[bytes::Bytes]) -> u64 {
         let mut waiting = lock(&self.shared);
         for batch in batches {
             waiting.bytes.extend_from_slice(batch);
             waiting.end += batch.len() as u64;
         }
-        let end = waiting.end;
-        drop(waiting);
+        waiting.end
+    }
+
+    /// Has the thread write what waits.
+    pub(crate) fn wake(&self) {
         self.shared.wake.notify_one();
-        end
+    }
+
+    /// Writes what waits on the calling thread.
+    pub(crate) fn write_here(&self) -> io::Result<()> {
+        write_waiting(&self.shared)
     }
 
     /// The end of what is written.
@@ -93,7 +106,7 @@ fn lock(shared: &Shared) -> MutexGuard<'_, Waiting> {
 
 /// The file of a journal.
 #[derive(Debug)]
-pub(crate) struct Ring {
+struct Ring {
     file: File,
     aligned: Aligned,
     position: u64,
@@ -101,7 +114,7 @@ pub(crate) struct Ring {
 
 impl Ring {
     /// A file whose blocks all exist, so that a synchronous write has no metadata to sync.
-    pub(crate) fn prepare(directory: &Path, safety: Safety) -> io::Result<Self> {
+    fn prepare(directory: &Path, safety: Safety) -> io::Result<Self> {
         std::fs::create_dir_all(directory)?;
         let path = directory.join("journal");
         let file = File::create(&path)?;
@@ -125,7 +138,7 @@ impl Ring {
     }
 
     /// One write, behind the last one.
-    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         let block = self.aligned.fill(bytes);
         let length = block.len() as u64;
         if self.position + length > FILE_BYTES {
@@ -137,28 +150,28 @@ impl Ring {
     }
 }
 
-fn write_forever(ring: &mut Ring, shared: &Shared, waker: &Waker) -> io::Result<()> {
-    let mut taken = Vec::new();
+fn write_forever(shared: &Shared, waker: &Waker) -> io::Result<()> {
     loop {
-        let end = take(shared, &mut taken);
-        ring.write(&taken)?;
-        shared.written.store(end, Ordering::Release);
+        drop(
+            shared
+                .wake
+                .wait_while(lock(shared), |it| it.bytes.is_empty()),
+        );
+        write_waiting(shared)?;
         waker.wake()?;
     }
 }
 
-/// Waits until there is something, and takes it all.
-fn take(shared: &Shared, taken: &mut Vec<u8>) -> u64 {
+fn write_waiting(shared: &Shared) -> io::Result<()> {
+    let (ring, taken) = &mut *shared.ring.lock().unwrap_or_else(PoisonError::into_inner);
     taken.clear();
     let mut waiting = lock(shared);
-    while waiting.bytes.is_empty() {
-        waiting = shared
-            .wake
-            .wait(waiting)
-            .unwrap_or_else(PoisonError::into_inner);
-    }
     std::mem::swap(taken, &mut waiting.bytes);
-    waiting.end
+    let end = waiting.end;
+    drop(waiting);
+    ring.write(taken)?;
+    shared.written.store(end, Ordering::Release);
+    Ok(())
 }
 
 /// A buffer that begins at a block's boundary in memory, as direct writes want it.

@@ -5,7 +5,7 @@
 //! and again; then the replies leave. There are no topics, indexes, consumers, limits or recovery:
 //! what a whole broker reaches of this server's speed on the same machine says what the rest costs.
 //!
-//! Three nodes are one with `--followers` and two with `--follow`. The first leads every partition, and nobody takes over.
+//! With `--nodes`, the nodes lead the partitions in turn, and each follows the others. Nobody takes over.
 
 mod answers;
 mod connection;
@@ -14,13 +14,13 @@ mod replication;
 mod server;
 
 use std::io::{self, Write};
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
 
-use crate::journal::{Journal, Ring, Safety};
+use crate::journal::{Journal, Safety};
 
 /// The least that a durable Kafka server can do: receives, journals, answers.
 #[derive(Debug, Parser)]
@@ -38,17 +38,14 @@ struct Args {
     /// Answer when the page cache has a batch, not the disk.
     #[arg(long, requires = "journal")]
     unsynced: bool,
-    /// Send every batch to these nodes too; acks=all waits until all have written it.
+    /// All nodes, this one included, in the same order on each; acks=all waits until all have written a batch.
     #[arg(
         long,
         value_delimiter = ',',
         value_name = "IP:PORT",
         requires = "journal"
     )]
-    followers: Vec<SocketAddr>,
-    /// Serve no clients: journal what one leader sends, and end with it.
-    #[arg(long, requires = "journal", conflicts_with = "followers")]
-    follow: bool,
+    nodes: Vec<SocketAddr>,
 }
 
 fn main() -> ExitCode {
@@ -69,20 +66,18 @@ fn run(args: &Args) -> io::Result<()> {
         Safety::Disk
     };
     let address = SocketAddr::new(args.host, args.port);
-    if let (true, Some(directory)) = (args.follow, &args.journal) {
-        let ring = Ring::prepare(directory, safety)?;
-        let listener = TcpListener::bind(address)?;
-        writeln!(io::stdout(), "listening on {}", listener.local_addr()?)?;
-        return replication::follow(listener.accept()?.0, ring);
-    }
     let mut server = server::Server::bind(address)?;
     let journal = match &args.journal {
         Some(directory) => Some(Journal::start(directory, safety, server.waker()?)?),
         None => None,
     };
-    for follower in &args.followers {
+    for follower in args.nodes.iter().filter(|it| **it != address) {
         server.lead(*follower)?;
     }
     writeln!(io::stdout(), "listening on {}", server.address()?)?;
-    server.run(journal.as_ref())
+    let nodes = match args.nodes.is_empty() {
+        true => vec![server.address()?],
+        false => args.nodes.clone(),
+    };
+    server.run(nodes, journal.as_ref())
 }

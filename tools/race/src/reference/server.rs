@@ -10,12 +10,13 @@ use mio::{Events, Interest, Poll, Token, Waker};
 use crate::answers::{Answer, Answers};
 use crate::connection::{Connection, Reply, Written};
 use crate::journal::Journal;
-use crate::replication::Follower;
+use crate::replication::{COPIES, Follower};
 
 const LISTENER: Token = Token(0);
 const WRITTEN: Token = Token(1);
-const CONFIRMED: Token = Token(2);
-const FIRST_CONNECTION: usize = 3;
+const FIRST_FOLLOWER: usize = 2;
+/// acks=1 waits for followers that lag by more.
+const MAX_LAG_BYTES: u64 = 16 << 20;
 const SCRATCH_BYTES: usize = 256 << 10;
 
 #[derive(Debug)]
@@ -24,6 +25,8 @@ pub(crate) struct Server {
     listener: TcpListener,
     connections: Vec<Option<Connection>>,
     followers: Vec<Follower>,
+    /// Bytes of the batches that clients have sent to this node.
+    led_bytes: u64,
 }
 
 impl Server {
@@ -37,6 +40,7 @@ impl Server {
             listener,
             connections: Vec::new(),
             followers: Vec::new(),
+            led_bytes: 0,
         })
     }
 
@@ -48,16 +52,26 @@ impl Server {
         self.listener.local_addr()
     }
 
-    /// From now on every batch also goes to the node at this address.
+    /// Every batch of a client also goes to the node at this address. Call it before [`Server::run`].
     pub(crate) fn lead(&mut self, address: SocketAddr) -> io::Result<()> {
-        let follower = Follower::connect(address, self.poll.registry(), CONFIRMED)?;
+        let token = Token(self.first_connection());
+        let follower = Follower::connect(address, self.poll.registry(), token)?;
         self.followers.push(follower);
         Ok(())
     }
 
+    /// The token behind those of the followers.
+    const fn first_connection(&self) -> usize {
+        FIRST_FOLLOWER + self.followers.len()
+    }
+
     /// Serves until the process is ended.
-    pub(crate) fn run(&mut self, journal: Option<&Journal>) -> io::Result<()> {
-        let mut answers = Answers::new(self.address()?);
+    pub(crate) fn run(
+        &mut self,
+        nodes: Vec<SocketAddr>,
+        journal: Option<&Journal>,
+    ) -> io::Result<()> {
+        let mut answers = Answers::new(nodes);
         let mut events = Events::with_capacity(1024);
         let mut scratch = vec![0; SCRATCH_BYTES];
         loop {
@@ -71,9 +85,11 @@ impl Server {
                 match event.token() {
                     LISTENER => self.accept()?,
                     WRITTEN => {}
-                    CONFIRMED => self.followers.iter_mut().try_for_each(Follower::listen)?,
+                    Token(token) if token < self.first_connection() => {
+                        self.followers[token - FIRST_FOLLOWER].listen()?
+                    }
                     Token(token) => {
-                        let index = token - FIRST_CONNECTION;
+                        let index = token - self.first_connection();
                         self.receive(index, &mut scratch, &mut answers, &mut turn);
                     }
                 }
@@ -90,7 +106,7 @@ impl Server {
                 Err(error) => return Err(error),
             };
             stream.set_nodelay(true)?;
-            let token = Token(self.connections.len() + FIRST_CONNECTION);
+            let token = Token(self.connections.len() + self.first_connection());
             let interest = Interest::READABLE | Interest::WRITABLE;
             self.poll
                 .registry()
@@ -114,6 +130,10 @@ impl Server {
         let mut frames = Vec::new();
         let stays = connection.receive(scratch, &mut frames).unwrap_or(false);
         for frame in &frames {
+            if frame.starts_with(&COPIES) {
+                turn.copies.push((index, frame.slice(COPIES.len()..)));
+                continue;
+            }
             match answers.answer(frame) {
                 Ok(mut answer) => {
                     turn.batches.append(&mut answer.batches);
@@ -130,31 +150,63 @@ impl Server {
         }
     }
 
-    /// Everything of this turn goes to the journal and the followers at once; replies leave whose batches are written.
-    fn end_turn(&mut self, turn: Turn, journal: Option<&Journal>) -> io::Result<()> {
-        let end = match journal {
-            Some(journal) if !turn.batches.is_empty() => journal.append(&turn.batches),
-            Some(_) | None => 0,
-        };
+    /// Everything of this turn goes to the followers and the journal at once; replies leave whose batches are written.
+    fn end_turn(&mut self, mut turn: Turn, journal: Option<&Journal>) -> io::Result<()> {
         for follower in &mut self.followers {
             follower.send(&turn.batches)?;
         }
+        self.led_bytes += turn.batches.iter().map(|it| it.len() as u64).sum::<u64>();
+        turn.batches
+            .extend(turn.copies.iter().map(|it| it.1.clone()));
+        let journal_with_news = journal.filter(|_| !turn.batches.is_empty());
+        let here = journal_with_news.map_or(0, |it| it.append(&turn.batches));
+        match journal_with_news {
+            // Nodes that share a machine have no core to spare for the journal's thread.
+            Some(journal) if !self.followers.is_empty() => {
+                self.send_replies(Some(journal));
+                journal.write_here()?;
+            }
+            Some(journal) => journal.wake(),
+            None => {}
+        }
+        for (index, copies) in turn.copies {
+            let frame = Bytes::copy_from_slice(&(copies.len() as u64).to_be_bytes());
+            self.reply(
+                index,
+                Written {
+                    here,
+                    by_followers: 0,
+                },
+                frame,
+            );
+        }
+        for (index, answer) in turn.answers {
+            let lag = if answer.waits_for_all {
+                0
+            } else {
+                MAX_LAG_BYTES
+            };
+            let by_followers = self.led_bytes.saturating_sub(lag);
+            if let Some(frame) = answer.frame {
+                self.reply(index, Written { here, by_followers }, frame);
+            }
+        }
+        self.send_replies(journal);
+        Ok(())
+    }
+
+    fn reply(&mut self, index: usize, behind: Written, frame: Bytes) {
+        if let Some(Some(connection)) = self.connections.get_mut(index) {
+            connection.reply(Reply { behind, frame });
+        }
+    }
+
+    fn send_replies(&mut self, journal: Option<&Journal>) {
         let confirmed = self.followers.iter().map(Follower::written).min();
         let written = Written {
             here: journal.map_or(u64::MAX, Journal::written),
             by_followers: confirmed.unwrap_or(u64::MAX),
         };
-        for (index, answer) in turn.answers {
-            if let (Some(Some(connection)), Some(frame)) =
-                (self.connections.get_mut(index), answer.frame)
-            {
-                let behind = Written {
-                    here: end,
-                    by_followers: if answer.waits_for_all { end } else { 0 },
-                };
-                connection.reply(Reply { behind, frame });
-            }
-        }
         for slot in &mut self.connections {
             if let Some(connection) = slot
                 && connection.is_waiting()
@@ -163,7 +215,6 @@ impl Server {
                 *slot = None;
             }
         }
-        Ok(())
     }
 }
 
@@ -172,4 +223,6 @@ impl Server {
 struct Turn {
     batches: Vec<Bytes>,
     answers: Vec<(usize, Answer)>,
+    /// Batches of other leaders, with their connection.
+    copies: Vec<(usize, Bytes)>,
 }

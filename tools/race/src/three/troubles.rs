@@ -16,8 +16,9 @@ use crate::process::run;
 use crate::stats::quantile;
 
 /// It goes on until it is interrupted, and no fault is long enough to fill its window.
-const LOAD: &str = "-d 1h -c 100000 --acks all --idempotent --validate \
-                    -X reconnect.backoff.max.ms=100 --answers";
+const LOAD: &str = "-d 1h -c 100000 --acks all --idempotent --validate --answers";
+/// With this `reconnect.backoff.max.ms`, a gap is the cluster's and not the client's.
+pub(crate) const SHORT_BACKOFF_MS: u32 = 100;
 /// In the folder of the run.
 const ANSWERS: &str = "answers.csv";
 /// An idempotent librdkafka takes up to a second for its producer id.
@@ -39,7 +40,7 @@ pub(super) fn sicken(
     fault: Fault,
     id: u32,
 ) -> Result<Found, String> {
-    let load = Load::start(&cluster.bench(), topic, SICK_RATE)?;
+    let load = Load::start(&cluster.bench(), topic, SICK_RATE, SHORT_BACKOFF_MS)?;
     sleep(HEALTHY);
     let onset = now_s();
     fault.inflict(cluster, id)?;
@@ -48,13 +49,14 @@ pub(super) fn sicken(
 }
 
 /// The gap of each kill. A node is started again when the producer has got over its loss.
-pub(super) fn kill(
+pub(crate) fn kill(
     cluster: &mut Cluster<'_>,
     topic: &str,
     victim: Victim,
     kills: u32,
+    backoff_ms: u32,
 ) -> Result<Found, String> {
-    let mut load = Load::start(&cluster.bench(), topic, KILL_RATE)?;
+    let mut load = Load::start(&cluster.bench(), topic, KILL_RATE, backoff_ms)?;
     let mut absences = Vec::new();
     for number in 0..kills {
         cluster.revive()?;
@@ -126,11 +128,16 @@ pub(crate) struct Load {
 
 impl Load {
     /// Returns when records are acknowledged.
-    pub(crate) fn start(bench: &Bench, topic: &str, rate: u32) -> Result<Self, String> {
+    pub(crate) fn start(
+        bench: &Bench,
+        topic: &str,
+        rate: u32,
+        backoff_ms: u32,
+    ) -> Result<Self, String> {
         let answers = bench.folder.join(ANSWERS);
         crate::write(&answers, "")?;
         let args = format!(
-            "{LOAD} {ANSWERS} --rate {rate} --warmup {}ms",
+            "{LOAD} {ANSWERS} --rate {rate} --warmup {}ms -X reconnect.backoff.max.ms={backoff_ms}",
             WARM_UP.as_millis()
         );
         let mut load = Self {

@@ -15,9 +15,8 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, read, writev};
 
 use super::budget::{Budget, OPERATION_BYTES};
+use super::memory::{Memory, VOLUME_BYTES};
 
-/// Only what is written takes memory.
-const FILE_BYTES: usize = 5 << 30;
 const PAGE_BYTES: u32 = 4_096;
 /// Requests that the kernel hands over before one is answered.
 const QUEUE_DEPTH: u16 = 128;
@@ -62,7 +61,7 @@ pub(super) fn mount(at: &Path) -> io::Result<File> {
 
 /// Answers until the file is unmounted and closed.
 pub(super) fn serve(kernel: &File) -> Result<(), Errno> {
-    let (mut file, mut budget) = (vec![0; FILE_BYTES], Budget::default());
+    let (mut file, mut budget) = (Memory::new(), Budget::default());
     let mut request = vec![0; (OPERATION_BYTES + PAGE_BYTES) as usize];
     let (mut replies, started) = (VecDeque::<Reply>::new(), Instant::now());
     let mut step = || {
@@ -89,7 +88,7 @@ pub(super) fn serve(kernel: &File) -> Result<(), Errno> {
     }
 }
 
-fn answer(request: &[u8], file: &mut [u8], spend: impl FnOnce(u32) -> Duration) -> Option<Reply> {
+fn answer(request: &[u8], file: &mut Memory, spend: impl FnOnce(u32) -> Duration) -> Option<Reply> {
     let (mut header, body) = request.split_at(IN_BYTES);
     let (_length, operation) = (header.get_u32_ne(), header.get_u32_ne());
     let mut reply = Reply {
@@ -105,12 +104,11 @@ fn answer(request: &[u8], file: &mut [u8], spend: impl FnOnce(u32) -> Duration) 
             let (_handle, offset) = (fields.get_u64_ne(), fields.get_u64_ne());
             let bytes = fields.get_u32_ne();
             let start = usize::try_from(offset).expect("the device ends with the file");
-            let range = start..start + bytes as usize;
             reply.due = spend(bytes);
             if operation == READ {
-                reply.content = range;
+                reply.content = start..start + bytes as usize;
             } else {
-                file[range].copy_from_slice(content);
+                file.write(start, content);
                 reply.body.put_u32_ne(bytes);
                 reply.body.put_u32_ne(0);
             }
@@ -121,13 +119,16 @@ fn answer(request: &[u8], file: &mut [u8], spend: impl FnOnce(u32) -> Duration) 
     Some(reply)
 }
 
-fn send(kernel: &File, reply: &Reply, file: &[u8]) -> Result<usize, Errno> {
-    let (mut header, content) = (Vec::with_capacity(OUT_BYTES), &file[reply.content.clone()]);
-    let length = OUT_BYTES + reply.body.len() + content.len();
+fn send(kernel: &File, reply: &Reply, file: &Memory) -> Result<usize, Errno> {
+    let mut header = Vec::with_capacity(OUT_BYTES);
+    let length = OUT_BYTES + reply.body.len() + reply.content.len();
     header.put_u32_ne(length.try_into().expect("it is one operation"));
     header.put_i32_ne(reply.error);
     header.put_u64_ne(reply.request);
-    writev(kernel, &[&header, &reply.body, content].map(IoSlice::new))
+    let slices = [&header[..], &reply.body]
+        .into_iter()
+        .chain(file.read(reply.content.clone()));
+    writev(kernel, &Vec::from_iter(slices.map(IoSlice::new)))
 }
 
 fn init_out() -> Vec<u8> {
@@ -148,7 +149,7 @@ fn init_out() -> Vec<u8> {
 fn attr_out() -> Vec<u8> {
     let mut out = vec![0; 104];
     (&mut out[..]).put_u64_ne(u32::MAX.into()); // attr_valid
-    (&mut out[24..]).put_u64_ne(FILE_BYTES as u64); // size
+    (&mut out[24..]).put_u64_ne(VOLUME_BYTES as u64); // size
     (&mut out[76..]).put_u32_ne(libc::S_IFREG | 0o600); // mode
     (&mut out[80..]).put_u32_ne(1); // nlink
     out

@@ -1,5 +1,8 @@
 //! What is measured on volumes.
 
+mod local;
+
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -12,11 +15,13 @@ use crate::options::Lengths;
 use crate::process::{self, Counters};
 use crate::stats::quantile;
 use crate::table::{Figure, Goal};
-use crate::three::{Load, now_s};
+use crate::three::{Load, SHORT_BACKOFF_MS, now_s};
 use crate::volume::Traffic;
 
+/// Scenes whose names begin so have the machine's own disk.
+pub(super) const LOCAL: &str = "local-";
 /// The name, the number of nodes, and the work.
-pub(super) const SCENES: [(&str, u16, Scene); 13] = [
+pub(super) const SCENES: [(&str, u16, Scene); 19] = [
     ("large", 3, |it| it.cost(6, LARGE, Some(110.0))),
     ("large-one", 1, |it| it.cost(6, LARGE, Some(115.0))),
     ("small-one", 1, |it| it.cost(30, SMALL, Some(100.0))),
@@ -30,11 +35,18 @@ pub(super) const SCENES: [(&str, u16, Scene); 13] = [
     ("sizing-5", 3, |it| it.cost(1, SIZING[0], None)),
     ("sizing-25", 3, |it| it.cost(6, SIZING[1], None)),
     ("sizing-80", 3, |it| it.cost(6, SIZING[2], None)),
+    ("local-background", 3, |it| it.beside_all()),
+    ("local-compaction", 3, |it| it.beside_compaction()),
+    ("local-creation", 3, |it| it.beside_creation()),
+    ("local-costs", 3, |it| it.costs()),
+    ("local-rounds", 3, |it| it.rounds()),
+    ("local-kills", 3, |it| it.kills()),
 ];
 /// Batches of 250 records. A connection writes to one partition.
 const LARGE: &str = "--driver native --connections 6 --pipeline 5 -s 1000 --batch-size 252500";
 const SMALL: &str = "--driver native --connections 30 --pipeline 5 -s 1000 --batch-size 16384";
 const BUSY: &str = "--rate 30000 -s 1000 -c 100000 --linger-ms 5";
+const BUSY_100: &str = "--rate 20000 -s 1000 -c 100000 --linger-ms 5";
 /// The loads of docs/operate/sizing.md.
 const SIZING: [&str; 3] = [
     "--rate 5000 -s 1000 -c 5000 --pipeline 5",
@@ -56,7 +68,10 @@ type Scene = fn(&mut Stage<'_>) -> Result<(), String>;
 /// New servers on new volumes.
 pub(super) struct Stage<'a> {
     pub(super) cluster: Cluster<'a>,
+    pub(super) server: &'a Path,
     pub(super) lengths: Lengths,
+    /// Stands before the titles of figures, in a scene that has several parts.
+    pub(super) part: &'static str,
     /// Takes each figure as it is measured.
     pub(super) note: &'a mut dyn FnMut(Figure, f64),
 }
@@ -104,26 +119,33 @@ impl Stage<'_> {
 
     fn alone(&mut self) -> Result<(), String> {
         let probe = self.cluster.plain_topic(PROBE_PARTITIONS)?;
-        self.probe(&probe, Goal::None, |it| {
-            thread::sleep(it.lengths.measure);
-            Ok(())
-        })
+        self.probe(&probe, Goal::None, Self::idle)
     }
 
-    /// From the start of a node that has missed the old records until it is in sync.
+    fn idle(&mut self) -> Result<(), String> {
+        thread::sleep(self.lengths.measure);
+        self.cluster.check()
+    }
+
     fn beside_copy(&mut self) -> Result<(), String> {
         let probe = self.cluster.plain_topic(PROBE_PARTITIONS)?;
+        self.copy(&probe, Goal::Own(AtMost, 30.0)).map(drop)
+    }
+
+    /// From the start of a node that has missed the old records until it is in sync. Returns their topic.
+    fn copy(&mut self, probe: &str, goal: Goal) -> Result<String, String> {
         let old = self.cluster.plain_topic(6)?;
         self.wait_for_rest()?;
         self.cluster.stop(3)?;
         self.fill(&old)?;
-        self.probe(&probe, Goal::Own(AtMost, 30.0), |it| {
+        self.probe(probe, goal, |it| {
             it.cluster.spawn()?;
             it.cluster.wait_in_sync(&old)?;
             let seconds = it.cluster.age_ms() / 1e3;
             it.add("the copy, s", Goal::Ratio(AtMost, 2.0), seconds);
             Ok(())
-        })
+        })?;
+        Ok(old)
     }
 
     fn beside_load(&mut self) -> Result<(), String> {
@@ -145,11 +167,13 @@ impl Stage<'_> {
         self.wait_for_rest()?;
         let leader = self.cluster.wait_in_sync(&old)?;
         forget_pages(&self.cluster.node(leader).data());
-        self.probe(&probe, Goal::Own(AtMost, 15.0), |it| {
-            let result = it.run(&old, "--mode consume -s 1000")?;
-            it.add("the reader, MB/s", Goal::None, result.bytes_per_s / 1e6);
-            Ok(())
-        })
+        self.probe(&probe, Goal::Own(AtMost, 15.0), |it| it.read(&old))
+    }
+
+    fn read(&mut self, topic: &str) -> Result<(), String> {
+        let result = self.run(topic, "--mode consume -s 1000")?;
+        self.add("the reader, MB/s", Goal::None, result.bytes_per_s / 1e6);
+        Ok(())
     }
 
     /// The latency of the probe's records that are due during some work. The goal is for their p99.
@@ -160,7 +184,12 @@ impl Stage<'_> {
         work: impl FnOnce(&mut Self) -> Result<(), String>,
     ) -> Result<(), String> {
         self.wait_for_rest()?;
-        let load = Load::start(&self.cluster.bench(), topic, PROBE_RECORDS_PER_S)?;
+        let load = Load::start(
+            &self.cluster.bench(),
+            topic,
+            PROBE_RECORDS_PER_S,
+            SHORT_BACKOFF_MS,
+        )?;
         let began_s = now_s();
         work(self)?;
         let (during, mut flights) = (began_s..now_s(), load.finish()?);
@@ -204,7 +233,7 @@ impl Stage<'_> {
 
     /// All volumes at once, or their times would add up.
     fn sync(&self) -> Result<(), String> {
-        let ids = (1..).take(self.cluster.volumes().len());
+        let ids = (1..).take(self.cluster.volumes().len().max(1));
         let disks = ids.map(|id| self.cluster.node(id).disk());
         let syncs = Vec::from_iter(disks.map(|it| thread::spawn(move || calm_down(&it))));
         (syncs.into_iter()).try_for_each(|it| it.join().map_err(|_panic| "a sync panicked")?)
@@ -213,6 +242,12 @@ impl Stage<'_> {
     /// The mean of the nodes.
     fn traffic(&self) -> Result<Traffic, String> {
         let (volumes, mut mean) = (self.cluster.volumes(), Traffic::default());
+        if volumes.is_empty() {
+            // The disk has other users too, and the kernel counts no operations for a process.
+            let pids = self.cluster.pids();
+            mean.written_bytes = process::written_bytes(&pids) / pids.len() as f64;
+            mean.operations = f64::NAN;
+        }
         for volume in volumes {
             let own = volume.traffic()?;
             mean.written_bytes += own.written_bytes / volumes.len() as f64;
@@ -227,7 +262,7 @@ impl Stage<'_> {
         self.add("the load's own p99, ms", goal, ms);
     }
 
-    fn add(&mut self, title: &'static str, goal: Goal, value: f64) {
-        (self.note)(Figure(title, goal), value);
+    fn add(&mut self, title: &str, goal: Goal, value: f64) {
+        (self.note)(Figure(format!("{}{title}", self.part).leak(), goal), value);
     }
 }
