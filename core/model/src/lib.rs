@@ -7,6 +7,7 @@
 
 pub mod batch;
 pub mod calendar;
+pub mod checksum;
 pub mod codec;
 pub mod compression;
 pub mod config;

@@ -245,7 +245,7 @@ pub fn start_frame(capacity: usize) -> BytesMut {
 /// Like [`start_frame`], behind what is in a buffer.
 pub(crate) fn begin_frame(buffer: &mut BytesMut, capacity: usize) {
     buffer.reserve(capacity.saturating_add(PREFIX_BYTES));
-    buffer.put_bytes(0, PREFIX_BYTES);
+    buffer.extend_from_slice(&[0; PREFIX_BYTES]);
 }
 
 /// Writes the prefix of a frame that [`start_frame`] began. `foreign_bytes` are sent with the frame

@@ -202,9 +202,11 @@ impl Memory {
 
     /// Whether more records may be taken in, from producers or from leaders. If not, [`Waiters::room`] follows.
     pub(crate) fn has_room_for_appends(&self) -> bool {
-        if self.is_short() {
-            self.starve();
+        if !self.is_short() {
+            return true;
         }
+        self.starve();
+        // Memory that came back just before has woken nobody.
         !self.is_short()
     }
 

@@ -9,6 +9,7 @@ use super::workspace::{Kind, Package, Workspace};
 const PURE_CRATES: &[&str] = &[
     "base64",
     "bytes",
+    "crc-fast",
     "crc32c",
     "flate2",
     "imbl",

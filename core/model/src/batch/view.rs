@@ -53,7 +53,7 @@ impl<'a> BatchView<'a> {
     /// [`BatchError::CrcMismatch`].
     #[inline]
     pub fn check_crc(&self) -> Result<(), BatchError> {
-        let computed = crc32c::crc32c(self.bytes.get(CRC_FROM..).unwrap_or_default());
+        let computed = crate::checksum::crc32c(self.bytes.get(CRC_FROM..).unwrap_or_default());
         let stored = self.header.crc();
         if computed == stored {
             Ok(())

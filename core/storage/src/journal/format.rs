@@ -141,7 +141,7 @@ impl FrameHeader {
             "a frame has room for its header"
         );
         self.put(frame.split_at_mut(FRAME_HEADER_BYTES).0);
-        let checksum = crc32c::crc32c(frame);
+        let checksum = chronik_model::checksum::crc32c(frame);
         let space = frame.get_mut(CHECKSUM_AT).expect("it is in the header");
         space.copy_from_slice(&checksum.to_le_bytes());
         checksum

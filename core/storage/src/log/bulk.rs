@@ -95,6 +95,15 @@ impl PartitionLog {
             && self.tail.unwritten_bytes(written_end) < bytes
     }
 
+    /// Whether the tail has at least `bytes` that are in no file.
+    pub(crate) fn has_unwritten(&self, bytes: u64) -> bool {
+        let active = self.segments.back().expect("a log has a segment");
+        // Each commit asks. This mostly saves the search through the tail.
+        let is_little = self.written_end() >= active.base_offset
+            && active.bytes < active.written_bytes.saturating_add(bytes);
+        !is_little && self.tail.unwritten_bytes(self.written_end()) >= bytes
+    }
+
     /// The log ends at `end` now: no recovery point reaches beyond.
     pub(crate) fn shorten_bulk(&mut self, end: Offset) {
         if let Some(point) = self.bulk.as_mut().and_then(|bulk| bulk.point.as_mut()) {

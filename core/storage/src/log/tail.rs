@@ -60,7 +60,12 @@ impl Tail {
 
     /// The batches that can be read, from the run that holds `from` on.
     pub(crate) fn readable(&self, from: Offset) -> impl Iterator<Item = &TailRun> {
-        let first = self.runs.partition_point(|run| run.last_offset < from);
+        // Most readers have all but the newest run. A search would load a dozen others into the CPU's cache.
+        let newest = self.runs.len().saturating_sub(1);
+        let first = match self.newest().filter(|run| run.base_offset <= from) {
+            Some(run) => newest + usize::from(run.last_offset < from),
+            None => self.runs.partition_point(|run| run.last_offset < from),
+        };
         let writing = self
             .writing
             .iter()

@@ -37,8 +37,7 @@ impl LogStore {
     pub(super) fn write_back_if_due(&mut self, slots: &[LogSlot]) {
         for slot in slots {
             let log = self.held(*slot);
-            let waiting = log.tail.unwritten_bytes(log.written_end());
-            if waiting >= self.limits.write_back_bytes {
+            if log.has_unwritten(self.limits.write_back_bytes) {
                 self.write_back(*slot, false);
             }
         }

@@ -163,7 +163,12 @@ impl Output {
             written -= piece.len();
             self.pieces.pop_front();
         }
-        self.small.advance(written);
+        if written == self.small.len() {
+            // So the next reply finds the whole buffer.
+            self.small.clear();
+        } else {
+            self.small.advance(written);
+        }
     }
 }
 

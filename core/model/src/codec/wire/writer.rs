@@ -62,8 +62,16 @@ impl<'a> Writer<'a> {
     }
 
     /// An `unsigned varint`.
+    #[inline]
     pub fn unsigned_varint(&mut self, value: u32) {
-        let mut value = value;
+        match u8::try_from(value) {
+            Ok(byte @ ..0x80) => self.put(&[byte]),
+            Ok(_) | Err(_) => self.long_varint(value),
+        }
+    }
+
+    #[cold]
+    fn long_varint(&mut self, mut value: u32) {
         loop {
             let [.., low] = (value & 0x7f).to_be_bytes();
             value >>= 7;
@@ -92,6 +100,7 @@ impl<'a> Writer<'a> {
     }
 
     /// A string or null.
+    #[inline]
     pub fn nullable_string(&mut self, value: Option<&str>) {
         match value {
             Some(value) => self.string(value),
@@ -116,6 +125,7 @@ impl<'a> Writer<'a> {
 
     /// The length of bytes that follow from elsewhere, or the number of elements that follow.
     /// Saturates past 2 GiB; sealing the frame then fails.
+    #[inline]
     pub fn long_length(&mut self, length: usize) {
         if self.flexible {
             self.compact_length(length);
@@ -180,6 +190,7 @@ impl<'a> Writer<'a> {
         self.out.extend_from_slice(bytes);
     }
 
+    #[inline]
     fn compact_length(&mut self, length: usize) {
         self.unsigned_varint(u32::try_from(length).unwrap_or(u32::MAX).saturating_add(1));
     }
