@@ -3,12 +3,12 @@
 //! commits to writers, and begins the next one when [`Underway`] says so.
 //!
 //! While the thread waits, an event loop may take its place: for a few records, waking the thread and
-//! being woken by it would take as long as the write.
+//! being woken by it would take as long as the write. While commits [linger](Linger), the fetchers take its place.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use chronik_disk::filesystem::free_bytes;
@@ -24,11 +24,10 @@ use chronik_runtime::log;
 use chronik_runtime::sync::lock;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::journal::underway::SMALL_COMMIT_BYTES;
-use chronik_storage::journal::{
-    Commit, Crossing, JournalStart, Ring, RingError, Traffic, Underway, Waiting,
-};
+use chronik_storage::journal::{Commit, JournalStart, Linger, Ring, RingError, Underway, Waiting};
 
 use crate::hub::Hub;
+use crate::links::LinksMessage;
 use crate::memory::{Kind, Lease};
 
 /// Free space is looked at whenever segments have taken this much. Another process may have taken most of it
@@ -38,6 +37,8 @@ const FREE_SPACE_EVERY_BYTES: u64 = 4 << 20;
 const FREE_SPACE_RETRY: Duration = Duration::from_millis(500);
 /// An event loop commits itself only on a disk that takes no longer for it than this.
 const QUICK_COMMIT: Duration = Duration::from_micros(500);
+/// After a longer commit the next one does not linger: a fetcher reads nothing while it writes.
+const LONGEST_FETCHER_COMMIT: Duration = Duration::from_millis(3);
 
 #[derive(Debug, Default)]
 struct Wanted {
@@ -75,9 +76,8 @@ struct Shared {
     beat: Beat,
     /// Mirrors `Wanted::commit`, so that most marks take no lock.
     marked: AtomicBool,
-    /// The [`Traffic`] since the last commit began.
-    has_own: AtomicBool,
-    has_copies: AtomicBool,
+    /// No other lock is taken while this one is held.
+    linger: Mutex<Linger>,
     used_files: AtomicU64,
     /// Bytes that were written since free space was looked at.
     grown_bytes: AtomicU64,
@@ -91,6 +91,12 @@ struct Shared {
 impl JournalHandle {
     /// A shard has something to write.
     pub(crate) fn mark(&self) {
+        if !self.linger().is_on() {
+            self.wake();
+        }
+    }
+
+    fn wake(&self) {
         if !self.shared.marked.swap(true, Ordering::AcqRel) {
             self.shared.beat.call();
             lock(&self.shared.wanted).commit = true;
@@ -98,37 +104,29 @@ impl JournalHandle {
         }
     }
 
-    /// What a shard has to write is of clients, and followers may wait for it.
-    pub(crate) fn note_own(&self) {
-        self.shared.has_own.store(true, Ordering::Relaxed);
+    pub(crate) fn linger(&self) -> MutexGuard<'_, Linger> {
+        lock(&self.shared.linger)
     }
 
-    /// What a shard has to write is of other leaders.
-    pub(crate) fn note_copies(&self) {
-        self.shared.has_copies.store(true, Ordering::Relaxed);
-    }
-
-    fn take_traffic(&self, before: Traffic) -> Traffic {
-        Traffic {
-            has_own: self.shared.has_own.swap(false, Ordering::Relaxed) || before.has_own,
-            has_copies: self.shared.has_copies.swap(false, Ordering::Relaxed) || before.has_copies,
+    /// Makes a commit that has lingered long enough. A fetcher calls this after each turn, with no lock held.
+    pub(crate) fn commit_if_due(&self, now: Mono) {
+        if self.linger().claim(now) {
+            self.try_commit();
+            self.linger().release();
+            // Marks have woken nobody so far.
+            self.mark();
         }
-    }
-
-    /// Sleeps. The caller looks at all shards afterwards, so nobody need wake it meanwhile.
-    fn pause(&self, time: Duration) {
-        self.shared.marked.store(true, Ordering::Release);
-        std::thread::sleep(time);
-        self.shared.marked.store(false, Ordering::Release);
     }
 
     /// Commits on the calling thread what the shards have waiting, if nobody else does and the disk is
     /// quick. Otherwise returns `false`, and [`JournalHandle::mark`] is due. Called with no lock held.
     pub(crate) fn commit_here(&self) -> bool {
         let is_quick = self.shared.quick.load(Ordering::Relaxed);
-        if !is_quick || self.shared.marked.load(Ordering::Acquire) {
-            return false;
-        }
+        let is_marked = self.shared.marked.load(Ordering::Acquire);
+        is_quick && !is_marked && !self.linger().is_on() && self.try_commit()
+    }
+
+    fn try_commit(&self) -> bool {
         let mut place = self.shared.journal.try_lock().ok();
         let journal = place.as_mut().and_then(|place| place.as_mut());
         journal.is_some_and(Journal::commit_for_a_loop)
@@ -201,7 +199,7 @@ impl JournalHandle {
     pub(crate) fn segments_grow(&self, bytes: u64) {
         let before = self.shared.grown_bytes.fetch_add(bytes, Ordering::Relaxed);
         if before < FREE_SPACE_EVERY_BYTES && before + bytes >= FREE_SPACE_EVERY_BYTES {
-            self.mark();
+            self.wake();
         }
     }
 
@@ -249,7 +247,6 @@ pub(crate) struct Journal {
     ring: Ring,
     files: JournalFiles,
     underway: Underway,
-    crossing: Crossing,
     /// The memory of each commit under way.
     leases: VecDeque<Lease>,
     writers: JournalWriters,
@@ -265,6 +262,10 @@ pub(crate) struct Journal {
     is_held: bool,
     is_short_of_room: bool,
     disk_full: bool,
+    /// No fetcher is relied on any more.
+    is_stopping: bool,
+    /// Another thread commits. It must not wait for a trim, which only the journal's own thread is sure to get.
+    is_lent: bool,
     /// A write failed: nothing is written any more.
     failed: bool,
 }
@@ -288,7 +289,6 @@ impl Journal {
             ring,
             files,
             underway: Underway::default(),
-            crossing: Crossing::default(),
             leases: VecDeque::new(),
             writers: JournalWriters::default(),
             counters,
@@ -300,6 +300,8 @@ impl Journal {
             is_held: false,
             is_short_of_room: false,
             disk_full: false,
+            is_stopping: false,
+            is_lent: false,
             failed: false,
         }
     }
@@ -346,6 +348,7 @@ impl Journal {
     }
 
     fn turn(&mut self, wanted: &mut Wanted) {
+        self.is_stopping = wanted.stop;
         for (number, result) in wanted.written.drain(..) {
             match result {
                 _ if self.failed => {}
@@ -357,7 +360,8 @@ impl Journal {
             self.ring.trim(start);
             self.trimming = false;
         }
-        if !self.failed && self.commit() {
+        let lingers = !self.is_stopping && self.handle.linger().is_on();
+        if !self.failed && (lingers || self.commit()) {
             self.look_at_free_space();
             self.ask_for_trim();
         }
@@ -366,18 +370,27 @@ impl Journal {
     /// A commit in which nothing has to be waited for but the disk. Whatever else is due is left to the
     /// journal's own thread.
     fn commit_for_a_loop(&mut self) -> bool {
-        let may_wait =
-            self.underway.is_slow() || !self.underway.is_empty() || self.crossing.is_on();
-        if self.failed || self.trimming || self.disk_full || may_wait {
+        if self.needs_own_thread() || !self.underway.is_empty() {
             return false;
         }
+        self.is_lent = true;
         if self.commit() {
             self.ask_for_trim();
         }
-        if self.failed || self.handle.is_free_space_due() {
-            self.handle.mark();
+        self.is_lent = false;
+        if self.failed || self.is_short_of_room || self.handle.is_free_space_due() {
+            self.handle.wake();
         }
         true
+    }
+
+    /// Whether the next commit may have to wait for more than a quick write.
+    const fn needs_own_thread(&self) -> bool {
+        self.failed
+            || self.trimming
+            || self.disk_full
+            || self.is_stopping
+            || self.underway.is_slow()
     }
 
     /// Whether it went well; otherwise it was the last one.
@@ -402,21 +415,21 @@ impl Journal {
         let mut waiting = std::mem::take(&mut self.next);
         for shard in shards {
             // Frames that were taken at the end of the last commit may have waited, or are going to.
-            if !waiting.has(shard) || self.underway.is_slow() || self.crossing.is_on() {
+            if !waiting.has(shard) || self.underway.is_slow() {
                 waiting.add(shard, self.hub.seal(usize::from(shard)));
             }
         }
+        if !waiting.is_empty() {
+            self.handle.linger().begin_commit();
+        }
         while !waiting.is_empty() {
             self.counters.queued(waiting.batches());
-            let Some(mut commit) = self.place(&mut waiting)? else {
+            let Some(commit) = self.place(&mut waiting)? else {
                 waiting.append(std::mem::take(&mut self.next));
                 (self.next, self.is_short_of_room) = (waiting, true);
                 return Ok(());
             };
             self.show_to_followers(&commit);
-            if waiting.is_empty() {
-                self.gather(&mut commit, &mut waiting)?;
-            }
             self.write(commit)?;
         }
         if !self.next.is_empty() {
@@ -425,24 +438,17 @@ impl Journal {
         Ok(())
     }
 
-    /// Lets a small commit on a quick disk wait for copies, if [`Crossing`] expects some. What finds no room goes to `waiting`.
-    fn gather(&mut self, commit: &mut Commit, waiting: &mut Waiting) -> Result<(), DiskError> {
-        let mut traffic = self.handle.take_traffic(Traffic::default());
-        let may_wait = !self.underway.is_slow() && commit.bytes() <= SMALL_COMMIT_BYTES;
-        let pause = self.crossing.pause(traffic, self.underway.write_time());
-        if let Some(pause) = pause.filter(|_| may_wait) {
-            self.handle.pause(pause);
-            traffic = self.handle.take_traffic(traffic);
-            for shard in self.hub.shard_numbers() {
-                waiting.add(shard, self.hub.seal(usize::from(shard)));
-            }
-            if let Some(more) = waiting.place(&mut self.ring).map_err(|it| misfit(&it))? {
-                self.show_to_followers(&more);
-                commit.join(more);
-            }
+    /// Leaves the next commit to the fetchers, if [`Linger`] expects batches of other leaders. Returns whether it does.
+    fn start_linger(&self, now: Mono) -> bool {
+        let Some(fetcher) = self.hub.links().and_then(|it| it.fetchers.first()) else {
+            return false;
+        };
+        let is_free = self.underway.is_empty() && !self.needs_own_thread();
+        let lingers = is_free && self.handle.linger().start(now, self.underway.write_time());
+        if lingers {
+            fetcher.inbox.send([LinksMessage::Linger]);
         }
-        self.crossing.note(traffic);
-        Ok(())
+        lingers
     }
 
     fn may_begin(&self) -> bool {
@@ -497,7 +503,9 @@ impl Journal {
         }
         while let Some(commit) = self.underway.take_durable() {
             drop(self.leases.pop_front());
-            self.tell_shards(now, commit);
+            let is_light = bytes <= SMALL_COMMIT_BYTES && took <= LONGEST_FETCHER_COMMIT;
+            let lingers = is_light && self.start_linger(now.mono);
+            self.tell_shards(now, commit, lingers);
         }
         if self.underway.is_empty() {
             self.counters.queued(0);
@@ -510,7 +518,8 @@ impl Journal {
         }
     }
 
-    /// Places what there is room for; waits for a trim while there is none. `None` if commits under way have to end first.
+    /// Places what there is room for; waits for a trim while there is none. `None` if commits under way have to end first,
+    /// or the journal's own thread has to wait.
     fn place(&mut self, waiting: &mut Waiting) -> Result<Option<Commit>, DiskError> {
         if !self.may_begin() {
             return Ok(None);
@@ -520,7 +529,7 @@ impl Journal {
             self.handle.shared.beat.progress();
             let placed = waiting.place(&mut self.ring);
             let placed = placed.map_err(|error| misfit(&error))?;
-            if placed.is_some() || !self.underway.is_empty() {
+            if placed.is_some() || !self.underway.is_empty() || self.is_lent {
                 return Ok(placed);
             }
             self.ask_for_trim();
@@ -534,14 +543,19 @@ impl Journal {
         }
     }
 
-    /// Tells shards what is durable, and takes what they have next.
-    fn tell_shards(&mut self, now: Now, commit: Commit) {
+    /// Tells shards what is durable, and takes what they have next unless that `lingers`.
+    fn tell_shards(&mut self, now: Now, commit: Commit, lingers: bool) {
         for (owner, mut frame) in commit.complete(&mut self.ring) {
             let lease = self.hub.memory.take(Kind::Batches, frame.bytes.len());
             frame.bytes = lease.keep(frame.bytes);
             let replies = &mut self.replies;
-            let next = (self.hub).committed(now, usize::from(owner), frame, replies);
-            self.next.add(owner, next);
+            let (hub, shard) = (&self.hub, usize::from(owner));
+            if lingers {
+                hub.step_shard_locally(now, shard, ShardInput::Committed(frame), replies);
+            } else {
+                self.next
+                    .add(owner, hub.committed(now, shard, frame, replies));
+            }
         }
         self.hub.deliver(&mut self.replies);
     }

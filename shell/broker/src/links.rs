@@ -29,6 +29,7 @@ use chronik_runtime::repeats::RepeatLimit;
 use mio::event::Event;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
+use rustix::event::{PollFd, PollFlags};
 
 use crate::hub::{Hub, HubEvent};
 use crate::inbox::Inbox;
@@ -167,6 +168,7 @@ impl Links {
                 LinksMessage::Peers(input) => self.news.push_back(input),
                 LinksMessage::Quorum(input) => self.outbox.push_back(Message::Quorum(input)),
                 LinksMessage::Found(host, found) => self.found(&host, &found),
+                LinksMessage::Linger => {}
                 LinksMessage::Close => self.close(),
                 LinksMessage::Stop => {
                     self.close();
@@ -195,7 +197,7 @@ impl Links {
     fn turn(&mut self, events: &mut Events, until: Option<Mono>) {
         self.handle.inbox.beat.rest();
         // SIGCONT interrupts the wait. What arrived during the pause is read before any timer fires.
-        while let Err(error) = self.poll.poll(events, self.timeout(until)) {
+        while let Err(error) = self.wait(events, until) {
             assert!(
                 error.kind() == io::ErrorKind::Interrupted,
                 "connections to other nodes can not be watched: {error}"
@@ -215,6 +217,16 @@ impl Links {
         }
         self.timers();
         self.tell();
+    }
+
+    fn wait(&mut self, events: &mut Events, until: Option<Mono>) -> io::Result<()> {
+        let mut timeout = self.timeout(until);
+        if let Some(short) = timeout.filter(|it| !it.is_zero() && *it < EXACT_WAIT) {
+            let sockets = PollFd::new(self.poll.registry(), PollFlags::IN);
+            rustix::event::poll(&mut [sockets], short.try_into().ok().as_ref())?;
+            timeout = Some(Duration::ZERO);
+        }
+        self.poll.poll(events, timeout)
     }
 
     fn timers(&mut self) {
@@ -599,6 +611,8 @@ const MAX_ACCEPTED: usize = 4 * chronik_node::MAX_MEMBERS;
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// The same trouble is told once in this time.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
+/// Shorter waits take one more system call, because mio rounds up to whole milliseconds.
+const EXACT_WAIT: Duration = Duration::from_millis(2);
 /// Sockets that one turn hears of.
 const EVENTS_PER_TURN: usize = 256;
 

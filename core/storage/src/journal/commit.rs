@@ -98,23 +98,6 @@ impl Commit {
         &self.plan.writes
     }
 
-    /// Takes in the commit that was placed next, so that one write makes both durable.
-    pub fn join(&mut self, mut next: Self) {
-        assert_eq!(
-            self.number() + self.frames.len() as u64,
-            next.number(),
-            "a commit has frames in a row"
-        );
-        for mut write in next.plan.writes {
-            match self.plan.writes.last_mut() {
-                Some(last) if last.file == write.file => last.buffers.append(&mut write.buffers),
-                Some(_) | None => self.plan.writes.push(write),
-            }
-        }
-        self.frames.append(&mut next.frames);
-        self.owners.append(&mut next.owners);
-    }
-
     /// Bytes of all writes.
     #[must_use]
     pub fn bytes(&self) -> u64 {

@@ -4,9 +4,9 @@
 //! [`Ring`] numbers and places them, replay reads them back in order.
 
 pub mod commit;
-pub mod crossing;
 pub mod format;
 pub mod frame;
+pub mod linger;
 pub mod operation;
 pub mod replay;
 pub mod ring;
@@ -14,9 +14,9 @@ pub mod threshold;
 pub mod underway;
 
 pub use commit::{Commit, Waiting};
-pub use crossing::{Crossing, Traffic};
 pub use format::{ChainLink, FrameHeader};
 pub use frame::{FrameEntry, OpenFrame, SealedFrame};
+pub use linger::Linger;
 pub use operation::{Operation, Replacement};
 pub use replay::{JournalEnd, ReplayError, Replayed};
 pub use ring::{CommitPlan, JournalStart, Ring, RingError};

@@ -51,7 +51,7 @@ impl EventLoop {
         }
         let is_produce = |ask| matches!(ask, &ShardRequest::Produce(_));
         if self.hub.has_followers(index) && asks.iter().any(is_produce) {
-            self.hub.journal.note_own();
+            self.hub.journal.linger().hear_clients();
         }
         let mut replies = std::mem::take(&mut self.replies);
         let requests = ShardInput::Requests(asks);

@@ -19,6 +19,8 @@ pub(crate) enum LinksMessage {
     Quorum(QuorumInput),
     /// The addresses of a host are known.
     Found(String, io::Result<Vec<IpAddr>>),
+    /// A commit lingers, so a fetcher has a new deadline.
+    Linger,
     /// Close listeners and connections for good: to other nodes this one is dead.
     Close,
     /// The same in a stop; [`crate::hub::HubEvent::LinksEnded`] follows.

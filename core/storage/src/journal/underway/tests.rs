@@ -124,14 +124,3 @@ fn a_disk_that_works_off_a_queue_gets_one_commit_at_a_time_for_a_while() {
     bench.now = bench.now + QUEUE_PAUSE;
     assert!(bench.spacing().is_some());
 }
-
-#[test]
-fn a_joined_commit_is_one_write() {
-    let mut bench = Bench::after(MS / 5);
-    let mut commit = bench.commit();
-    commit.join(bench.commit());
-    assert_eq!(commit.writes().len(), 1);
-    assert_eq!(commit.bytes(), 2 * FRAME_ALIGNMENT as u64);
-    let number = bench.underway.begin(bench.now, commit).number();
-    assert_eq!(bench.end(number), [number, number + 1]);
-}
