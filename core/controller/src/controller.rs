@@ -30,7 +30,7 @@ use crate::controller_io::{
     ControllerConfig, ControllerInput, ControllerOutput, OpenError, SnapshotPolicy,
 };
 use crate::delta::MetadataDelta;
-use crate::failover::Failover;
+use crate::failover::{Failover, Restarts};
 use crate::heartbeat::Heartbeat;
 use crate::image::MetadataImage;
 use crate::members::Member;
@@ -62,6 +62,7 @@ pub struct Controller {
     early_heartbeats: BTreeMap<NodeId, Heartbeat>,
     /// The nodes whose connections have ended.
     gone: BTreeMap<NodeId, Cause>,
+    restarts: Restarts,
     /// The highest level that each connected node knows.
     claims: BTreeMap<NodeId, Level>,
     /// The highest level that all founders know.
@@ -188,6 +189,7 @@ impl Controller {
             early: VecDeque::new(),
             early_heartbeats: BTreeMap::new(),
             gone: BTreeMap::new(),
+            restarts: Restarts::default(),
             claims: BTreeMap::new(),
             founders_level: Level::NEWEST,
             succession: None,
@@ -410,6 +412,7 @@ impl Controller {
             image.next_producer_id() >= self.image.next_producer_id(),
             "producer ids would be handed out twice"
         );
+        self.restarts.note(self.now, &self.image, &image);
         self.image = Arc::new(image);
         self.publish(out);
         self.release_replies(out);

@@ -5,6 +5,7 @@
 
 pub(crate) mod draft;
 mod elections;
+mod restarts;
 mod sessions;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use crate::record::MetadataRecord;
 use crate::request::{RegisterBroker, RequestError};
 use draft::Draft;
 use elections::Candidates;
+pub(crate) use restarts::Restarts;
 use sessions::Sessions;
 
 /// Preferred leaders return in this many steps, so that clients do not lose all their leaders at once.
@@ -210,6 +212,7 @@ impl Failover {
         Now { mono: now, wall_ms }: Now,
         image: &MetadataImage,
         gone: &BTreeMap<NodeId, Cause>,
+        restarts: &Restarts,
     ) -> Vec<MetadataRecord> {
         self.sessions.advance(now);
         let mut draft = Draft::on(image);
@@ -223,7 +226,7 @@ impl Failover {
             let fenced = |node| brokers.broker(node).and_then(|broker| broker.fenced);
             for (partition, _) in image.partitions() {
                 draft.change(partition, |state, min_isr| {
-                    state.drop_fenced(min_isr, fenced);
+                    state.drop_fenced(min_isr, fenced, |node| restarts.recent(now, node));
                     debug_assert!(
                         state.leader.and_then(fenced).is_none(),
                         "a fenced broker leads"

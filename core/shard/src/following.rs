@@ -12,8 +12,10 @@
 //! Replicas that catch up have a session of their own (rule T10). Their answers are large, and wait for the disks of both
 //! nodes. In one session with the others, each `acks=all` would wait for them.
 
+mod catch_up;
 mod copy;
 mod fetcher;
+mod new_replicas;
 mod uncommitted;
 
 use std::collections::BTreeMap;
@@ -31,13 +33,12 @@ use chronik_storage::{LogSlot, LogStore};
 use super::replicas::Replicas;
 use super::{Shard, ShardConfig, ShardOutputs};
 use fetcher::{Fetcher, Followed};
+use new_replicas::NewReplicas;
 
 /// Fetching pauses while this many bytes beyond the hot tail wait for their segments.
 const MAX_BACKLOG_BYTES: usize = 16 << 20;
 /// No Fetch runs ahead while this many bytes wait for the journal to take them.
 const MAX_AHEAD_BYTES: usize = 1 << 20;
-/// Bytes of one answer for replicas that catch up. The shard serves nobody while it checks and copies them.
-const CATCH_UP_BYTES: i32 = 2 << 20;
 
 /// Names a fetch session of this shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,6 +51,7 @@ pub(super) struct Session {
 #[derive(Debug, Default)]
 pub(super) struct Following {
     fetchers: BTreeMap<Session, Fetcher>,
+    pub(super) new_replicas: NewReplicas,
     pub(super) is_disk_slow: bool,
     /// Nothing more is fetched: a store that goes on copying is never all written back.
     pub(super) is_stopping: bool,
@@ -59,7 +61,8 @@ pub(super) struct Following {
 
 impl Following {
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.fetchers.values().filter_map(Fetcher::deadline).min()
+        let fetchers = self.fetchers.values().filter_map(Fetcher::deadline);
+        fetchers.chain(self.new_replicas.due).min()
     }
 
     /// Fetches a partition from its leader. A new leader epoch begins with a comparison of the logs (rule T4).
@@ -140,15 +143,22 @@ impl Following {
             }
             let position = |followed: &Followed| position(&replicas.store, followed);
             // A catch-up that ran ahead would fill the memory that all sessions share.
-            let (runs_ahead, max_bytes) = match kind {
-                FetchKind::InSync => (runs_ahead, replica::RESPONSE_BYTES),
-                FetchKind::CatchUp => (false, CATCH_UP_BYTES),
-            };
+            let runs_ahead = runs_ahead && kind == FetchKind::InSync;
             if let Some(fetch) = fetcher.next(now.mono, runs_ahead, position) {
                 assert_ne!(leader, view.node_id, "a leader does not follow itself");
                 let epoch = view
                     .broker_epoch()
                     .expect("only a registered broker follows");
+                let lags = fetcher
+                    .partitions
+                    .keys()
+                    .filter_map(|it| lag(replicas, *it, *self.behind.get(it)?));
+                let max_bytes = match kind {
+                    FetchKind::InSync => replica::RESPONSE_BYTES,
+                    FetchKind::CatchUp => fetcher
+                        .catch_up
+                        .next(now.mono, || lags.fold(0, u64::saturating_add)),
+                };
                 out.messages.push(Message::Peers(PeersInput::Fetch {
                     to: leader,
                     shard: config.id,
@@ -173,13 +183,20 @@ impl Following {
     /// Committed records that each copy lacks.
     pub(super) fn lags(&self, replicas: &Replicas) -> impl Iterator<Item = u64> {
         let behind = self.behind.iter();
-        behind.filter_map(|(&partition, (epoch, committed))| {
-            let state = replicas.view().image.partition(partition);
-            state.filter(|state| state.leader_epoch == *epoch)?;
-            let log = replicas.held_log(replicas.slot_of(partition)?);
-            u64::try_from(committed.since(log.log_end)).ok()
-        })
+        behind.filter_map(|(partition, behind)| lag(replicas, *partition, *behind))
     }
+}
+
+/// The records that a copy lacks of those that the leader of `epoch` has `committed`, if that one still leads.
+fn lag(
+    replicas: &Replicas,
+    partition: TopicPartition,
+    (epoch, committed): (LeaderEpoch, Offset),
+) -> Option<u64> {
+    let state = replicas.view().image.partition(partition);
+    state.filter(|state| state.leader_epoch == epoch)?;
+    let log = replicas.held_log(replicas.slot_of(partition)?);
+    u64::try_from(committed.since(log.log_end)).ok()
 }
 
 impl Shard {
@@ -209,6 +226,8 @@ impl Shard {
         if is_replaced {
             found.retain_mut(keep_unrepeated);
         }
+        self.replicas
+            .detach_kept(&mut found, frame.map_or(0, Bytes::len));
         for records in &found {
             self.take_answer(now, session, number, records, out);
         }

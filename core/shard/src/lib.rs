@@ -471,6 +471,12 @@ impl Shard {
         self.shares.tick(now.mono, out);
         self.state_calls.tries.wake(now.mono);
         self.with_tiering(now, out, Tiering::tick);
+        for partition in self.following.new_replicas.take_due(now.mono) {
+            let view = Arc::clone(self.replicas.view());
+            if view.image.partition(partition).is_some() && !self.following.is_stopping {
+                self.take_role(now, &view, partition, out);
+            }
+        }
         self.check_lag(now, out);
         for partition in self.reads.throttles.release(now.mono) {
             self.wake_followers(partition, out);

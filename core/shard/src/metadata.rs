@@ -56,7 +56,16 @@ impl Shard {
                 let config = log_config(view.topic_config(partition.topic_id));
                 self.replicas.store.configure(slot, config);
             }
-            if ShardId::of(partition, self.config.count) == self.config.id {
+            if ShardId::of(partition, self.config.count) != self.config.id {
+                continue;
+            }
+            if self
+                .following
+                .new_replicas
+                .defers(now.mono, &view, delta, partition)
+            {
+                self.pulse.start(now.mono);
+            } else {
                 self.take_role(now, &view, partition, out);
             }
         }

@@ -268,7 +268,7 @@ fn is_final(view: &ClusterView, key: &ShareKey, error: ErrorCode) -> bool {
 }
 
 fn is_deleted(view: &ClusterView, key: &ShareKey) -> bool {
-    view.is_current & view.image.topic(key.partition.topic_id).is_none()
+    view.is_current && view.image.topic(key.partition.topic_id).is_none()
 }
 
 /// Where the state of a share-partition is kept.

@@ -23,6 +23,14 @@ const MIN_WINDOW_BYTES: u64 = 2 * MIN_PIECE_BYTES;
 const MAX_WINDOW_BYTES: u64 = 4 << 20;
 /// A request is late when it takes this much longer than two of the quickest commits.
 const TOLERATED_DELAY: Duration = Duration::from_millis(3);
+/// The most that the smallest window adds to a commit, on a disk of 50 MB/s.
+const OWN_DELAY: Duration = Duration::from_millis(11);
+/// The disk itself has become slower when so many small commits in a row take longer than that explains.
+const SLOWER_COMMITS: u32 = 32;
+/// After a late commit, so many steps of other work are followed by a pause.
+const PAUSED_STEPS: u32 = 64;
+/// A pause is so many times as long as its step.
+const PAUSE_FACTOR: u32 = 3;
 
 /// The window of one disk, and the pieces in it. `P` is what the host needs to wait for a piece.
 #[derive(Debug)]
@@ -31,8 +39,10 @@ pub struct Pacer<P> {
     pieces: VecDeque<(P, u64, Mono)>,
     queued_bytes: u64,
     window_bytes: u64,
-    /// The least of all times, because a recent one may include the very delay that is to be measured.
+    /// The least time since the disk last became slower, because a recent one may include the very delay that is to be measured.
     quickest_commit: Option<Duration>,
+    slower_commits: u32,
+    pauses_left: u32,
 }
 
 impl<P> Default for Pacer<P> {
@@ -42,6 +52,8 @@ impl<P> Default for Pacer<P> {
             queued_bytes: 0,
             window_bytes: MIN_WINDOW_BYTES,
             quickest_commit: None,
+            slower_commits: 0,
+            pauses_left: 0,
         }
     }
 }
@@ -80,11 +92,38 @@ impl<P> Pacer<P> {
     /// The journal has written a commit. A late one shrinks the window, but not below its own size: write-back then moves as
     /// many bytes as the journal takes, and the journal does not run full.
     pub fn committed(&mut self, bytes: u64, took: Duration) {
-        self.quickest_commit = Some(self.quickest_commit.map_or(took, |it| it.min(took)));
+        self.note_time(bytes, took);
         if self.is_late(took) {
+            self.pauses_left = PAUSED_STEPS;
             let least = if mutant!(WriteBackStarves) { 0 } else { bytes };
             self.resize((self.window_bytes * 3 / 4).max(least));
         }
+    }
+
+    /// The pause after a step of work that no window limits: a device may serve nothing else during a discard, and a
+    /// compaction takes a core.
+    pub fn pause_after(&mut self, step: Duration) -> Duration {
+        if self.pauses_left == 0 || mutant!(StepsNeverPause) {
+            return Duration::ZERO;
+        }
+        self.pauses_left -= 1;
+        step * PAUSE_FACTOR
+    }
+
+    /// Other users of a disk delay commits too. With the smallest window, work would then crawl and help nobody.
+    fn note_time(&mut self, bytes: u64, took: Duration) {
+        let mut quickest = self.quickest_commit.map_or(took, |it| it.min(took));
+        let is_light = self.window_bytes == MIN_WINDOW_BYTES && bytes <= MIN_PIECE_BYTES;
+        let is_slower = is_light && took > quickest + OWN_DELAY && !mutant!(DiskNeverSlowsDown);
+        self.slower_commits = if is_slower {
+            self.slower_commits + 1
+        } else {
+            0
+        };
+        if self.slower_commits == SLOWER_COMMITS {
+            (quickest, self.slower_commits) = (took.saturating_sub(OWN_DELAY), 0);
+        }
+        self.quickest_commit = Some(quickest);
     }
 
     fn is_late(&self, took: Duration) -> bool {
@@ -152,6 +191,19 @@ mod tests {
     }
 
     #[test]
+    fn j28_steps_pause_only_after_a_late_commit() {
+        let (mut pacer, step) = (Pacer::<()>::default(), Duration::from_millis(1));
+        let mut paused_after = |commit_ms| {
+            pacer.committed(4_096, Duration::from_millis(commit_ms));
+            let pauses = (0..1_000).map(|_| pacer.pause_after(step));
+            pauses.sum::<Duration>().as_millis()
+        };
+        assert_eq!([1, 6, 5].map(&mut paused_after), [0, 192, 0]);
+    }
+
+    chronik_model::killed_by!(StepsNeverPause, j28_steps_pause_only_after_a_late_commit);
+
+    #[test]
     fn j28_disks_of_any_kind_work_at_full_speed_and_commits_wait_little() {
         for (mb_per_s, delay_us) in [(125, 500), (1_000, 500), (3_000, 50), (200, 5_000)] {
             for commit_bytes in [0, 4_096] {
@@ -173,6 +225,21 @@ mod tests {
             assert!(took <= Duration::from_millis(12), "{took:?}");
         }
     }
+
+    #[test]
+    fn j28_work_does_not_crawl_when_others_delay_every_request() {
+        let mut disk = Queue::new(125, 500);
+        disk.delay_us = 30_000;
+        let (speed, took) = disk.work(4_096);
+        let crawl = MIN_WINDOW_BYTES / disk.delay_us;
+        assert!(speed >= 3 * crawl, "{speed} MB/s");
+        assert!(took < Duration::from_micros(2 * disk.delay_us), "{took:?}");
+    }
+
+    chronik_model::killed_by!(
+        DiskNeverSlowsDown,
+        j28_work_does_not_crawl_when_others_delay_every_request
+    );
 
     #[test]
     fn j28_write_back_gets_half_of_a_disk_that_commits_would_fill() {

@@ -51,6 +51,11 @@ pub fn committed(bytes: u64, took: Duration) {
     lock(&PACER).committed(bytes, took);
 }
 
+/// See [`Pacer::pause_after`].
+pub(crate) fn pause_after(step: Duration) -> Duration {
+    lock(&PACER).pause_after(step)
+}
+
 /// Most bytes that background work may give the disk in one request.
 pub(crate) fn piece_bytes() -> u64 {
     lock(&PACER).piece_bytes()

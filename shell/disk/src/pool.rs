@@ -25,6 +25,7 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use chronik_model::LogId;
 use chronik_runtime::freeze::{Beat, Role};
@@ -35,7 +36,7 @@ use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest, Turn};
 
 use super::background::Background;
 use super::file_table::FileTable;
-use super::operations;
+use super::{operations, pacing};
 
 /// Workers of a pool where nothing else is asked for.
 pub const DEFAULT_WORKERS: usize = 2;
@@ -224,7 +225,12 @@ impl Worker {
             }
             let Job { shard, request } = job;
             let log_id = request.op.log_id();
+            let compacts_since = matches!(request.op, DiskOp::Compact { .. }).then(Instant::now);
             let result = self.execute(request.op);
+            if let Some(began) = compacts_since {
+                beat.rest();
+                self.pause(pacing::pause_after(began.elapsed()));
+            }
             lock(&self.queue).finished(log_id);
             done.push(
                 shard,
@@ -237,6 +243,15 @@ impl Worker {
                 done.deliver(&self.complete);
             }
         }
+    }
+
+    /// Any other operation ends the pause. So nothing waits for it, and compaction keeps up with a log that grows fast.
+    fn pause(&self, time: Duration) {
+        let is_idle = |queue: &mut Queue| queue.jobs.is_empty() && !queue.stopping;
+        drop(
+            self.changed
+                .wait_timeout_while(lock(&self.queue), time, is_idle),
+        );
     }
 
     /// Carries out what the worker hands over, in the same order, and closes all files behind the last of it.

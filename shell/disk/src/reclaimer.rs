@@ -17,6 +17,7 @@ use chronik_runtime::log;
 
 use super::durability::sync_all;
 use super::lease::is_only_handle;
+use super::pacing;
 
 /// Bytes given back in one step; smaller files are just removed. Files are cut at multiples of it only: the page in
 /// which a cut falls is filled with zeros from there on, and may still be on its way to a consumer. No page of the cache
@@ -24,8 +25,6 @@ use super::lease::is_only_handle;
 pub(super) const STEP_BYTES: u64 = 4 << 20;
 /// Files that wait for their turn, each with a descriptor. The space of more goes back at once.
 const MAX_WAITING: usize = 8;
-/// Between steps the disk is left to others for so many times as long as the last one took.
-const PAUSE_FACTOR: u32 = 3;
 
 /// Where files without a name go.
 #[derive(Debug, Clone)]
@@ -81,7 +80,7 @@ fn cut_down(file: &File) -> io::Result<()> {
         file.set_len(length)?;
         // Only what the file system has noted for good is free.
         sync_all(file)?;
-        thread::sleep(began.elapsed() * PAUSE_FACTOR);
+        thread::sleep(pacing::pause_after(began.elapsed()));
     }
     Ok(())
 }

@@ -96,7 +96,7 @@ impl Controller {
         if let Some(active) = &mut self.active
             && let Some(failover) = &mut active.failover
         {
-            let records = failover.supervise(now, &active.pending, &self.gone);
+            let records = failover.supervise(now, &active.pending, &self.gone, &self.restarts);
             self.propose_all(&records, out);
         }
     }

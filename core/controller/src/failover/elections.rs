@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::{LeaderEpoch, NodeId, mutant};
+use chronik_model::{BrokerEpoch, LeaderEpoch, NodeId, mutant};
 
 use crate::cause::Cause;
 use crate::heartbeat::LogEnd;
@@ -34,7 +34,13 @@ impl PartitionImage {
     }
 
     /// Takes all fenced brokers out of the ISR at once. If the leader is one of them, the first replica that is left leads.
-    pub(super) fn drop_fenced(&mut self, min_isr: usize, fenced: impl Fn(NodeId) -> Option<Cause>) {
+    /// Those that have just `restarted` come last, in the order of their epochs.
+    pub(super) fn drop_fenced(
+        &mut self,
+        min_isr: usize,
+        fenced: impl Fn(NodeId) -> Option<Cause>,
+        restarted: impl Fn(NodeId) -> Option<BrokerEpoch>,
+    ) {
         let isr = self.isr.clone();
         // With a lower `min.insync.replicas` the leader may have gone on without the ELR.
         self.set_isr(min_isr, |node| isr.contains(&node));
@@ -42,13 +48,17 @@ impl PartitionImage {
             isr.contains(&node) && fenced(node).is_none()
         });
         if let Some(cause) = self.leader.and_then(fenced) {
-            self.set_leader(self.isr.first().copied(), cause);
+            // A leader that is cut off sends its clients to the first replica (rule L3).
+            let may_run = matches!(cause, Cause::Silent | Cause::Ended);
+            let rank = |node: &NodeId| restarted(*node).filter(|_| !may_run);
+            self.set_leader(self.isr.iter().copied().min_by_key(rank), cause);
         }
     }
 
     /// The replica has lost its log.
     pub(super) fn disqualify(&mut self, min_isr: usize, node_id: NodeId) {
-        self.drop_fenced(min_isr, |node| (node == node_id).then_some(Cause::Damaged));
+        let damaged = |node| (node == node_id).then_some(Cause::Damaged);
+        self.drop_fenced(min_isr, damaged, |_| None);
         self.elr.retain(|node| *node != node_id);
         self.crashed.retain(|node| *node != node_id);
     }

@@ -209,6 +209,32 @@ impl Bench {
 }
 
 #[test]
+fn e3_brokers_that_have_just_restarted_lead_last() {
+    let successor = |restarted: &[i32], later_ms, cause| {
+        let mut bench = Bench::new();
+        for id in restarted {
+            bench.die(&[*id]);
+            bench.starts(*id, Past::Crashed).unwrap();
+            bench.reports(1, bench.isr(&[2, 3]));
+        }
+        bench.passes(later_ms, &ALL);
+        assert_eq!(bench.partition().isr.len(), 3);
+        bench.tell(ControllerInput::Gone(NodeId(1), cause));
+        bench.partition().leader.unwrap().0
+    };
+    assert_eq!(successor(&[2], 9_000, Cause::Refused), 3);
+    assert_eq!(successor(&[3, 2], 0, Cause::Refused), 3);
+    assert_eq!(successor(&[2, 3], 0, Cause::Refused), 2);
+    assert_eq!(successor(&[2], 10_000, Cause::Refused), 2);
+    assert_eq!(successor(&[2], 0, Cause::Silent), 2);
+}
+
+chronik_model::killed_by!(
+    RestartedBrokerLeads,
+    e3_brokers_that_have_just_restarted_lead_last
+);
+
+#[test]
 fn fencing_and_election_are_one_entry() {
     let mut bench = Bench::new();
     let before = bench.node.published.offset();

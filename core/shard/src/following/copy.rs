@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use chronik_model::batch::batches;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset};
 use chronik_protocol::fetch::replica::ReplicaRecords;
@@ -110,8 +111,22 @@ impl Shard {
 }
 
 impl Replicas {
+    /// The store keeps large batches in the memory that they came in, and counts only their own bytes. So they get memory of
+    /// their own, unless they are nearly all of an answer of `answer_bytes`.
+    pub(super) fn detach_kept(&self, found: &mut [ReplicaRecords], answer_bytes: usize) {
+        let kept_bytes = |it: &ReplicaRecords| {
+            let slot = self.slot_of(it.partition);
+            slot.map_or(0, |slot| self.store.kept_bytes(slot, &it.records))
+        };
+        if (1..answer_bytes / 8 * 7).contains(&found.iter().map(kept_bytes).sum()) {
+            for part in found.iter_mut().filter(|it| kept_bytes(it) > 0) {
+                part.records = Bytes::copy_from_slice(&part.records);
+            }
+        }
+    }
+
     /// Appends batches with the leader's offsets, epochs and times.
-    fn append_copies(&mut self, followed: &mut Followed, records: &[u8]) -> Result<(), String> {
+    fn append_copies(&mut self, followed: &mut Followed, records: &Bytes) -> Result<(), String> {
         let (slot, leader_epoch) = (followed.slot, followed.leader_epoch);
         for batch in batches(records) {
             let batch = batch.map_err(|error| error.to_string())?;
@@ -141,7 +156,8 @@ impl Replicas {
                 self.store.reset(slot, base, None);
                 followed.log_start = Offset::ZERO;
             }
-            self.store.append_copy(slot, header, batch.bytes());
+            self.store
+                .append_fetched(slot, header, batch.bytes(), records);
             assert_eq!(
                 self.held_log(slot).log_end,
                 header.last_offset().next(),
@@ -236,7 +252,7 @@ mod tests {
     fn copies(epochs: &[i32]) -> bool {
         let (mut shard, mut followed) = follower();
         (0..).zip(epochs).all(|(offset, epoch)| {
-            let batch = batch(offset, *epoch);
+            let batch = Bytes::from(batch(offset, *epoch));
             shard.replicas.append_copies(&mut followed, &batch).is_ok()
         })
     }
@@ -248,7 +264,7 @@ mod tests {
             let store = &mut shard.replicas.store;
             store.note_restored(followed.slot, LeaderEpoch(2));
         }
-        let records = [0, 5, 9].map(|offset| batch(offset, 2)).concat();
+        let records = Bytes::from([0, 5, 9].map(|offset| batch(offset, 2)).concat());
         let replicas = &mut shard.replicas;
         replicas.append_copies(&mut followed, &records).unwrap();
         replicas.store.end_run();
@@ -258,7 +274,7 @@ mod tests {
             high_watermark: Offset(leader.end),
             log_start: Offset(leader.start),
             diverging: Some((LeaderEpoch(2), Offset(leader.end))),
-            records: bytes::Bytes::new(),
+            records: Bytes::new(),
         };
         let out = &mut ShardOutputs::default();
         shard.take_records(&mut followed, &found, out).unwrap();

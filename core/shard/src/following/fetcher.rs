@@ -9,6 +9,7 @@ use chronik_model::{LeaderEpoch, Mono, Offset, TopicPartition};
 use chronik_protocol::fetch::replica::{ReplicaFetch, ReplicaPosition, next_session_epoch};
 use chronik_storage::LogSlot;
 
+use super::catch_up::CatchUpSize;
 use super::uncommitted::Uncommitted;
 
 /// A partition that failed is asked for again after this time, which doubles up to the last. The first one is short: after
@@ -96,6 +97,7 @@ pub(super) struct Fetcher {
     resume_at: Option<Mono>,
     backoff_ms: i64,
     has_warned: bool,
+    pub(super) catch_up: CatchUpSize,
     pub(super) uncommitted: Uncommitted,
 }
 
@@ -122,6 +124,7 @@ impl Fetcher {
             self.leave_session(partition);
             self.partitions.remove(&partition);
             if self.partitions.is_empty() {
+                self.catch_up = CatchUpSize::default();
                 self.end_session();
             }
         }

@@ -88,12 +88,18 @@ impl LogStore {
         let Some(run) = self.past_journal.run.take() else {
             return;
         };
-        let OpenRun {
-            slot,
-            log_id,
-            placement,
-        } = run;
         let bytes = self.past_journal.chunk.split().freeze();
+        self.push_run((run.slot, run.log_id), run.placement, bytes);
+    }
+
+    /// Puts batches into the tail of their log, in the memory that they have.
+    pub(super) fn push_run(
+        &mut self,
+        (slot, log_id): (LogSlot, LogId),
+        placement: Placement,
+        bytes: Bytes,
+    ) {
+        assert!(!self.has_open_run(), "runs reach the tail in order");
         let length = bytes.len();
         let bytes = match &self.past_journal.keeper {
             Some(keeper) => keeper.keep(bytes),

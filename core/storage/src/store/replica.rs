@@ -1,12 +1,16 @@
 //! Replication: followers append copies, and read the frames that the leader's journal is writing.
 
-use chronik_model::Offset;
-use chronik_model::batch::BatchHeader;
+use bytes::Bytes;
+use chronik_model::batch::{BatchHeader, batches};
+use chronik_model::{LogId, Offset};
 
 use super::{LogStore, goes_past_journal};
 use crate::journal::frame::WritingFrame;
-use crate::log::LogSlot;
-use crate::log::placement::NewBatch;
+use crate::log::placement::{NewBatch, Placement};
+use crate::log::{LogSlot, Mode};
+
+/// Smaller batches are copied together, so that the tail has few runs.
+const MIN_SHARED_BYTES: u64 = 48 << 10;
 
 impl LogStore {
     /// Appends a batch of the leader as it is, with its offsets and epoch. The caller has checked its CRC. It may begin behind
@@ -15,6 +19,55 @@ impl LogStore {
     /// # Panics
     /// The batch begins below the log end, or the slot has no log.
     pub fn append_copy(&mut self, slot: LogSlot, header: &BatchHeader, batch: &[u8]) {
+        let (log_id, placement, past_journal) = self.place_copy(slot, header, batch);
+        self.copy_in((slot, log_id), placement, batch, past_journal);
+    }
+
+    /// The same for a batch within a leader's `answer`. A large one that goes past the journal stays in that memory, and
+    /// keeps all of it alive.
+    pub fn append_fetched(
+        &mut self,
+        slot: LogSlot,
+        header: &BatchHeader,
+        batch: &[u8],
+        answer: &Bytes,
+    ) {
+        let (log_id, placement, past_journal) = self.place_copy(slot, header, batch);
+        let bytes = batch.len() as u64;
+        if past_journal && self.is_large(batch) {
+            self.end_run();
+            self.space.promise(bytes);
+            self.push_run((slot, log_id), placement, answer.slice_ref(batch));
+        } else {
+            self.copy_in((slot, log_id), placement, batch, past_journal);
+        }
+    }
+
+    /// About how many bytes of these batches [`LogStore::append_fetched`] would keep where they are.
+    #[must_use]
+    pub fn kept_bytes(&self, slot: LogSlot, records: &[u8]) -> usize {
+        let log = self.held(slot);
+        let is_much = records.len() as u64 >= self.limits.bulk_bytes;
+        if log.mode == Mode::Journaled && log.bulk.is_none() && !is_much {
+            return 0;
+        }
+        let all = batches(records).map_while(Result::ok);
+        all.filter(|it| self.is_large(it.bytes()))
+            .map(|it| it.bytes().len())
+            .sum()
+    }
+
+    fn is_large(&self, batch: &[u8]) -> bool {
+        batch.len() as u64 >= MIN_SHARED_BYTES.min(self.limits.bulk_bytes)
+    }
+
+    /// Gives a batch its place in the log. The flag says that it goes past the journal.
+    fn place_copy(
+        &mut self,
+        slot: LogSlot,
+        header: &BatchHeader,
+        batch: &[u8],
+    ) -> (LogId, Placement, bool) {
         assert_eq!(
             header.size_bytes(),
             batch.len(),
@@ -30,8 +83,7 @@ impl LogStore {
             log.note_transactional(batch, header.leader_epoch(), None);
         }
         log.invariants();
-        let log_id = log.log_id;
-        self.copy_in((slot, log_id), placement, batch, past_journal);
+        (log.log_id, placement, past_journal)
     }
 
     /// Forgets what producers have written below `start`. Nothing is written: a start may know it again.

@@ -50,7 +50,8 @@ impl Model {
             .unwrap()
             .assign(Offset(after + gap), LeaderEpoch(epoch));
         let header = BatchHeader::parse(&bytes).unwrap();
-        shell.store.append_copy(slot, &header, &bytes);
+        let answer = bytes::Bytes::copy_from_slice(&bytes);
+        shell.store.append_fetched(slot, &header, &answer, &answer);
         shell.store.end_run();
         let log = shell.store.log(slot).unwrap();
         let journaled = log.mode == Mode::Journaled;
