@@ -42,9 +42,9 @@ def write(out: Path) -> Path:
         raise Failed("/usr/share lacks the licence of glibc: install its documentation, or build on Debian")
     for file in glibc:
         owners[_text(file)].append("The GNU C Library")
-    page = _text(REPOSITORY / "shell/console/web/dist/index.html")
+    page = _text(REPOSITORY / "features/console/web/dist/index.html")
     owners[page.split("/*! Contains Preact.\n")[1].partition("*/")[0].strip()].append("Preact")
-    head = _text(REPOSITORY / "core/schema/src/protobuf/builtin.txt").partition("\n\n// file ")[0]
+    head = _text(REPOSITORY / "features/schemas/core/schema/src/protobuf/builtin.txt").partition("\n\n// file ")[0]
     bsd = re.sub(r"(?m)^// ?", "", head.split("under this licence:\n")[1]).strip()
     owners[bsd].append("google/protobuf")
     owners[_text(REPOSITORY / "LICENSE").partition("END OF TERMS")[0].strip()] += ["google/type", "confluent"]

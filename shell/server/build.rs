@@ -8,12 +8,14 @@ use std::process::Command;
 
 const ROOT: &str = "../..";
 /// What the server is made of, as git's path patterns.
-const SOURCES: [&str; 7] = [
+const SOURCES: [&str; 9] = [
     "Cargo.lock",
     "Cargo.toml",
+    "client",
+    "commands",
     "core",
+    "features",
     "shell",
-    ":!shell/bench",
     ":!*tests.rs",
     ":!*/tests/*",
 ];

@@ -10,7 +10,7 @@ from playwright.sync_api import Browser, Locator, expect, sync_playwright
 from console.consoles import PATIENCE_S
 from support.harness import REPOSITORY, ChronikBroker
 
-AXE = REPOSITORY / "shell/console/web/node_modules/axe-core/axe.min.js"
+AXE = REPOSITORY / "features/console/web/node_modules/axe-core/axe.min.js"
 # Chromium asks no host of its maker.
 FLAGS = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"]
 

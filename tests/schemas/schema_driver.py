@@ -1,4 +1,4 @@
-"""Asks the crate `chronik-schema` about cases. core/schema/examples/schema_driver.rs lists their keys.
+"""Asks the crate `chronik-schema` about cases. features/schemas/core/schema/examples/schema_driver.rs lists their keys.
 
 CHRONIK_SEED chooses other generated schemas and values.
 """

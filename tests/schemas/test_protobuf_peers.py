@@ -23,7 +23,7 @@ from schemas.schema_driver import SEED, Case, ask
 from support.harness import REPOSITORY
 
 PACKAGES = Path(sysconfig.get_path("purelib"))
-BUILT_IN = REPOSITORY / "core/schema/src/protobuf/builtin.txt"
+BUILT_IN = REPOSITORY / "features/schemas/core/schema/src/protobuf/builtin.txt"
 OF_PROTOBUF = "any source_context type api descriptor duration empty field_mask struct timestamp wrappers"
 BUILT_IN_HEAD = """\
 // The files that a Protobuf schema may import without a reference, printed from their descriptors without comments.

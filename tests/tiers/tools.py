@@ -12,7 +12,7 @@ from tiers.commands import REPOSITORY, TARGET, Failed, Shell, Word
 VENV = TARGET / "venv"
 PYTHON = VENV / "bin/python"
 REQUIREMENTS = REPOSITORY / "tests/requirements.txt"
-CONSOLE = REPOSITORY / "shell/console/web"
+CONSOLE = REPOSITORY / "features/console/web"
 # What pytest ends with when it has selected no test.
 NO_TESTS = 5
 # The load generator needs librdkafka, so it is no default member. With the server it has the features that clippy sees.
@@ -120,7 +120,8 @@ def dist_servers(shell: Shell) -> None:
 
 def installed_by_cargo(shell: Shell) -> None:
     """`cargo install` from this repository's git URL into target/installed, once for each commit of Rust sources."""
-    last = ("git", "log", "-1", "--format=%H", "--", "Cargo.toml", "Cargo.lock", "core", "shell")
+    folders = ("client", "commands", "core", "features", "shell")
+    last = ("git", "log", "-1", "--format=%H", "--", "Cargo.toml", "Cargo.lock", *folders)
     commit = subprocess.run(last, capture_output=True, text=True, check=False).stdout.strip()
     if not commit:
         raise Failed("cargo install --git needs a clone, and these sources have no history")

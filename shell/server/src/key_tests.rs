@@ -9,7 +9,7 @@ use chronik_model::config::{
     topic_keys, validate,
 };
 
-use crate::manual::{SERVER_CRATES, repository};
+use crate::manual::{PRODUCT, SERVER_CRATES, repository};
 
 /// Values of every kind, of which some are valid for any key, and one is not its default.
 const VALUES: &[&str] = &[
@@ -60,7 +60,7 @@ fn keys_are_marked_as_honoured_where_something_reads_them() {
 fn every_setting_is_read_by_some_machine() {
     let config = Path::new("core/model/src/config");
     let mut readers = String::new();
-    for directory in ["core", "shell"] {
+    for directory in PRODUCT {
         readers.extend(sources(
             &repository().join(directory),
             &repository().join(config),
@@ -106,7 +106,7 @@ fn changes_settings(key: &ConfigKey, of_broker: bool) -> bool {
 /// Every text in the code of the server, and the bounds that groups are held to.
 fn names_in_code() -> BTreeSet<String> {
     let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/manual");
-    let crates = SERVER_CRATES.map(|it| repository().join("shell").join(it).join("src"));
+    let crates = SERVER_CRATES.map(|(_, it)| repository().join(it).join("src"));
     let mut own: String = crates.iter().flat_map(|it| sources(it, &manual)).collect();
     // Cordons and throttles of all brokers are read from the metadata.
     for file in [
@@ -115,7 +115,7 @@ fn names_in_code() -> BTreeSet<String> {
         "core/controller/src/config_validator.rs",
         "core/model/src/tier/attach.rs",
         "core/shard/src/throttle.rs",
-        "shell/registry-client/src/outside.rs",
+        "features/schemas/client/src/outside.rs",
         "shell/tls/src/settings.rs",
     ] {
         own += &code_of(&repository().join(file));
@@ -123,8 +123,11 @@ fn names_in_code() -> BTreeSet<String> {
     let bounds = code_of(&repository().join("core/model/src/config/group_keys.rs"));
     let bounds = bounds.split('"').filter(|text| text.starts_with("group."));
     // The keys for an outside registry are those of a client, behind a prefix.
-    let client = ["client/src/login/registry.rs", "tls/src/settings.rs"];
-    let client = client.map(|it| code_of(&repository().join("shell").join(it)));
+    let client = [
+        "client/shell/src/login/registry.rs",
+        "shell/tls/src/settings.rs",
+    ];
+    let client = client.map(|it| code_of(&repository().join(it)));
     let prefixed = client.iter().flat_map(|it| it.split('"'));
     let named = own.split('"').chain(bounds).map(str::to_owned);
     (named.chain(prefixed.map(|it| format!("registry.{it}")))).collect()

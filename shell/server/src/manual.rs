@@ -11,10 +11,24 @@ mod shown;
 
 use std::path::{Path, PathBuf};
 
-/// The folders in `shell` that only the server is made of.
-pub(crate) const SERVER_CRATES: [&str; 13] = [
-    "broker", "console", "disk", "http", "metrics", "mirror", "ports", "registry", "rest",
-    "runtime", "search", "server", "settings",
+/// The folders that the product is made of.
+pub(crate) const PRODUCT: [&str; 5] = ["client", "commands", "core", "features", "shell"];
+
+/// The crates that only the server is made of: the name under which each logs, and its folder.
+pub(crate) const SERVER_CRATES: [(&str, &str); 13] = [
+    ("broker", "shell/broker"),
+    ("console", "features/console"),
+    ("disk", "shell/disk"),
+    ("http", "shell/http"),
+    ("metrics", "shell/metrics"),
+    ("mirror", "features/mirror/service"),
+    ("ports", "shell/ports"),
+    ("registry", "features/schemas/service"),
+    ("rest", "features/rest"),
+    ("runtime", "shell/runtime"),
+    ("search", "features/search/service"),
+    ("server", "shell/server"),
+    ("settings", "shell/settings"),
 ];
 
 #[test]

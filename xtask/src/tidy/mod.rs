@@ -28,6 +28,7 @@ const RULES: &[Rule] = &[
     edges::imports,
     edges::broker_alone,
     purity::dependencies,
+    purity::lints,
     purity::paths,
     purity::wire_structs,
     purity::one_client,

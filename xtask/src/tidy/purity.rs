@@ -1,4 +1,4 @@
-//! The walls around the core: no IO, clock, thread or operating system in `core/`, wire structs
+//! The walls around the core: no IO, clock, thread or operating system in any folder `core/`, wire structs
 //! only at the door, `unsafe` only where it is named.
 
 use super::Problem;
@@ -56,7 +56,7 @@ const IMPURE_PATHS: &[&str] = &[
 /// Files that may hold `unsafe`, each with a reason. A file that no longer does must leave.
 const UNSAFE_FILES: &[&str] = &[
     // Calls librdkafka where the safe wrapper costs more than the call.
-    "shell/bench/src/librdkafka/native_calls.rs",
+    "tools/bench/src/librdkafka/native_calls.rs",
     // System calls that no library wraps.
     "shell/disk/src/lease.rs",
     "shell/disk/src/pacing.rs",
@@ -64,7 +64,7 @@ const UNSAFE_FILES: &[&str] = &[
     // Fills memory that was not zeroed first.
     "shell/broker/src/event_loop/receive.rs",
     // Asks for ids that are 0 in a PID namespace, where rustix panics.
-    "shell/cli/src/terminal.rs",
+    "commands/src/terminal.rs",
     // Wraps the system's allocator, to count what an input takes.
     "tools/hostile/src/allocator.rs",
     // Wraps mimalloc, to count what a soak holds.
@@ -81,8 +81,28 @@ pub(super) fn dependencies(workspace: &Workspace) -> Vec<Problem> {
     let in_core = workspace
         .packages
         .iter()
-        .filter(|package| package.folder.starts_with("core/"));
+        .filter(|package| core_folder(&package.folder).is_some());
     in_core.flat_map(impure_dependencies).collect()
+}
+
+/// Clippy takes the nearest file above a crate, so each core needs a link to the one that forbids clocks and locks.
+pub(super) fn lints(workspace: &Workspace) -> Vec<Problem> {
+    const LINTS: &str = "core/clippy.toml";
+    let cores = workspace
+        .packages
+        .iter()
+        .filter_map(|it| core_folder(&it.folder));
+    cores
+        .map(|folder| format!("{folder}/clippy.toml"))
+        .filter(|file| workspace.text(file) != workspace.text(LINTS))
+        .map(|file| format!("{file}: must be a link to {LINTS}"))
+        .collect()
+}
+
+/// The folder called `core` that a path is or lies in: that of the broker, of the client or of a feature.
+fn core_folder(path: &str) -> Option<&str> {
+    let start = format!("/{path}/").find("/core/")?;
+    path.get(..start + "core".len())
 }
 
 fn impure_dependencies(package: &Package) -> Vec<Problem> {
@@ -105,7 +125,7 @@ fn impure_dependencies(package: &Package) -> Vec<Problem> {
 
 /// Core names nothing that reaches the operating system.
 pub(super) fn paths(workspace: &Workspace) -> Vec<Problem> {
-    let in_core = |path: &str| path.starts_with("core/");
+    let in_core = |path: &str| core_folder(path).is_some();
     forbidden(
         workspace,
         in_core,
@@ -137,10 +157,15 @@ pub(super) fn wire_structs(workspace: &Workspace) -> Vec<Problem> {
 
 /// Those who call brokers leave Kafka's requests to the client. Their tests may play a broker.
 pub(super) fn one_client(workspace: &Workspace) -> Vec<Problem> {
-    const CALLERS: [&str; 4] = ["core/mirror/", "shell/backup/", "shell/cli/", "shell/rest/"];
+    const CALLERS: [&str; 4] = [
+        "features/mirror/core/",
+        "features/backup/",
+        "commands/",
+        "features/rest/",
+    ];
     let is_caller =
         |path: &str| CALLERS.iter().any(|it| path.starts_with(it)) && !path.ends_with("tests.rs");
-    let why = "use a typed call of core/client/src/calls, or add one";
+    let why = "use a typed call of client/core/src/calls, or add one";
     forbidden(workspace, is_caller, WIRE_PATHS, why)
 }
 
@@ -226,6 +251,9 @@ mod tests {
         check("core/model", "tokio", Kind::Normal, false);
         check("core/model", "proptest", Kind::Dev, true);
         check("core/model", "cc", Kind::Build, false);
+        check("features/search/core", "tokio", Kind::Normal, false);
+        check("features/schemas/core/schema", "tokio", Kind::Normal, false);
+        check("features/search/service", "tokio", Kind::Normal, true);
         check("shell/broker", "tokio", Kind::Normal, true);
     }
 
@@ -271,15 +299,15 @@ mod tests {
         check("core/frontend/src/lib.rs", 1);
         check("core/frontend/src/fetch.rs", 0);
         check("core/frontend/src/api/metadata.rs", 0);
-        check("shell/cli/src/lib.rs", 0);
+        check("commands/src/lib.rs", 0);
     }
 
     #[test]
     fn only_the_client_builds_requests() {
         let text = "use chronik_protocol::messages::FetchRequest;";
         let problems = |file| one_client(&Workspace::of(&[(file, text)])).len();
-        assert_eq!(problems("shell/rest/src/read.rs"), 1);
-        assert_eq!(problems("core/client/src/calls/logs.rs"), 0);
+        assert_eq!(problems("features/rest/src/read.rs"), 1);
+        assert_eq!(problems("client/core/src/calls/logs.rs"), 0);
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub(super) fn crates(workspace: &Workspace) -> Vec<Problem> {
     let excused = excused(workspace.text(PAGE).unwrap_or_default());
     let problem = |package: &Package| {
         let (folder, lines) = (&package.folder, crate_lines(workspace, package));
-        let name = folder.rsplit('/').next()?;
+        let name = package.name.trim_start_matches("chronik-");
         (lines > MOST_CRATE_LINES && !excused.contains(&name)).then(|| {
             format!(
                 "{folder}: {lines} lines without tests are more than {MOST_CRATE_LINES}: split the crate, or say why under \"{HEADING}\" in {PAGE}"
@@ -156,6 +156,7 @@ mod tests {
             let files = [("core/a/src/lib.rs", &*full), (file, text), (PAGE, &page)];
             let mut workspace = Workspace::of(&files);
             workspace.packages.push(Package {
+                name: "chronik-a".to_owned(),
                 folder: "core/a".to_owned(),
                 ..Package::default()
             });

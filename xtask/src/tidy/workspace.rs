@@ -90,7 +90,7 @@ impl Workspace {
             let file_type = entry.file_type().map_err(fail)?;
             if file_type.is_dir() && !is_skipped(&name) && path != CLIENT_SUITES {
                 self.read_folder(&entry.path(), &format!("{path}/"))?;
-            } else if file_type.is_file() && is_text(&name) {
+            } else if is_text(&name) && entry.path().is_file() {
                 let bytes = fs::read(entry.path()).map_err(fail)?;
                 self.insert(path, String::from_utf8_lossy(&bytes).into_owned());
             }

@@ -10,7 +10,7 @@ use super::{check_page, files, repository, table};
 fn the_page_lists_every_code() {
     let in_message = Regex::new(r#""(E0\d{3}) "#).unwrap();
     let mut printed = BTreeSet::new();
-    for folder in ["core", "shell"] {
+    for folder in super::PRODUCT {
         for file in files(&repository().join(folder), "rs") {
             let text = std::fs::read_to_string(file).unwrap();
             printed.extend(in_message.captures_iter(&text).map(|it| it[1].to_owned()));

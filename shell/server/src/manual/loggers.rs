@@ -13,8 +13,8 @@ fn every_part_that_logs_is_a_logger() {
     let logs = Regex::new(r"\blog!\(").unwrap();
     let bypasses = Regex::new(r"\b(error|warn|info|debug|trace)!\(").unwrap();
     let mut parts = BTreeSet::from(["chronik_server".to_owned()]);
-    for name in SERVER_CRATES {
-        let source = repository().join("shell").join(name).join("src");
+    for (name, folder) in SERVER_CRATES {
+        let source = repository().join(folder).join("src");
         for path in files(&source, "rs") {
             let text = std::fs::read_to_string(&path).unwrap();
             assert!(!bypasses.is_match(&text), "{path:?}: use `log!`");

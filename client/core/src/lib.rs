@@ -3,7 +3,7 @@
 //! - [`calls`] turns plain values into Kafka's requests, and their responses into plain values.
 //! - [`KafkaClient`] sends a call to the broker that must answer it, and repeats it if asked to.
 //! - [`ErrorClass`] says of each error code whether a repetition can help, and whether it can harm.
-//! - A [`Transport`] brings connections and a clock. That of `shell/client` blocks on sockets. That of `core/mirror` is a state
+//! - A [`Transport`] brings connections and a clock. That of `client/shell` blocks on sockets. That of `features/mirror/core` is a state
 //!   machine whose host carries the bytes.
 //!
 //! **Invariant**: a request that changes something is sent once, unless its caller says when to repeat it.
