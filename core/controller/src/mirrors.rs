@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_model::codec::own;
-use chronik_model::mirror::{Mirrored, Phase, Seam};
+use chronik_model::mirror::{CutoverPoint, Mirrored, Phase};
 use chronik_model::{
     LeaderEpoch, Level, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition, fields, mutant,
 };
@@ -113,7 +113,7 @@ impl TopicImage {
 
     /// Where the source's batches end, if a mirror has opened the partition.
     #[must_use]
-    pub fn seam(&self, partition: PartitionIndex) -> Option<Seam> {
+    pub fn seam(&self, partition: PartitionIndex) -> Option<CutoverPoint> {
         let index = usize::try_from(partition.0).ok()?;
         self.mirrored.as_ref()?.seams.get(index).copied()
     }

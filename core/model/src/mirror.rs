@@ -79,7 +79,7 @@ pub enum TopicChange {
         /// The topic.
         topic: TopicId,
         /// One for each partition, by index.
-        seams: Vec<Seam>,
+        seams: Vec<CutoverPoint>,
     },
     /// Any topic but an internal one takes no more records of producers, who get an error that they retry. Markers pass.
     Fence(TopicId),
@@ -116,7 +116,7 @@ pub struct NewMirroredTopic {
 
 /// Where the source's batches end in a partition that was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Seam {
+pub struct CutoverPoint {
     /// The leader epoch in which the leader of the sealed topic reported this end. `Open` answers FENCED_LEADER_EPOCH if
     /// the partition has another by now. All batches of this cluster have a higher one.
     pub leader_epoch: LeaderEpoch,
@@ -151,7 +151,7 @@ pub struct Mirrored {
     /// How far it is.
     pub phase: Phase,
     /// By index, for the partitions that the topic had when it was opened. Empty in any other phase.
-    pub seams: Vec<Seam>,
+    pub seams: Vec<CutoverPoint>,
 }
 
 fields! { own:
@@ -173,7 +173,7 @@ fields! { own:
     struct NewMirroredTopic {
         name, source_id, partitions, replication_factor, configs, first_epoch, restored_epoch,
     }
-    struct Seam { leader_epoch, end, last_epoch, skip }
+    struct CutoverPoint { leader_epoch, end, last_epoch, skip }
     enum Phase { 0 => Following, 1 => Sealed, 2 => Orphaned, 3 => Open }
     struct Mirrored { mirror, source_id, phase, seams }
 }

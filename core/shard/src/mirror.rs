@@ -11,7 +11,7 @@ use bytes::Bytes;
 use chronik_controller::TopicImage;
 use chronik_messages::{Asker, PartitionAnswer, error_code};
 use chronik_model::batch::{BatchHeader, batches};
-use chronik_model::mirror::{Phase, Seam};
+use chronik_model::mirror::{CutoverPoint, Phase};
 use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, mutant};
 use chronik_protocol::own::mirror::{Append, Ends, MAX_OPEN_TRANSACTIONS};
 use chronik_storage::LogSlot;
@@ -30,7 +30,7 @@ pub(super) struct LedMirror {
     phase: Option<Phase>,
     is_fenced: bool,
     /// The topic is open, but the log may still lack what follows the seam.
-    opening: Option<Seam>,
+    opening: Option<CutoverPoint>,
     /// The source's log start. The log follows it as far as the high watermark allows, with each append.
     start: Offset,
     progress: Bytes,

@@ -2,8 +2,8 @@
 
 use chronik_model::config::TopicTiering;
 use chronik_model::mirror::{
-    DocumentChange, MAX_DOCUMENT_BYTES, MirrorChange, Mirrored, NewMirroredTopic, Phase, Seam,
-    TopicChange,
+    CutoverPoint, DocumentChange, MAX_DOCUMENT_BYTES, MirrorChange, Mirrored, NewMirroredTopic,
+    Phase, TopicChange,
 };
 use chronik_model::rng::Rng;
 use chronik_model::{
@@ -244,7 +244,7 @@ impl Changes<'_> {
         Ok(())
     }
 
-    fn open(&mut self, topic_id: TopicId, seams: &[Seam]) -> Decided {
+    fn open(&mut self, topic_id: TopicId, seams: &[CutoverPoint]) -> Decided {
         let (topic, mirrored) = self.own(topic_id, &[Phase::Sealed, Phase::Open])?;
         if mirrored.phase == Phase::Open && mirrored.seams == seams {
             return Ok(());
@@ -339,7 +339,7 @@ impl Changes<'_> {
     }
 
     /// Takes a topic that is not open to a phase. One in which the logs grow begins with new leader epochs.
-    fn enter(&mut self, topic_id: TopicId, phase: Phase, seams: Vec<Seam>) -> Decided {
+    fn enter(&mut self, topic_id: TopicId, phase: Phase, seams: Vec<CutoverPoint>) -> Decided {
         let unopened = [Phase::Following, Phase::Sealed, Phase::Orphaned];
         let (topic, known) = self.own(topic_id, &unopened)?;
         if known.phase == phase {

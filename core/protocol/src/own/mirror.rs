@@ -6,8 +6,8 @@ use bytes::Bytes;
 pub use chronik_model::codec::field::Field;
 use chronik_model::codec::own;
 pub use chronik_model::mirror::{
-    DocumentChange, MAX_DOCUMENT_BYTES, MirrorChange, Mirrored, NewMirroredTopic, Phase, Seam,
-    TopicChange,
+    CutoverPoint, DocumentChange, MAX_DOCUMENT_BYTES, MirrorChange, Mirrored, NewMirroredTopic,
+    Phase, TopicChange,
 };
 use chronik_model::{
     ErrorCode, LeaderEpoch, NodeId, Offset, ProducerId, TopicId, TopicPartition, fields,

@@ -6,7 +6,7 @@
 //! ```
 
 use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec, ControlKind, Marker};
-use chronik_model::mirror::Seam;
+use chronik_model::mirror::CutoverPoint;
 use chronik_model::{Now, Offset, ProducerEpoch, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::store::Append;
@@ -38,7 +38,7 @@ impl Replicas {
     }
 
     /// Covers the skipped offsets with an empty batch, such as compaction leaves. Consumers step over it.
-    fn skip_offsets(&mut self, slot: LogSlot, seam: Seam) {
+    fn skip_offsets(&mut self, slot: LogSlot, seam: CutoverPoint) {
         let lacking = (seam.end + i64::from(seam.skip)).since(self.held_log(slot).log_end);
         if seam.skip <= 0 || lacking <= 0 || mutant!(SkipIgnored) {
             return;

@@ -186,7 +186,7 @@ impl Bench {
     fn seal(&mut self, end: i64, skip: i32) -> TopicChange {
         let topic = self.partition.topic_id;
         self.change(TopicChange::Seal(topic));
-        let seams = vec![Seam {
+        let seams = vec![CutoverPoint {
             leader_epoch: self.epoch(),
             end: Offset(end),
             last_epoch: LeaderEpoch(5),

@@ -6,7 +6,7 @@ use chronik_controller::{
     Election, Endpoint, Event, IncarnationId, LogCut, MetadataRecord, Mirror, MirrorRecord, Office,
     PartitionImage, PartitionRecord, decode_batch, decode_snapshot, encode_batch, encode_snapshot,
 };
-use chronik_model::mirror::{Mirrored, Phase, Seam};
+use chronik_model::mirror::{CutoverPoint, Mirrored, Phase};
 use chronik_model::rng::Rng;
 use chronik_model::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicName,
@@ -24,7 +24,7 @@ use crate::target::{CONSTANT_BYTES, Failure, Handled, Target, handled};
 /// Structs of the smallest records, and the maps of an image.
 const BYTES_PER_INPUT_BYTE: u64 = 32;
 
-pub(super) const SEAM: Seam = Seam {
+pub(super) const SEAM: CutoverPoint = CutoverPoint {
     leader_epoch: LeaderEpoch(100),
     end: chronik_model::Offset(70),
     last_epoch: LeaderEpoch(5),

@@ -10,7 +10,8 @@ use chronik_protocol::own::handover::{
     CopiedOffset, GroupAction, GroupCopy, HandoverRequest, HandoverStep, ProducerCopy, Warrant,
 };
 use chronik_protocol::own::mirror::{
-    Append, DocumentChange, Field, MirrorChange, MirrorRequest, NewMirroredTopic, Seam, TopicChange,
+    Append, CutoverPoint, DocumentChange, Field, MirrorChange, MirrorRequest, NewMirroredTopic,
+    TopicChange,
 };
 
 use super::handlers::{Client, header, short_string};
@@ -79,8 +80,8 @@ pub(super) fn frame(key: ApiKey, body: &impl Field) -> Vec<u8> {
 }
 
 /// The leader epoch and the log end of a partition.
-fn seam_of(node: &Node, topic: &TopicImage, partition: TopicPartition) -> Option<Seam> {
-    Some(Seam {
+fn seam_of(node: &Node, topic: &TopicImage, partition: TopicPartition) -> Option<CutoverPoint> {
+    Some(CutoverPoint {
         leader_epoch: topic.partition(partition.partition)?.leader_epoch,
         end: node.log_end(partition)?,
         last_epoch: LeaderEpoch::NONE,
@@ -135,7 +136,7 @@ fn change(
         9 => TopicChange::Unseal(topic),
         10..=14 => {
             let seams = image.identities().filter_map(|it| seam_of(node, image, it));
-            let seams = seams.map(|it| Seam {
+            let seams = seams.map(|it| CutoverPoint {
                 end: near(rng, it.end),
                 skip: *pick(rng, &[0, 0, 7, 1 << 30]),
                 ..it
@@ -152,7 +153,12 @@ fn change(
     })
 }
 
-fn append(rng: &mut Rng, partition: TopicPartition, seam: Seam, batches: &[Vec<u8>]) -> Append {
+fn append(
+    rng: &mut Rng,
+    partition: TopicPartition,
+    seam: CutoverPoint,
+    batches: &[Vec<u8>],
+) -> Append {
     let mut records = match rng.below(4) {
         0 => pick(rng, batches).clone(),
         1 => damaged_batch(rng, batches),

@@ -14,7 +14,7 @@ use std::time::Duration;
 use chronik_client_core::calls::Topic;
 use chronik_controller::TopicImage;
 use chronik_model::{LeaderEpoch, Offset, mutant};
-use chronik_protocol::own::mirror::{Ends, Field, Phase, Seam, TopicChange};
+use chronik_protocol::own::mirror::{CutoverPoint, Ends, Field, Phase, TopicChange};
 
 use super::Obstacle::{Fatal, Refused, Unmet};
 use super::ends::{self, Key, LocatedPartition, Mark};
@@ -72,7 +72,7 @@ pub(super) fn open(
     let partitions: usize = topics.iter().map(|it| it.partitions.len()).sum();
     assert_eq!(ends.len(), partitions);
     debug_assert!(ends.iter().all(is_final));
-    let mut cutovers = ends.iter().map(|it| Seam {
+    let mut cutovers = ends.iter().map(|it| CutoverPoint {
         leader_epoch: it.leader_epoch,
         end: it.log_end,
         last_epoch: it.last_epoch,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use chronik_controller::TopicImage;
 use chronik_model::{LeaderEpoch, Offset, mutant};
-use chronik_protocol::own::mirror::{Ends, Phase, Seam, TopicChange};
+use chronik_protocol::own::mirror::{CutoverPoint, Ends, Phase, TopicChange};
 use serde::{Deserialize, Serialize};
 
 use super::Obstacle::Unmet;
@@ -27,7 +27,7 @@ pub(super) struct Tail(i64, i32, i64, u64);
 
 impl Tail {
     /// Without a cutover point all records are behind it: the partition was added after the opening.
-    pub(super) fn behind(cutover: Option<&Seam>) -> Self {
+    pub(super) fn behind(cutover: Option<&CutoverPoint>) -> Self {
         cutover.map_or(Self(0, -1, 0, 0), |it| {
             Self(it.end.0, it.last_epoch.0, 0, 0)
         })

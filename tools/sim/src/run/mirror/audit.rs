@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
 use chronik_mirror::verify::{Batch, Extent, Logs, Side, Wish, compare};
-use chronik_model::mirror::{Phase, Seam};
+use chronik_model::mirror::{CutoverPoint, Phase};
 
 use super::caller::{Broken, Caller, unless};
 use super::case::MirrorCase;
@@ -309,7 +309,7 @@ fn is_compacted(desk: &Desk, part: Part) -> bool {
     part == KEYS || (part == FRAIL && desk.terms.compacts_frail)
 }
 
-fn mirrored(desk: &Desk, site: Site, part: Part) -> Option<(Phase, Option<Seam>)> {
+fn mirrored(desk: &Desk, site: Site, part: Part) -> Option<(Phase, Option<CutoverPoint>)> {
     let mirrored = desk.image(site)?.topic_by_name(part.0)?.mirrored.as_ref()?;
     let seam = mirrored.seams.get(usize::try_from(part.1).ok()?);
     Some((mirrored.phase, seam.copied()))
