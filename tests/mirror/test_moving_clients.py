@@ -337,8 +337,12 @@ def move_back(old: Old, new: Cluster, folder: Path, stopped: list[Member], lines
     has_left = lambda: "Empty" in run(new.running()[0], "group", "describe", "words")[0]
     wait_until("the session of Streams to end", PATIENCE_S, has_left)
     assert "Note" not in mirror(new, "reverse", "old", "--finish")
-    for topic in (*KEPT, CHANGELOG):
+    for topic in KEPT:
         assert_same(values(source, topic), values(new.bootstrap, topic), f"the records of {topic}")
+    # If the killed leader has truncated its log, that has closed a segment, which may be compacted by now.
+    there, here = ([(it.key(), it.value()) for it in committed(one, CHANGELOG)] for one in (source, new.bootstrap))
+    assert len(set(there)) == len(there), "a count was written back twice"
+    assert set(here) <= set(there) and dict(here) == dict(there)
     new.stop()
     old.door.open(old.port)
     shutil.rmtree(folder / "state")
