@@ -154,7 +154,7 @@ impl Login {
     }
 
     /// The user of SCRAM as which the client logs in.
-    pub(crate) fn scram_user(&self) -> Option<&str> {
+    pub fn scram_user(&self) -> Option<&str> {
         match self.sasl.as_deref()? {
             Sasl::Fixed(credentials) => credentials.scram_user(),
             Sasl::Bearer(_) => None,

@@ -1,11 +1,13 @@
 //! Brokers, topics and coordinators.
 
 use chronik_model::{LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicName};
+use chronik_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use chronik_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
 use chronik_protocol::messages::metadata_response::MetadataResponseTopic;
 use chronik_protocol::messages::{
-    self, BrokerId, CreateTopicsRequest, FindCoordinatorRequest, MetadataRequest,
+    self, BrokerId, CreatePartitionsRequest, CreateTopicsRequest, FindCoordinatorRequest,
+    MetadataRequest,
 };
 
 use super::{text, wire_name};
@@ -153,6 +155,30 @@ pub fn create_topics(
         .with_topics(names.iter().map(named).collect());
     TypedCall::new(request, |response| {
         let answers = response.topics.iter().map(|it| {
+            let answer = check(it.error_code, it.error_message.as_deref());
+            (it.name.to_string(), answer)
+        });
+        answers.collect()
+    })
+}
+
+/// Gives topics `count` partitions in all, and answers for each by name. With `validate_only` it changes nothing.
+pub fn create_partitions(
+    names: &[TopicName],
+    count: i32,
+    validate_only: bool,
+    timeout_ms: i32,
+) -> TypedCall<CreatePartitionsRequest, Vec<(String, Answer)>> {
+    let topic = CreatePartitionsTopic::default()
+        .with_count(count)
+        .with_assignments(None);
+    let named = |name| topic.clone().with_name(wire_name(name));
+    let request = CreatePartitionsRequest::default()
+        .with_topics(names.iter().map(named).collect())
+        .with_validate_only(validate_only)
+        .with_timeout_ms(timeout_ms);
+    TypedCall::new(request, |response| {
+        let answers = response.results.iter().map(|it| {
             let answer = check(it.error_code, it.error_message.as_deref());
             (it.name.to_string(), answer)
         });

@@ -11,6 +11,7 @@ use super::words::{Word, Words};
 use super::{not_found, settle};
 use crate::client::Client;
 use crate::error::{ClientError, ClientResult};
+pub use chronik_security::acl::CLUSTER_NAME;
 pub use selection::Selection;
 
 /// Kafka's `AclPermissionType`.
@@ -107,11 +108,19 @@ pub fn list(client: &mut Client, selection: &Selection) -> ClientResult<Vec<Acl>
 /// without Alter on the cluster.
 pub fn create(client: &mut Client, selection: &Selection) -> ClientResult<Vec<Acl>> {
     let acls = selection.acls().map_err(ClientError::Usage)?;
+    add(client, &acls).map(|()| acls)
+}
+
+/// Creates exactly these ACLs, in their order.
+///
+/// # Errors
+/// As [`create`].
+pub fn add(client: &mut Client, acls: &[Acl]) -> ClientResult<()> {
     for some in acls.chunks(AT_ONCE) {
         let call = calls::create_acls(&Vec::from_iter(some.iter().map(numbered)));
         settle(client, "create the ACLs", &call, Result::<(), _>::from_iter)?;
     }
-    Ok(acls)
+    Ok(())
 }
 
 /// Deletes exactly these ACLs, and never another one.

@@ -69,6 +69,19 @@ impl ConfigEntry {
         self.source != source_name(SOURCE_DEFAULT)
     }
 
+    /// The name of its source in Kafka's `ConfigSource`, for a topic or a broker.
+    pub fn kafka_source(&self) -> &'static str {
+        let names = [
+            (SOURCE_TOPIC, "DYNAMIC_TOPIC_CONFIG"),
+            (SOURCE_BROKER, "DYNAMIC_BROKER_CONFIG"),
+            (SOURCE_BROKER_DEFAULT, "DYNAMIC_DEFAULT_BROKER_CONFIG"),
+            (SOURCE_FILE, "STATIC_BROKER_CONFIG"),
+            (SOURCE_DEFAULT, "DEFAULT_CONFIG"),
+        ];
+        let found = names.iter().find(|it| source_name(it.0) == self.source);
+        found.map_or("UNKNOWN", |it| it.1)
+    }
+
     /// Whether the topic has a value of its own.
     pub fn is_set_on_topic(&self) -> bool {
         self.source == source_name(SOURCE_TOPIC)
@@ -159,7 +172,10 @@ impl Alteration {
     }
 
     /// Sends to the controller, or the broker concerned, and again while the controller is moving.
-    fn send(&self, client: &mut Client, validate_only: bool) -> ClientResult<()> {
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    pub fn send(&self, client: &mut Client, validate_only: bool) -> ClientResult<()> {
         let changes = [(self.resource.clone(), self.values.clone())];
         let mut call = calls::alter_configs(&changes, validate_only);
         let condition = (self.reverts).map(|it| (CONFIG_TAG, it.to_be_bytes().to_vec().into()));

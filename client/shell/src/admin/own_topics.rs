@@ -36,6 +36,20 @@ pub fn check_deletion(name: &TopicName) -> ClientResult<()> {
     )
 }
 
+/// Refuses to add partitions to such a topic, or to delete its records. That breaks the registry's topic too.
+///
+/// # Errors
+/// [`ClientError::Usage`], which names the flag.
+pub fn check_change(name: &TopicName) -> ClientResult<()> {
+    let remedy = "To change it all the same, add --internal";
+    if name.as_str() == DEFAULT_TOPIC {
+        return Err(ClientError::Usage(format!(
+            "{name} holds the schemas of the registry. Nothing was changed. {remedy}"
+        )));
+    }
+    check(name, remedy)
+}
+
 /// Refuses a change after which the records of such a topic may expire. A default may be any value.
 ///
 /// # Errors

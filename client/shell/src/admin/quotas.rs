@@ -68,26 +68,51 @@ pub fn set(client: &mut Client, entity: &Entity, values: &[KeyValue]) -> ClientR
     }
     let (mut quotas, mut changes) = (Vec::new(), Vec::new());
     for KeyValue { key, value } in values {
-        let is_bytes = [Key::ProducerByteRate, Key::ConsumerByteRate]
-            .iter()
-            .any(|it| it.name() == key);
-        let number = match is_bytes {
-            true => parse_rate(value).map(|bytes| bytes as f64),
-            false => (value
-                .parse::<f64>()
-                .ok()
-                .filter(|it| it.is_finite() && *it > 0.0))
-            .ok_or_else(|| "expected a number above zero".to_owned()),
-        };
-        let number = number
+        let number = parse_value(key, value)
             .map_err(|why| ClientError::Usage(format!("{}={}: {why}", plain(key), plain(value))))?;
         quotas.extend(entity.quota(key, number));
         changes.push((key.as_str(), Some(number)));
     }
-    let what = format!("set the quotas of {entity}");
-    let call = calls::alter_quotas(&entity.0, &changes);
-    settle(client, &what, &call, identity)?;
+    alter(client, entity, &changes, false)?;
     Ok(quotas)
+}
+
+/// Changes all these keys or none, or only asks whether the cluster would. A key without a value is removed.
+///
+/// # Errors
+/// Those of [`Client::call`]; [`ClientError::Refused`] for a wrong key, or without AlterConfigs on the cluster.
+pub fn alter(
+    client: &mut Client,
+    entity: &Entity,
+    changes: &[(&str, Option<f64>)],
+    validate_only: bool,
+) -> ClientResult<()> {
+    let mut call = calls::alter_quotas(&entity.0, changes);
+    call.request_mut().validate_only = validate_only;
+    settle(
+        client,
+        &format!("set the quotas of {entity}"),
+        &call,
+        identity,
+    )
+}
+
+/// The value of a key, per second. Rates of bytes may end in K, M or G.
+///
+/// # Errors
+/// What was expected.
+pub fn parse_value(key: &str, text: &str) -> Result<f64, String> {
+    if [Key::ProducerByteRate, Key::ConsumerByteRate]
+        .map(Key::name)
+        .contains(&key)
+    {
+        return parse_rate(text).map(|bytes| bytes as f64);
+    }
+    let number = text
+        .parse::<f64>()
+        .ok()
+        .filter(|it| it.is_finite() && *it > 0.0);
+    number.ok_or_else(|| "expected a number above zero".to_owned())
 }
 
 /// Removes these keys of exactly this entity, or without keys all of them. Returns what they were.
@@ -131,7 +156,8 @@ impl Entity {
     }
 
     /// With the usual spelling of an address.
-    fn canonical(&self) -> Self {
+    #[must_use]
+    pub fn canonical(&self) -> Self {
         let mut parts = self.0.clone();
         if let Some(ip) = parts.get_mut(EntityType::Ip.name()) {
             let name = Name::new(EntityType::Ip, ip.as_deref());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client_core::calls::{self, EARLIEST, LATEST, Topic, wire_name};
-use chronik_client_core::{Call, Target};
+use chronik_client_core::{Answer, Call, Target};
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicName};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -37,15 +37,61 @@ pub struct NewTopic {
 /// # Errors
 /// Those of [`Client::call`].
 pub fn create(client: &mut Client, names: &[TopicName], new: &NewTopic) -> ClientResult<Outcomes> {
+    send_creation(client, names, new, false)
+}
+
+/// Creates one topic, or only asks whether the cluster would.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`ClientError::Refused`].
+pub fn create_one(
+    client: &mut Client,
+    name: &TopicName,
+    new: &NewTopic,
+    validate_only: bool,
+) -> ClientResult<()> {
+    let outcomes = send_creation(client, std::slice::from_ref(name), new, validate_only)?;
+    outcomes.into_iter().try_for_each(|it| it.1)
+}
+
+fn send_creation(
+    client: &mut Client,
+    names: &[TopicName],
+    new: &NewTopic,
+    validate_only: bool,
+) -> ClientResult<Outcomes> {
     let configs = Vec::from_iter(new.config.iter().map(|it| (&*it.key, &*it.value)));
     let timeout_ms = client.broker_timeout_ms();
-    let call = calls::create_topics(names, new.partitions, new.replicas, &configs, timeout_ms);
-    let answers = call_controller(client, &call, |answers| {
+    let mut call = calls::create_topics(names, new.partitions, new.replicas, &configs, timeout_ms);
+    call.request_mut().validate_only = validate_only;
+    outcomes_of(client, &call, "create topic")
+}
+
+/// Gives topics `count` partitions in all. With `dry_run` the controller only checks that.
+///
+/// # Errors
+/// Those of [`Client::call`].
+pub fn add_partitions(
+    client: &mut Client,
+    names: &[TopicName],
+    count: i32,
+    dry_run: bool,
+) -> ClientResult<Outcomes> {
+    let call = calls::create_partitions(names, count, dry_run, client.broker_timeout_ms());
+    outcomes_of(client, &call, "add partitions to topic")
+}
+
+fn outcomes_of(
+    client: &mut Client,
+    call: &impl Call<Answer = Vec<(String, Answer)>>,
+    verb: &str,
+) -> ClientResult<Outcomes> {
+    let answers = call_controller(client, call, |answers| {
         let errors = answers.iter().filter_map(|it| it.1.as_ref().err());
         errors.map(|it| it.code).collect()
     })?;
     let outcomes = answers.into_iter().map(|(name, answer)| {
-        let outcome = answer.or_refused(format_args!("create topic {name}"));
+        let outcome = answer.or_refused(format_args!("{verb} {name}"));
         (name, outcome)
     });
     Ok(outcomes.collect())

@@ -13,9 +13,8 @@ use chronik_protocol::messages::alter_user_scram_credentials_request::{
 use chronik_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
 };
-use chronik_security::sasl::{
-    DEFAULT_ITERATIONS, ITERATIONS, Mechanism, ScramCredential, ScramHash,
-};
+pub use chronik_security::sasl::{DEFAULT_ITERATIONS, ITERATIONS};
+use chronik_security::sasl::{Mechanism, ScramCredential, ScramHash};
 use clap::Args;
 use ring::{digest, pbkdf2};
 use serde::Serialize;
@@ -139,7 +138,10 @@ pub fn delete(client: &mut Client, user: &str) -> ClientResult<()> {
 }
 
 /// ACLs name a principal. Users and quotas take the bare name, and one with the type before it would match nobody.
-pub(super) fn check_name(user: &str) -> ClientResult<()> {
+///
+/// # Errors
+/// [`ClientError::Usage`] for such a name.
+pub fn check_name(user: &str) -> ClientResult<()> {
     user.strip_prefix("User:").map_or(Ok(()), |name| {
         let why = format!("only ACLs have User: before a name: write {}", plain(name));
         Err(ClientError::Usage(why))
@@ -192,14 +194,40 @@ fn store(
                 .map(|it| it.iterations)
                 .filter(|it| ITERATIONS.contains(it));
             let iterations = salting.iterations.or(kept).unwrap_or(DEFAULT_ITERATIONS);
-            let new = salted(hash, password, iterations)?.with_name(text(user));
-            let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![new]);
-            alter(client, &format!("{what} for {mechanism}"), &request)?;
+            let new = Credential {
+                user: user.to_owned(),
+                mechanism,
+                iterations,
+            };
+            upsert(client, what, &new, password)?;
             stored.push(mechanism);
         }
     }
     let mut others = old.iter().filter(|it| !stored.contains(&it.mechanism));
     others.try_for_each(|it| remove(client, what, it))
+}
+
+/// Stores one credential, and leaves the user's other one. `what` ends the word "cannot" in an error.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`ClientError::Refused`] without Alter on the cluster.
+pub fn upsert(
+    client: &mut Client,
+    what: &str,
+    new: &Credential,
+    password: &str,
+) -> ClientResult<()> {
+    let what = format!("{what} for {}", new.mechanism);
+    let hash = ScramHash::ALL
+        .into_iter()
+        .find(|it| it.code() == MECHANISMS.code(new.mechanism));
+    let hash = hash.ok_or_else(|| ClientError::cannot(&what, "there is no such mechanism"))?;
+    let new = salted(hash, password, new.iterations)?.with_name(text(&new.user));
+    alter(
+        client,
+        &what,
+        &AlterUserScramCredentialsRequest::default().with_upsertions(vec![new]),
+    )
 }
 
 fn salted(
@@ -231,7 +259,11 @@ fn salted(
         .with_salted_password(salted.into()))
 }
 
-fn remove(client: &mut Client, what: &str, old: &Credential) -> ClientResult<()> {
+/// Removes one credential.
+///
+/// # Errors
+/// As [`upsert`].
+pub fn remove(client: &mut Client, what: &str, old: &Credential) -> ClientResult<()> {
     let deletion = ScramCredentialDeletion::default()
         .with_name(text(&old.user))
         .with_mechanism(MECHANISMS.code(old.mechanism));

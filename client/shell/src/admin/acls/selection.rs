@@ -66,6 +66,42 @@ pub struct Selection {
     pub pattern: Option<Word>,
 }
 
+impl Acl {
+    /// Whether a search for this name of a resource, with this pattern, finds it.
+    pub fn is_found_by(&self, name: &str, pattern: Word) -> bool {
+        match (pattern, self.pattern) {
+            ("match", "prefixed") => name.starts_with(&self.name),
+            ("match", _) => self.name == name || self.name == WILDCARD,
+            _ => self.name == name && (pattern == "any" || pattern == self.pattern),
+        }
+    }
+
+    /// Checks the principal, the host, the name and the pattern of a new one.
+    ///
+    /// # Errors
+    /// Why it would match no request.
+    pub fn check(&self) -> Result<(), String> {
+        if self.resource_type == "cluster" && self.name != CLUSTER_NAME {
+            return Err(format!("the name of the cluster is {CLUSTER_NAME}"));
+        }
+        let is_foreign = |it: char| !it.is_ascii_alphanumeric() && !"._-".contains(it);
+        if self.resource_type == "topic" && self.name != WILDCARD && self.name.contains(is_foreign)
+        {
+            return Err("no topic can match: give one name, '*' for all, or a prefix without '*' and the pattern prefixed".to_owned());
+        }
+        // The names of all other resources follow the same rules.
+        let alike = Selection {
+            allow: vec![self.principal.clone()],
+            host: vec![self.host.clone()],
+            operation: vec![self.operation],
+            topic: vec![self.name.clone()],
+            pattern: Some(self.pattern),
+            ..Selection::default()
+        };
+        alike.check()
+    }
+}
+
 impl Selection {
     /// The ACLs that it spells out, in order.
     ///
@@ -126,12 +162,7 @@ impl Selection {
             !self.names_operations() || self.operations(acl.resource_type).contains(&acl.operation);
         let has_pattern = |pattern| matches!(pattern, "any" | "match") || pattern == acl.pattern;
         let is_named = |(resource_type, name, pattern): (Word, &str, Word)| {
-            let fits = match (pattern, acl.pattern) {
-                ("match", "prefixed") => name.starts_with(&acl.name),
-                ("match", _) => acl.name == name || acl.name == WILDCARD,
-                _ => acl.name == name && has_pattern(pattern),
-            };
-            fits && resource_type == acl.resource_type
+            acl.is_found_by(name, pattern) && resource_type == acl.resource_type
         };
         let is_resource = match self.resources().next() {
             None => self.pattern.is_none_or(has_pattern),
