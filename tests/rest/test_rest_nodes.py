@@ -173,3 +173,14 @@ def test_a_read_of_a_partition_without_a_leader_is_told_to_ask_again(cluster: Cl
     cluster.node(3).start()
     wait_until("the leader", PATIENCE_S, lambda: proxies[1].send(line)[0] == 200)
     assert values(proxies[1].read("lone")) == [7]
+
+
+def test_each_node_changes_topics_and_reads_its_own_changes(proxies: dict[int, Proxy]) -> None:
+    for node, proxy in proxies.items():
+        topics, name = "/v3/clusters/any/topics", f"of-{node}"
+        assert proxy.send(f"POST {topics}", {"topic_name": name, "replication_factor": 3})[0] == 201
+        proxy.get(f"PATCH {topics}/{name}", {"partitions_count": 4})
+        told = proxy.get(f"GET {topics}/{name}")
+        assert (told["partitions_count"], told["replication_factor"]) == (4, 3)
+        proxy.get(f"PUT {topics}/{name}/configs/retention.ms", {"value": "9"})
+        assert proxy.get(f"GET {topics}/{name}/configs/retention.ms")["value"] == "9"

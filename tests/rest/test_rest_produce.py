@@ -113,7 +113,7 @@ def test_a_bad_request_gets_its_code_and_writes_nothing(proxy: Proxy, bootstrap:
         ("GET /topics/missing", None, 40401, "no topic missing"),
         (f"GET /topics/{topic}/partitions/-1", None, 40402, ""),
         (f"DELETE /topics/{topic}", None, 405, "GET and POST"),
-        ("GET /v3/clusters/any/acls", None, 404, "/topics"),
+        ("GET /v3/clusters/any/links", None, 404, "/topics"),
         (f"POST {records_path(topic)}", b" ", 42206, "no record"),
         (f"POST {records_path(topic)}", b"[]", 400, "an object"),
         (f"POST {records_path(topic)}", b'{"value": {"data": "' + b"a" * (5 << 20), 413, "send less"),

@@ -22,6 +22,7 @@ pub mod principal;
 pub mod rights;
 pub mod rng;
 pub mod schema_ids;
+pub mod spelling;
 pub mod streams;
 pub mod tier;
 pub mod time;

@@ -1,4 +1,4 @@
-//! Produce and consume over HTTP, with the API of Confluent's REST Proxy.
+//! Produce, consume and administer over HTTP, with the API of Confluent's REST Proxy.
 //!
 //! The service is a Kafka client of its own node, in the caller's name. In a cluster the node forwards that client's
 //! requests, so nothing here looks for a leader.
@@ -8,9 +8,11 @@
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 
+mod admin;
 mod body;
 mod consumer;
 mod format;
+mod json_key;
 mod lists;
 mod produce;
 mod raw;
@@ -70,6 +72,8 @@ pub struct Rest {
     others: Arc<Lane>,
     /// Why the port serves fewer callers than its address suggests.
     warning: Option<String>,
+    /// `rest.anonymous.admin.enable`.
+    has_anonymous_admin: bool,
     /// Known once the node has joined its cluster.
     cluster_id: OnceLock<String>,
     requests: AtomicU64,
@@ -127,6 +131,7 @@ impl Rest {
             reads: lane(READS, READS),
             others: lane(RUNNING, places),
             warning: guard.warning("REST", address),
+            has_anonymous_admin: config.console.rest_anonymous_admin,
             cluster_id: OnceLock::new(),
             requests: AtomicU64::new(0),
             failed_records: AtomicU64::new(0),
@@ -189,6 +194,7 @@ impl Service for Rest {
 
     fn begin(self: Arc<Self>, request: Request<'_>) -> Result<Begun, Problem> {
         self.requests.fetch_add(1, Ordering::Relaxed);
+        request.head.check_accepts_json()?;
         let asked = match Asked::of(request.head, &self.addresses) {
             Ok(asked) => asked,
             Err(refusal) => return Ok(Begun::Answered(refusal.response())),

@@ -1,4 +1,4 @@
-//! The cluster, its brokers, its topics and their partitions.
+//! Brokers, topics and partitions in v2.
 //!
 //! A client within a node is told of that node only. So replicas come from the node's view, once the client may see the topic.
 
@@ -9,44 +9,6 @@ use serde_json::{Map, Value, json};
 
 use crate::Call;
 use crate::refusal::{Done, FORBIDDEN, NO_PARTITION, NO_TOPIC, Refusal};
-
-/// What a cluster of v3 links to, by field and path. Generated clients need the fields, though the paths are not served.
-const LINKS: [(&str, &str); 6] = [
-    ("acls", "acls"),
-    ("brokers", "brokers"),
-    ("broker_configs", "broker-configs"),
-    ("consumer_groups", "consumer-groups"),
-    ("topics", "topics"),
-    (
-        "partition_reassignments",
-        "topics/-/partitions/-/reassignment",
-    ),
-];
-
-pub(crate) fn clusters(call: &Call<'_>) -> Value {
-    let metadata = json!({"self": format!("{}/v3/clusters", call.asked.url), "next": null});
-    json!({"kind": "KafkaClusterList", "metadata": metadata, "data": [cluster(call)]})
-}
-
-pub(crate) fn cluster(call: &Call<'_>) -> Value {
-    let id = call.rest.cluster_id();
-    let url = format!("{}/v3/clusters/{id}", call.asked.url);
-    let link = |(field, path): (&str, &str)| {
-        (
-            field.to_owned(),
-            json!({"related": format!("{url}/{path}")}),
-        )
-    };
-    // As in Metadata, every node names itself.
-    let controller = format!("brokers/{}", call.rest.node.id().0);
-    let links = LINKS.into_iter().chain([("controller", &*controller)]);
-    let mut fields: Map<_, _> = links.map(link).collect();
-    let metadata = json!({"self": url, "resource_name": format!("crn:///kafka={id}")});
-    fields.insert("metadata".to_owned(), metadata);
-    fields.insert("kind".to_owned(), "KafkaCluster".into());
-    fields.insert("cluster_id".to_owned(), id.into());
-    fields.into()
-}
 
 pub(crate) fn brokers(call: &Call<'_>) -> Value {
     let view = call.rest.node.view();

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::Call;
 use crate::format::{Format, V2, answer};
+use crate::json_key::respelled;
 use crate::lists::check_partition;
 use crate::raw::{Field, Fields};
 use crate::refusal::{Done, FORBIDDEN, NO_KEY_SCHEMA, NO_VALUE_SCHEMA, Refusal, TOO_LARGE};
@@ -42,7 +43,7 @@ pub(crate) fn records(
         "key_schema_id",
         "value_schema",
         "value_schema_id",
-    ]);
+    ])?;
     let items = list.items(MAX_RECORDS)?;
     if items.is_empty() {
         return Err(list.must_be("an array with at least one record"));
@@ -108,6 +109,11 @@ impl Encoder {
             };
             let found = Schemas::default().choose(call.client, (topic, part), choice);
             chosen = Some(found.map_err(|it| it.at(text.name))?);
+        } else if text.value.is_some_and(|it| !it.is_empty()) || matches!(id.int(), Ok(Some(1..))) {
+            let given = if text.value.is_some() { text } else { id };
+            return Err(
+                given.must_be("left out, unless Content-Type names avro, protobuf or jsonschema")
+            );
         }
         Ok(Self {
             part,
@@ -119,7 +125,7 @@ impl Encoder {
     /// A null stays one, in every format.
     fn encode(&self, data: Option<RawJson<'_>>) -> Done<Option<Vec<u8>>> {
         let name = self.part.name();
-        let encode = |data| match (&self.chosen, self.format) {
+        let encode = |data: RawJson<'_>| match (&self.chosen, self.format) {
             (Some(chosen), _) => chosen.encode(data),
             (None, Format::Schema(_)) => Err(Refusal::new(
                 match self.part {
@@ -130,7 +136,8 @@ impl Encoder {
             )),
             (None, format) => format.bytes(data),
         };
-        data.map(encode).transpose().map_err(|it| it.at(name))
+        let bytes = data.map(|it| respelled(self.part, self.format, it, encode));
+        bytes.transpose().map_err(|it| it.at(name))
     }
 }
 

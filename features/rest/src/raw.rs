@@ -1,8 +1,26 @@
 //! The fields of a request, which are read in place. So numbers keep their digits, and a body takes no memory beyond itself.
 
+use chronik_model::spelling::resembles;
 use chronik_schema::json::RawJson;
 
 use crate::refusal::{BAD_REQUEST, Done, Refusal, WRONG_FIELD};
+
+/// What a caller may expect to have an effect, as a field or a parameter, beside the names that its route takes.
+const NAMES_WITH_EFFECT: [&str; 13] = [
+    "dry_run",
+    "headers",
+    "isolation_level",
+    "key",
+    "max_bytes",
+    "offset",
+    "partition",
+    "partition_id",
+    "timestamp",
+    "topic",
+    "topics",
+    "topic_pattern",
+    "validate_only",
+];
 
 /// The members of an object that are not null. Of two with one name the last counts.
 #[derive(Debug, Clone, Copy)]
@@ -19,6 +37,27 @@ pub(crate) struct Scanner {
 /// The text of a string, or the spelling of anything else. Confluent takes `"1"` for `1`, and `true` for `"true"`.
 pub(crate) fn word(json: RawJson<'_>) -> String {
     json.string().unwrap_or_else(|| json.as_str().to_owned())
+}
+
+/// Without the byte order mark that some editors and shells write.
+pub(crate) fn unmarked(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
+}
+
+/// Whether a name means nothing in this API, even if it is misspelled. Such a name is meant for a gateway, a cache or the caller.
+pub(crate) fn is_foreign(name: &str, taken: &[&str]) -> bool {
+    !taken
+        .iter()
+        .chain(&NAMES_WITH_EFFECT)
+        .any(|it| resembles(name, it))
+}
+
+/// The message about a field or a parameter that is not among those `taken`.
+pub(crate) fn unknown(what: &str, name: &str, taken: &[&str]) -> String {
+    match taken {
+        [] => format!("unknown {what} {name:.64}: this route takes none"),
+        _ => format!("unknown {what} {name:.64}: it takes {}", taken.join(", ")),
+    }
 }
 
 /// The same text without spaces between its parts.
@@ -44,6 +83,7 @@ impl<'a> Fields<'a> {
 
     /// Those of the body of a request. An empty body has none.
     pub(crate) fn of_body(bytes: &'a [u8]) -> Done<Self> {
+        let bytes = unmarked(bytes);
         if bytes.trim_ascii().is_empty() {
             return Ok(Self(RawJson::trusted("{}")));
         }
@@ -52,40 +92,39 @@ impl<'a> Fields<'a> {
         Self::of(body).map_err(|it| it.at("the body"))
     }
 
-    /// Those with these names, in one pass.
-    pub(crate) fn take<const N: usize>(self, names: [&'static str; N]) -> [Field<'a>; N] {
-        let mut fields = names.map(|name| Field { name, value: None });
-        self.fill(&mut fields);
-        fields
+    /// Those with these names. Any other is refused, unless it [`is_foreign`] or empty.
+    pub(crate) fn take<const N: usize>(self, names: [&'static str; N]) -> Done<[Field<'a>; N]> {
+        self.read(names, |name, value| {
+            value.is_empty() || is_foreign(name, &names)
+        })
     }
 
-    /// Refuses any other member. Data under a wrong name would be dropped, and the caller told that all went well.
-    pub(crate) fn only(self, names: &[&str]) -> Done<Self> {
-        for (name, value) in self.members() {
-            if value.as_str() != "null" && !names.contains(&name.as_str()) {
-                let why = format!("unknown field {name:.64}: it takes {}", names.join(", "));
-                return Err(Refusal::new(WRONG_FIELD, why));
-            }
-        }
-        Ok(self)
-    }
-
-    /// As [`Self::take`], where there may be no others.
+    /// Refuses any other member. Data or a setting under a wrong name would be dropped, and the caller told that all went well.
     pub(crate) fn exactly<const N: usize>(self, names: [&'static str; N]) -> Done<[Field<'a>; N]> {
-        Ok(self.only(&names)?.take(names))
+        self.read(names, |_, _| false)
     }
 
-    fn members(self) -> impl Iterator<Item = (String, RawJson<'a>)> {
-        let members = self.0.members();
-        members.filter_map(|(name, value)| Some((word(name?), value)))
+    /// Those with these names, of an object that describes more: callers name a partition by a whole record that they have read.
+    pub(crate) fn pick<const N: usize>(self, names: [&'static str; N]) -> Done<[Field<'a>; N]> {
+        self.read(names, |name, _| !names.iter().any(|it| resembles(name, it)))
     }
 
-    fn fill(self, fields: &mut [Field<'a>]) {
-        for (name, value) in self.members() {
-            if let Some(field) = fields.iter_mut().find(|it| it.name == name) {
-                field.value = Some(value).filter(|it| it.as_str() != "null");
+    fn read<const N: usize>(
+        self,
+        names: [&'static str; N],
+        passes: impl Fn(&str, RawJson<'_>) -> bool,
+    ) -> Done<[Field<'a>; N]> {
+        let mut fields = names.map(|name| Field { name, value: None });
+        for (name, value) in self.0.members() {
+            let name = name.map(word).unwrap_or_default();
+            let value = Some(value).filter(|it| it.as_str() != "null");
+            match fields.iter_mut().find(|it| it.name == name) {
+                Some(field) => field.value = value,
+                None if value.is_none_or(|it| passes(&name, it)) => {}
+                None => return Err(Refusal::new(WRONG_FIELD, unknown("field", &name, &names))),
             }
         }
+        Ok(fields)
     }
 }
 
@@ -100,6 +139,19 @@ impl<'a> Field<'a> {
     pub(crate) fn text(self) -> Done<Option<String>> {
         let text = |it: RawJson<'_>| it.string().ok_or_else(|| self.must_be("a string"));
         self.value.map(text).transpose()
+    }
+
+    /// A string that must be there.
+    pub(crate) fn required_text(self) -> Done<String> {
+        self.text()?.ok_or_else(|| self.must_be("given"))
+    }
+
+    /// `false` if it is missing.
+    pub(crate) fn flag(self) -> Done<bool> {
+        let flag = self
+            .value
+            .map_or(Some(false), |it| word(it).to_lowercase().parse().ok());
+        flag.ok_or_else(|| self.must_be("true or false"))
     }
 
     /// A number from 0.
@@ -169,7 +221,10 @@ mod tests {
     fn fields_keep_their_spelling() {
         let body =
             br#" {"a": 1, "b" : [ 1.50 ,"x]\\", {"c":"\"}"},null] , "\u0061":1e400, "n":null} "#;
-        let [a, b, n, z] = Fields::of_body(body).unwrap().take(["a", "b", "n", "z"]);
+        let [a, b, n, z] = Fields::of_body(body)
+            .unwrap()
+            .take(["a", "b", "n", "z"])
+            .unwrap();
         assert_eq!(a.value, Some(RawJson::trusted("1e400")));
         let items = ["1.50", r#""x]\\""#, r#"{"c":"\"}"}"#, "null"];
         assert_eq!(b.items(4).unwrap(), items.map(RawJson::trusted));

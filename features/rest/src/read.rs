@@ -19,7 +19,7 @@ use chronik_schema::json::RawJson;
 use crate::Call;
 use crate::format::{BASE64, Format};
 use crate::lists::{self, check_partition};
-use crate::refusal::{BAD_REQUEST, Done, FORBIDDEN, KAFKA, OUT_OF_RANGE, RETRIABLE, Refusal};
+use crate::refusal::{BAD_REQUEST, Done, FORBIDDEN, KAFKA, REFUSED, RETRIABLE, Refusal};
 use crate::schemas::Schemas;
 
 /// How long a read waits for its first record, unless it says otherwise.
@@ -102,7 +102,7 @@ pub(crate) fn without_state(
             Some((_, None)) => {
                 let ends = lists::offsets(call, name, index)?;
                 let why = format!("offset {offset} is outside of the partition, which has {ends}");
-                return Err(Refusal::new(OUT_OF_RANGE, why));
+                return Err(Refusal::new(REFUSED, why));
             }
             None => {}
         }

@@ -12,12 +12,15 @@ pub(crate) const WRONG_MEDIA_TYPE: i32 = 415;
 /// The body is JSON, and lacks a field or has one of the wrong type.
 pub(crate) const WRONG_FIELD: i32 = 422;
 pub(crate) const BUSY: i32 = 429;
-pub(crate) const OUT_OF_RANGE: i32 = 40002;
+/// The cluster refuses what was asked, such as an offset that is out of range.
+pub(crate) const REFUSED: i32 = 40002;
 pub(crate) const NOT_LOGGED_IN: i32 = 40101;
 pub(crate) const FORBIDDEN: i32 = 40301;
 pub(crate) const NO_TOPIC: i32 = 40401;
 pub(crate) const NO_PARTITION: i32 = 40402;
 pub(crate) const NO_INSTANCE: i32 = 40403;
+/// v3 has this code for a topic or a setting that is not there.
+pub(crate) const NOT_FOUND: i32 = 40403;
 pub(crate) const OTHER_FORMAT: i32 = 40601;
 pub(crate) const INSTANCE_EXISTS: i32 = 40902;
 pub(crate) const WRONG_STATE: i32 = 40903;

@@ -7,9 +7,10 @@ use chronik_model::{PartitionIndex, TopicName};
 use chronik_settings::{HostPort, ServerConfig};
 use serde_json::json;
 
+use crate::admin::{self, Admin};
 use crate::consumer::{self, Operation};
 use crate::format::{Format, JSON, V2, answer};
-use crate::raw::Fields;
+use crate::raw::{Fields, is_foreign, unknown};
 use crate::refusal::{BAD_REQUEST, Done, NO_PARTITION, NO_TOPIC, Refusal, WRONG_MEDIA_TYPE};
 use crate::{Call, lists, produce, read};
 
@@ -31,7 +32,8 @@ pub(crate) struct Asked {
     pub(crate) format: Format,
     /// The formats that `Accept` names.
     pub(crate) accepted: Vec<Format>,
-    query: String,
+    /// Names and values of the query, without their escapes.
+    parameters: Vec<(String, String)>,
     /// The URL of the port as the caller has named it.
     pub(crate) url: String,
     /// The URL of this node's port, which is another behind a balancer.
@@ -51,6 +53,7 @@ pub(crate) enum Whole {
     Root,
     Clusters,
     Cluster,
+    Admin(Admin),
     Brokers,
     Topics,
     Topic(TopicName),
@@ -82,7 +85,7 @@ impl Asked {
         }
         let path: Vec<_> = head.path.trim_matches('/').split('/').collect();
         let Some(action) = action(head.method, &path) else {
-            let mut methods = vec!["GET", "POST", "DELETE"];
+            let mut methods = vec!["GET", "POST", "PUT", "PATCH", "DELETE"];
             methods.retain(|it| action(it, &path).is_some());
             return Err(match methods.is_empty() {
                 true => Refusal::new(404, "there is no such route: try /topics or /v3/clusters"),
@@ -91,11 +94,12 @@ impl Asked {
         };
         let header = |name| head.header(name).unwrap_or_default().to_ascii_lowercase();
         let (url, node_url) = addresses.urls(head.header("host"));
+        let action = action?;
         Ok(Self {
-            action: action?,
+            parameters: action.parameters(head.query)?,
+            action,
             format: format_of_body(head)?,
             accepted: Format::named_in(&header("accept")),
-            query: head.query.to_owned(),
             url,
             node_url,
         })
@@ -103,8 +107,8 @@ impl Asked {
 
     /// The value of a parameter in the query.
     pub(crate) fn parameter(&self, name: &str) -> Option<String> {
-        let mut pairs = self.query.split('&').filter_map(|it| it.split_once('='));
-        pairs.find(|it| it.0 == name).map(|it| decoded(it.1))
+        let found = self.parameters.iter().find(|it| it.0 == name);
+        found.map(|it| it.1.clone())
     }
 
     /// The same for a number. As at Confluent's, a negative one stands for the default.
@@ -118,6 +122,41 @@ impl Asked {
 }
 
 impl Action {
+    /// Reads a query, and refuses what the route would ignore. Foreign names pass, except where they might be meant to limit a change.
+    fn parameters(&self, query: &str) -> Done<Vec<(String, String)>> {
+        let (taken, is_strict): (&[&str], _) = match self {
+            Self::Whole(Whole::Admin(admin)) => (admin.parameters(), admin.changes()),
+            Self::Whole(Whole::Records(..)) => (
+                &["offset", "timeout", "max_bytes", "isolation_level"],
+                false,
+            ),
+            Self::Whole(Whole::Instance(_, _, Operation::Read)) => {
+                (&["timeout", "max_bytes"], false)
+            }
+            Self::Stream(_) | Self::Whole(_) => (&[], false),
+        };
+        let mut found: Vec<(String, String)> = Vec::new();
+        for pair in query
+            .replace('+', " ")
+            .split('&')
+            .filter(|it| !it.is_empty())
+        {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let (name, value) = (decoded(name), decoded(value));
+            if found.iter().any(|it| it.0 == name && it.1 != value) {
+                return Err(Refusal::new(BAD_REQUEST, format!("{name} takes one value")));
+            } else if taken.contains(&name.as_str()) {
+                found.push((name, value));
+            } else if is_strict || !is_foreign(&name, taken) {
+                return Err(Refusal::new(
+                    BAD_REQUEST,
+                    unknown("parameter", &name, taken),
+                ));
+            }
+        }
+        Ok(found)
+    }
+
     pub(crate) const fn writes(&self) -> bool {
         matches!(self, Self::Stream(_) | Self::Whole(Whole::Produce(..)))
     }
@@ -135,8 +174,9 @@ impl Call<'_> {
         let body = Fields::of_body(body)?;
         let listed = match whole {
             Whole::Root => json!({}),
-            Whole::Clusters => return Ok(answer(JSON, &lists::clusters(self))),
-            Whole::Cluster => return Ok(answer(JSON, &lists::cluster(self))),
+            Whole::Clusters => return Ok(answer(JSON, &admin::clusters(self))),
+            Whole::Cluster => return Ok(answer(JSON, &admin::cluster(self))),
+            Whole::Admin(admin) => return admin.answer(self, body),
             Whole::Brokers => lists::brokers(self),
             Whole::Topics => lists::topics(self)?,
             Whole::Topic(name) => lists::topic(self, name)?,
@@ -194,12 +234,15 @@ fn action(method: &str, path: &[&str]) -> Option<Done<Action>> {
         Ok(make(topic(name)?, index))
     };
     let whole = match (method, path) {
+        // Confluent's brokers and its cloud serve v3 there, and so Terraform calls it there.
+        (_, ["kafka", rest @ ..]) if rest.first() == Some(&"v3") => return action(method, rest),
         ("POST", ["v3", "clusters", _, "topics", name, "records"]) => {
             return Some(topic(name).map(Action::Stream));
         }
         ("GET", [""]) => Ok(Whole::Root),
         ("GET", ["v3", "clusters"]) => Ok(Whole::Clusters),
         ("GET", ["v3", "clusters", _]) => Ok(Whole::Cluster),
+        (_, ["v3", "clusters", _, rest @ ..]) => Admin::of(method, rest)?.map(Whole::Admin),
         ("GET", ["brokers"]) => Ok(Whole::Brokers),
         ("GET", ["topics"]) => Ok(Whole::Topics),
         ("GET", ["topics", name]) => topic(name).map(Whole::Topic),
@@ -222,7 +265,7 @@ fn action(method: &str, path: &[&str]) -> Option<Done<Action>> {
     Some(whole.map(Action::Whole))
 }
 
-fn topic(part: &str) -> Done<TopicName> {
+pub(crate) fn topic(part: &str) -> Done<TopicName> {
     topic_name(&decoded(part))
 }
 
@@ -251,5 +294,49 @@ fn format_of_body(head: &Head<'_>) -> Done<Format> {
         None => refused(
             "set Content-Type: application/vnd.kafka.FORMAT.v2+json for records, where FORMAT is json, binary, avro, protobuf or jsonschema; application/vnd.kafka.v2+json for consumers; application/json for v3",
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::rng::Rng;
+
+    use super::{Fields, action};
+
+    #[test]
+    fn no_misspelled_parameter_or_field_is_ignored() {
+        let mut rng = Rng::new(1);
+        for (method, path, name, takes_foreign) in [
+            (
+                "GET",
+                "topics/t/partitions/0/records",
+                "isolation_level",
+                true,
+            ),
+            ("GET", "consumers/g/instances/i/records", "timeout", true),
+            ("GET", "kafka/v3/clusters/c/acls", "resource_name", true),
+            ("DELETE", "v3/clusters/c/acls", "principal", false),
+        ] {
+            let action = action(method, &Vec::from_iter(path.split('/')))
+                .unwrap()
+                .unwrap();
+            let passes = |sent: &str| {
+                let body = format!("{{\"{sent}\": 1}}");
+                let field = Fields::of_body(body.as_bytes()).unwrap().take([name]);
+                (
+                    action.parameters(&format!("{sent}=1")).is_ok(),
+                    field.is_ok(),
+                )
+            };
+            assert_eq!(passes(name), (true, true));
+            assert_eq!(passes("trace"), (takes_foreign, true));
+            assert_eq!(passes("partition"), (false, false));
+            for _ in 0..100 {
+                let mut below = |bound: usize| usize::try_from(rng.below(bound as u64)).unwrap();
+                let (mut wrong, at) = (name.to_owned(), below(name.len()));
+                wrong.replace_range(at..=at, ["", "q", "-", "E"][below(4)]);
+                assert_eq!(passes(&wrong), (false, false), "{wrong}");
+            }
+        }
     }
 }

@@ -12,8 +12,9 @@ use serde_json::{Value, json};
 use crate::Call;
 use crate::body::Body;
 use crate::format::{Format, JSON};
+use crate::json_key::respelled;
 use crate::lists::check_partition;
-use crate::raw::{Field, Fields, Scanner};
+use crate::raw::{Field, Fields, Scanner, unmarked};
 use crate::refusal::{BAD_REQUEST, Done, EMPTY_BODY, MISFIT, Refusal, WRONG_FIELD};
 use crate::room::REPORT_BYTES;
 use crate::schemas::{Choice, Schemas, Strategy};
@@ -98,7 +99,7 @@ impl Stream {
     /// Returns how many bytes are done with.
     fn read(&mut self, bytes: &[u8], is_last: bool, piece: &mut Piece<'_, '_>) -> Done<usize> {
         let bad = |why| Refusal::new(BAD_REQUEST, why);
-        let (mut rest, mut reports_bytes) = (bytes.trim_ascii_start(), 0);
+        let (mut rest, mut reports_bytes) = (unmarked(bytes).trim_ascii_start(), 0);
         while !rest.is_empty() && !piece.call.visit.has_gone() {
             if !rest.starts_with(b"{") {
                 return Err(bad("expected a record, which is an object"));
@@ -185,16 +186,23 @@ impl Piece<'_, '_> {
             None if names_schema || data.value.is_some() => {}
             Some(_) | None => {
                 let format = format.unwrap_or(Format::Binary);
-                let bytes = data.value.map(|it| format.bytes(it)).transpose()?;
+                let bytes = data
+                    .value
+                    .map(|it| respelled(part, format, it, |it| format.bytes(it)))
+                    .transpose()?;
                 let size = bytes.as_ref().map_or(0, Vec::len);
                 about.push((part, json!({"type": format.name(), "size": size})));
                 return Ok(bytes);
             }
         }
         let chosen = (self.schemas).choose(self.call.client, (self.name, part), choice)?;
-        let bytes = data.value.map(|it| chosen.encode(it)).transpose()?;
+        let format = Format::Schema(chosen.schema.format());
+        let bytes = data
+            .value
+            .map(|it| respelled(part, format, it, |it| chosen.encode(it)))
+            .transpose()?;
         let told = json!({
-            "type": Format::Schema(chosen.schema.format()).name(),
+            "type": format.name(),
             "subject": chosen.subject,
             "schema_id": chosen.id,
             "schema_version": chosen.version,
@@ -268,7 +276,7 @@ fn rfc_3339_ms(text: &str) -> Option<i64> {
 fn header(item: RawJson<'_>) -> Done<(String, Option<Vec<u8>>)> {
     let [name, value] = Fields::of(item)?.exactly(["name", "value"])?;
     let value = value.value.map(|it| Format::Binary.bytes(it)).transpose()?;
-    Ok((name.text()?.ok_or_else(|| name.must_be("given"))?, value))
+    Ok((name.required_text()?, value))
 }
 
 fn choice([subject, strategy, id, version, text]: [Field<'_>; 5]) -> Done<Choice> {

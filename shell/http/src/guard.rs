@@ -62,6 +62,10 @@ impl Guard {
     /// Producers register their schemas here. [`Inside`] says where a caller needs a name for that.
     pub fn of_registry(config: &ServerConfig) -> Self {
         let mut guard = Self::of_logins(config, Place::Registry, "REGISTRY");
+        guard
+            .rules
+            .origins
+            .clone_from(&config.console.registry_origins);
         guard.rules.has_no_pages = true;
         guard.rules.for_strangers = Some(Need::Change);
         guard
@@ -70,6 +74,7 @@ impl Guard {
     /// This port is opened to take records and to give them out. [`Inside`] says where a caller needs a name for that.
     pub fn of_rest(config: &ServerConfig) -> Self {
         let mut guard = Self::of_logins(config, Place::Rest, "REST");
+        guard.rules.origins.clone_from(&config.console.rest_origins);
         guard.rules.has_no_pages = true;
         guard.rules.for_strangers = Some(Need::Change);
         guard

@@ -45,6 +45,11 @@ impl HttpCaller {
         }
     }
 
+    /// Whether it is known to be on this machine.
+    pub const fn is_local(&self) -> bool {
+        self.is_local
+    }
+
     /// Who calls from loopback and is not local has come through a proxy, from an unknown address.
     pub(crate) fn set_local(&mut self, is_local: bool) {
         self.is_local = is_local;

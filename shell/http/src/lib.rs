@@ -8,6 +8,7 @@
 
 mod admission;
 mod bodies;
+mod cors;
 mod guard;
 mod health;
 mod inside;

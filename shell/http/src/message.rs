@@ -33,6 +33,23 @@ impl<'a> Head<'a> {
         let found = self.headers.iter().find(|(known, _)| *known == name);
         found.map(|(_, value)| *value)
     }
+
+    /// Checks `Accept` for a route that answers with JSON.
+    ///
+    /// # Errors
+    /// 406 if the caller takes only other media types.
+    pub fn check_accepts_json(&self) -> Result<(), Problem> {
+        let values = self.headers.iter().filter(|it| it.0 == "accept");
+        let accepted = String::from_iter(values.map(|it| it.1)).to_ascii_lowercase();
+        let fitting = ["json", "*/*", "application/*", "application/octet-stream"];
+        match accepted.is_empty() || fitting.iter().any(|it| accepted.contains(it)) {
+            true => Ok(()),
+            false => Err(Problem::new(
+                406,
+                "answers are JSON: set Accept: application/json",
+            )),
+        }
+    }
 }
 
 /// An answer.

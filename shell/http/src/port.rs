@@ -5,11 +5,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use chronik_ports::tls;
 use chronik_settings::{HostPort, Place, ServerConfig};
 
-use crate::{Access, Begun, Guard, Head, Need, Problem, Request, Route, Service, server};
+use crate::{
+    Access, Begun, Guard, Head, HttpCaller, Need, Problem, Request, Response, Route, Service, cors,
+    server,
+};
 
 /// Of the other ports: scrapers, probes and a few people.
 const CONNECTIONS: usize = 64;
@@ -124,7 +128,25 @@ async fn answer(
 ) -> axum::response::Response {
     let (parts, body) = request.into_parts();
     let (head, caller) = table.guard.read(&parts);
-    let (service, admitted) = table.admit(&head);
+    let origin = table.guard.rules().allowed_origin(&head);
+    let mut response = match origin.is_some() && cors::is_preflight(&head) {
+        true => Response::empty(204).into(),
+        false => serve(&table, &head, caller, remote, body).await,
+    };
+    if let Some(origin) = origin {
+        cors::allow(origin, &head, response.headers_mut());
+    }
+    response
+}
+
+async fn serve(
+    table: &Table,
+    head: &Head<'_>,
+    caller: HttpCaller,
+    remote: server::Remote,
+    body: Body,
+) -> axum::response::Response {
+    let (service, admitted) = table.admit(head);
     let answered = match admitted.and_then(|request| Arc::clone(service).begin(request)) {
         Ok(Begun::Answered(response)) => Ok(response),
         Ok(Begun::Later(response)) => Ok(response.await),
@@ -140,7 +162,7 @@ async fn answer(
     };
     let response = answered.unwrap_or_else(|mut problem| {
         if problem.status == 401 {
-            problem.challenges = table.guard.rules().challenges(&head);
+            problem.challenges = table.guard.rules().challenges(head);
         }
         service.refuse(problem)
     });

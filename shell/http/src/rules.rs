@@ -34,6 +34,8 @@ pub struct Rules {
     pub distrusts_localhost: bool,
     /// The port is for programs only: every origin is foreign, and a request may lack `Host`, which no browser's does.
     pub has_no_pages: bool,
+    /// The origins of foreign pages that may call all the same, or `*`.
+    pub origins: Vec<String>,
     /// The port speaks TLS.
     pub is_encrypted: bool,
     /// Every caller logs in, with a password or with a token.
@@ -67,12 +69,24 @@ impl Rules {
         self.takes_passwords || self.takes_tokens
     }
 
+    /// The caller's origin if that is listed, or else `*` if every origin is allowed.
+    pub(crate) fn allowed_origin<'a>(&self, head: &Head<'a>) -> Option<&'a str> {
+        let is_listed = |origin: &&str| {
+            self.origins
+                .iter()
+                .any(|it| it.eq_ignore_ascii_case(origin))
+        };
+        [head.header("origin")?, "*"].into_iter().find(is_listed)
+    }
+
     /// The part of [`Self::admit`] that keeps the pages of other sites out.
     ///
     /// # Errors
     /// 403 for a request that may come from one.
     pub(crate) fn refuse_foreign_pages(&self, head: &Head<'_>) -> Result<(), Problem> {
-        if is_from_foreign_page(head) || (self.has_no_pages && head.header("origin").is_some()) {
+        let is_foreign =
+            is_from_foreign_page(head) || (self.has_no_pages && head.header("origin").is_some());
+        if is_foreign && self.allowed_origin(head).is_none() {
             return Err(Problem::new(
                 403,
                 "pages of other origins may not use this API",

@@ -267,6 +267,9 @@ fn check_form(name: &str, value: &str) -> Result<(), String> {
     match name {
         "cluster.id" => check_cluster_id(value),
         super::console::HOSTS => super::console::check_hosts(value),
+        super::console::REGISTRY_ORIGINS | super::console::REST_ORIGINS => {
+            super::console::check_origins(value)
+        }
         "log.level" => crate::parse_level(value).map(drop),
         "metrics.listener" | "registry.listener" | "rest.listener" | "search.listener" => {
             parsed::<super::HostPort>(value)

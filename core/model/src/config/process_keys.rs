@@ -59,6 +59,8 @@ config_keys! { PROCESS:
         "Exports metrics of single partitions.";
     "org.apache.kafka.sasl.oauthbearer.allowed.urls" Password [] ANY, ReadOnly Honoured
         "URLs that sasl.oauthbearer.jwks.endpoint.url may name, separated by commas. The value is hidden, as a URL can hold a password.";
+    "registry.access.control.allow.origin" List [""] ANY, ReadOnly Honoured
+        "Origins of the web pages that may call the registry port (CORS), such as https://ui.example:8000. With *, every page that your users open may call it.";
     "registry.basic.auth.credentials.source" String ["USER_INFO"] Validator::OneOf(&["USER_INFO", "URL"]), ReadOnly Honoured
         "Where the credentials for registry.url come from. A user in the address comes first in either case.";
     "registry.basic.auth.user.info" Password [] ANY, ReadOnly Honoured
@@ -95,6 +97,10 @@ config_keys! { PROCESS:
         "Topic in which the schema registry is kept. It must be the same on all nodes.";
     "registry.url" Password [] ANY, ReadOnly Honoured
         "Addresses of an outside schema registry, separated by commas. It replaces the built-in one as the source of schemas. The value is hidden, as a URL can hold a password.";
+    "rest.access.control.allow.origin" List [""] ANY, ReadOnly Honoured
+        "Origins of the web pages that may call the REST port (CORS), such as https://ui.example:8000. With *, every page that your users open may call it.";
+    "rest.anonymous.admin.enable" Boolean ["false"] ANY, ReadOnly Honoured
+        "Lets anonymous callers on other machines change topics, settings and ACLs on the REST port, as far as ACLs allow it.";
     "rest.listener" String [] ANY, ReadOnly Honoured
         "Address for producing and consuming over HTTP, as host:port. If it is unset, there is no REST port.";
     "search.listener" String [] ANY, ReadOnly Honoured

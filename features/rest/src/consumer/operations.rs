@@ -73,7 +73,7 @@ impl Operation {
         instance: &Instance,
         body: Fields<'_>,
     ) -> Done<Response> {
-        let [partitions, offsets] = body.take(["partitions", "offsets"]);
+        let partitions = || body.take(["partitions"]).map(|[it]| it);
         match self {
             Self::Read => return poll::read(call, instance),
             Self::Subscription => return Ok(answer(V2, &subscription(instance)?)),
@@ -81,20 +81,20 @@ impl Operation {
                 let own: Value = instance.joined()?.positions.keys().map(named).collect();
                 return Ok(answer(V2, &json!({"partitions": own})));
             }
-            Self::Committed => return Ok(answer(V2, &committed(call, instance, partitions)?)),
+            Self::Committed => return Ok(answer(V2, &committed(call, instance, partitions()?)?)),
             Self::Commit => {
                 // Offsets under another name must not commit all that was read.
-                body.only(&["offsets"])?;
+                let [offsets] = body.exactly(["offsets"])?;
                 commit(call, instance, offsets)?;
                 return Ok(answer(V2, &json!([])));
             }
             Self::Delete => delete(call, instance),
             Self::Subscribe => subscribe(call, instance, body)?,
             Self::Unsubscribe => switch(call, instance, Source::Nothing, Vec::new())?,
-            Self::Assign => assign(call, instance, partitions)?,
+            Self::Assign => assign(call, instance, partitions()?)?,
             Self::Seek => seek(call, instance, body)?,
             Self::SeekTo(mark) => {
-                let mut places = places(partitions)?;
+                let mut places = places(partitions()?)?;
                 if places.is_empty() {
                     places.extend(instance.joined()?.positions.keys().cloned());
                 }
@@ -116,7 +116,7 @@ fn delete(call: &mut Call<'_>, instance: &Instance) {
 }
 
 fn subscribe(call: &mut Call<'_>, instance: &Instance, body: Fields<'_>) -> Done<()> {
-    let [topics, pattern] = body.take(["topics", "topic_pattern"]);
+    let [topics, pattern] = body.take(["topics", "topic_pattern"])?;
     let name = |it: RawJson<'_>| topic_name(&it.string().ok_or_else(|| topics.must_be("names"))?);
     let names = topics.items(MAX_TOPICS)?.into_iter().map(name);
     let names = names.collect::<Done<Vec<_>>>()?;
@@ -205,7 +205,7 @@ fn switch(
 fn commit(call: &mut Call<'_>, instance: &Instance, list: Field<'_>) -> Done<()> {
     let mut offsets = Offsets::new();
     for item in list.items(MAX_PARTITIONS)? {
-        let [offset, metadata] = Fields::of(item)?.take(["offset", "metadata"]);
+        let [offset, metadata] = Fields::of(item)?.pick(["offset", "metadata"])?;
         let done = offset.long()?.ok_or_else(|| offset.must_be("given"))?;
         let metadata = metadata.text()?.unwrap_or_default();
         offsets.insert(place(item)?, (Offset(done.saturating_add(1)), metadata));
@@ -235,15 +235,15 @@ fn committed(call: &mut Call<'_>, instance: &Instance, partitions: Field<'_>) ->
 }
 
 fn seek(call: &mut Call<'_>, instance: &Instance, body: Fields<'_>) -> Done<()> {
-    let [offsets, times] = body.take(["offsets", "timestamps"]);
+    let [offsets, times] = body.take(["offsets", "timestamps"])?;
     let (mut targets, mut marks) = (Vec::new(), Vec::new());
     for item in offsets.items(MAX_PARTITIONS)? {
-        let [offset] = Fields::of(item)?.take(["offset"]);
+        let [offset] = Fields::of(item)?.pick(["offset"])?;
         let offset = offset.long()?.ok_or_else(|| offset.must_be("given"))?;
         targets.push((place(item)?, Offset(offset)));
     }
     for item in times.items(MAX_PARTITIONS)? {
-        let [time] = Fields::of(item)?.take(["timestamp"]);
+        let [time] = Fields::of(item)?.pick(["timestamp"])?;
         marks.push((
             place(item)?,
             time_ms(time)?.ok_or_else(|| time.must_be("given"))?,
@@ -300,8 +300,8 @@ fn places(list: Field<'_>) -> Done<Vec<PartitionName>> {
 }
 
 fn place(item: RawJson<'_>) -> Done<PartitionName> {
-    let [topic, partition] = Fields::of(item)?.take(["topic", "partition"]);
-    let name = topic_name(&topic.text()?.ok_or_else(|| topic.must_be("given"))?)?;
+    let [topic, partition] = Fields::of(item)?.pick(["topic", "partition"])?;
+    let name = topic_name(&topic.required_text()?)?;
     let index = partition.int()?.ok_or_else(|| partition.must_be("given"))?;
     Ok((name, PartitionIndex(index)))
 }

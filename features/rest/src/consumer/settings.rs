@@ -50,7 +50,9 @@ impl Settings {
             min_bytes,
             wait,
             idle,
-        ] = body.take([
+            min_bytes_alias,
+            wait_alias,
+        ] = body.exactly([
             "id",
             "name",
             "format",
@@ -60,7 +62,11 @@ impl Settings {
             "fetch.min.bytes",
             "consumer.request.timeout.ms",
             "consumer.instance.timeout.ms",
-        ]);
+            "responseMinBytes",
+            "requestWaitMs",
+        ])?;
+        let [min_bytes, wait] = [(min_bytes, min_bytes_alias), (wait, wait_alias)]
+            .map(|(field, alias)| field.value.map_or(alias, |_| field));
         let word = |field: Field<'_>, usual: &str| {
             (field.value.map(raw::word)).map_or_else(|| usual.to_owned(), |it| it.to_lowercase())
         };
@@ -85,7 +91,8 @@ impl Settings {
                 .ok_or_else(|| level.must_be("read_committed or read_uncommitted"))?,
             // Confluent's default is -1.
             min_bytes: (word(min_bytes, "1").parse().ok())
-                .ok_or_else(|| min_bytes.must_be("a whole number"))?,
+                .filter(|it| *it >= -1)
+                .ok_or_else(|| min_bytes.must_be("a whole number from -1"))?,
             wait: time(wait, USUAL_WAIT)?,
             idle: time(idle, LONGEST_IDLE)?.min(LONGEST_IDLE),
         })

@@ -92,6 +92,10 @@ impl Entrance {
                 format!("the URL has more than {MAX_URL_BYTES} bytes"),
             ));
         }
+        // The bare text of a schema need not be JSON.
+        if !head.path.ends_with("/schema") {
+            head.check_accepts_json()?;
+        }
         let accepted = head.header("accept").unwrap_or(MEDIA_TYPES[0]);
         let media_type = MEDIA_TYPES.into_iter().find(|it| accepted.contains(it));
         let is_read = matches!(head.method, "GET" | "HEAD");

@@ -152,6 +152,7 @@ pub(crate) static ROUTES: &[Route] = &[
     route("POST", "", Nothing, |_| answer(&json!({}))),
     route("GET", "v1/metadata/id", Nothing, cluster),
     route("GET", "v1/metadata/version", Nothing, |_| answer(&json!({"version": env!("CARGO_PKG_VERSION"), "commitId": ""}))),
+    route("GET", "v1/metadata/deployment", Nothing, |_| answer(&json!({"attributes": []}))),
     route("GET", SURVEY, Current, survey),
     // Serializers ask this first, and fail on any error but 404.
     route("GET", "associations/resources/*", Nothing, |_| answer(&json!([]))),
@@ -239,9 +240,15 @@ impl<'a> Step<'a> {
         found.unwrap_or_else(|| subject.clone())
     }
 
-    /// The version of `subject` that the path names.
+    /// The version of `subject` that the path names. A deleted one is the latest only for a deletion, or if all are deleted:
+    /// decoders ask so whether a subject has ever had a schema.
     fn version(&self, subject: &str, takes_deleted: bool) -> Result<&'a Version, Refusal> {
         let wanted = version_named(self.request.value(1))?;
+        if let (None, "GET") = (wanted, self.request.route.method)
+            && let Some(latest) = self.image.live(subject).next_back()
+        {
+            return Ok(latest);
+        }
         let versions = self.image.versions(subject).rev();
         let mut versions = versions
             .filter(|it| takes_deleted || !it.is_deleted)

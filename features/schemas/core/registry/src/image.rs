@@ -178,6 +178,15 @@ impl Image {
         self.modes.get(scope).copied()
     }
 
+    /// The subjects that are an alias of another.
+    pub(crate) fn aliases(&self) -> impl Iterator<Item = &str> {
+        let has_alias = |config: &Config| config.alias.as_ref().is_some_and(|it| !it.is_empty());
+        self.configs
+            .iter()
+            .filter(move |it| has_alias(it.1))
+            .map(|it| it.0.as_str())
+    }
+
     pub(crate) fn scopes_with_mode(&self) -> impl Iterator<Item = &str> {
         self.modes.keys().map(String::as_str)
     }

@@ -1,5 +1,8 @@
 //! A call, once it has found its route.
 
+mod body;
+mod parameters;
+
 use std::str::FromStr;
 
 use bytes::Bytes;
@@ -44,7 +47,7 @@ impl Request {
     /// Finds the route of a call.
     ///
     /// # Errors
-    /// There is none, or the call is too large or no UTF-8.
+    /// There is none, or the call is too large or no UTF-8, or has a parameter that would be ignored.
     pub fn parse(call: &Call) -> Result<Self, Refusal> {
         if call.body.len() > MAX_BODY_BYTES {
             let why = format!(
@@ -76,10 +79,13 @@ impl Request {
             &call.method
         };
         let (route, values) = fitting.find(|it| it.0.method == method).ok_or(unserved)?;
+        if route.path.contains("{id}") && values.iter().any(|it| it.parse::<i32>().is_err()) {
+            return Err(Refusal::new(404, "HTTP 404 Not Found"));
+        }
         let query = query.replace('+', " ");
         let parameters = query.split('&').filter(|it| !it.is_empty()).map(|it| {
             let (name, value) = it.split_once('=').unwrap_or((it, ""));
-            Ok((unescaped(name)?, unescaped(value)?))
+            parameters::checked(route, unescaped(name)?, unescaped(value)?)
         });
         Ok(Self {
             route,
@@ -191,14 +197,8 @@ impl Request {
     }
 
     pub(crate) fn body<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
-        // Serde would also read a struct from an array.
-        if !self.body.trim_ascii_start().starts_with(b"{") {
-            return Err(Refusal::new(400, "The body must be a JSON object"));
-        }
-        serde_json::from_slice(&self.body).map_err(|error| match error.is_data() {
-            true => Refusal::new(422, format!("The body is invalid: {error}")),
-            false => Refusal::new(400, format!("The body is no JSON: {error}")),
-        })
+        let json = body::checked(self.route, &self.body)?;
+        serde_json::from_str(&json).map_err(body::invalid)
     }
 }
 

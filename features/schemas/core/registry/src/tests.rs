@@ -5,6 +5,7 @@ mod foreign;
 mod histories;
 mod limits;
 mod outside;
+mod requests;
 mod rights;
 mod spellings;
 

@@ -32,6 +32,10 @@ pub(super) fn subjects(step: &mut Step<'_>) -> Answer {
 
 pub(super) fn schemas(step: &mut Step<'_>) -> Answer {
     let (request, image) = (step.request, step.image);
+    if request.is_set("aliases") && image.aliases().any(|it| step.occasion.rights.sees(it)) {
+        let why = "The parameter aliases is not supported: read an alias with GET /config/SUBJECT";
+        return Err(Refusal::new(400, why));
+    }
     let is_latest = |version: &Version| {
         let latest = image
             .versions(&version.subject)

@@ -62,6 +62,12 @@ pub(super) fn text_by_version(step: &mut Step<'_>) -> Answer {
 pub(super) fn by_metadata(step: &mut Step<'_>) -> Answer {
     let (subject, request) = (step.subject(), step.request);
     step.require(Describe, Some(&subject))?;
+    if request.parameters("key").count() != request.parameters("value").count() {
+        return Err(Refusal::new(
+            400,
+            "Each parameter key needs a parameter value",
+        ));
+    }
     let versions = step.image.versions(&subject).rev();
     let mut versions = versions
         .filter(|it| request.is_set("deleted") || !it.is_deleted)

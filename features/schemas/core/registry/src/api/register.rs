@@ -123,6 +123,15 @@ fn add(step: &mut Step<'_>, mut candidate: Candidate<'_>, live: &[&Version]) -> 
     if let Some(fault) = &candidate.fault {
         return Err(Refusal::invalid_schema(fault));
     }
+    if candidate.config.validate_fields == Some(true)
+        && candidate
+            .definition
+            .property("confluent:reserved")
+            .is_some()
+    {
+        let why = "The check of confluent:reserved is not supported: set validateFields to false";
+        return Err(Refusal::not_permitted(why));
+    }
     let number = next_number(step, &subject)?;
     if candidate.number.is_some_and(|it| it != -1 && it != number) {
         return Err(Refusal::invalid_schema(format!(

@@ -105,8 +105,16 @@ pub(super) fn mode(step: &mut Step<'_>) -> Answer {
     answer(&json!({"mode": mode}))
 }
 
+/// A mode that is `null` is unset.
 pub(super) fn set_mode(step: &mut Step<'_>) -> Answer {
     let body: Map<String, Value> = step.request.body()?;
+    if body.get("mode") == Some(&Value::Null) {
+        let scope = scope_to_change(step)?;
+        if step.image.own_mode(&scope).is_some() {
+            step.records = step.image.tombstones(&Key::Mode(scope));
+        }
+        return answer(&json!({"mode": null}));
+    }
     let name = body.get("mode").and_then(Value::as_str).unwrap_or_default();
     let mode = match name.to_ascii_uppercase().as_str() {
         "READWRITE" => Mode::ReadWrite,
@@ -201,7 +209,15 @@ fn rename(
     valid: &str,
 ) -> Result<(), Refusal> {
     if let Some(value) = change.get_mut(field).filter(|it| !it.is_null()) {
-        let invalid = || Refusal::new(42203, format!("Invalid {field}. Valid values are {valid}"));
+        let what = field
+            .trim_start_matches("compatibility")
+            .to_ascii_lowercase();
+        let invalid = || {
+            Refusal::new(
+                42203,
+                format!("Invalid compatibility {what}. Valid values are {valid}"),
+            )
+        };
         *value = value.as_str().and_then(known).ok_or_else(invalid)?.into();
     }
     Ok(())

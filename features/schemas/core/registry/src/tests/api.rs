@@ -21,7 +21,7 @@ fn reads_and_refusals_make_no_topic() {
         GET /subjects/%ff/versions => error 400
         GET /subjects?limit=x => error 400
         GET /schemas/ids/1 => error 40403
-        GET /schemas/ids/x => error 40403
+        GET /schemas/ids/x => error 404
         GET /schemas/guids/x => error 40403
         GET /subjects/a/versions => error 40401
         GET /subjects/a/versions/0 => error 42202

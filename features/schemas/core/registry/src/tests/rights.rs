@@ -24,11 +24,12 @@ fn no_route_shows_or_changes_a_subject_without_a_right() {
         registry.log.end,
         registry.replica.image.all().next().unwrap().guid,
     );
-    let body = with(
-        order(1),
-        &json!({"mode": "READONLY", "compatibility": "NONE"}),
-    );
     for route in ROUTES {
+        let body = match route.path.split('/').next() {
+            Some("mode") => json!({"mode": "READONLY"}),
+            Some("config") => json!({"compatibility": "NONE"}),
+            _ => order(1),
+        };
         let path = route
             .path
             .replace("{subject}", "secret")

@@ -45,6 +45,12 @@ impl<'a> RawJson<'a> {
         self.0
     }
 
+    /// Whether it is null, or an empty string, array or object, as clients send for what is not set.
+    pub fn is_empty(self) -> bool {
+        matches!(self.0, "null" | "\"\"")
+            || (self.0.starts_with(['[', '{']) && matches!(self.tokens().nth(1), Some("]" | "}")))
+    }
+
     /// The text without its escapes, if this is a string that can be decoded.
     pub fn string(self) -> Option<String> {
         serde_json::from_str(self.0).ok()
