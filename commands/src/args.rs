@@ -14,6 +14,7 @@ use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::acl::AclCommand;
+use crate::apply::{ApplyArgs, ExportArgs};
 use crate::cluster::ClusterCommand;
 use crate::config::{ChangeArgs, RevertArgs};
 use crate::consume::ConsumeArgs;
@@ -106,6 +107,10 @@ pub enum ClientCommand {
     /// Set, list and delete the quotas of users, client ids and addresses.
     #[command(subcommand)]
     Quota(QuotaCommand),
+    /// Make topics, their settings, users, ACLs and quotas equal to YAML files.
+    Apply(ApplyArgs),
+    /// Print topics, their settings, users, ACLs and quotas as a file for `apply`.
+    Export(ExportArgs),
     /// Look after the nodes of a cluster.
     #[command(subcommand)]
     Cluster(ClusterCommand),

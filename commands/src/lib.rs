@@ -2,6 +2,7 @@
 //! and return an [`Output`]. No state outlives a command.
 
 mod acl;
+mod apply;
 mod args;
 mod cluster;
 mod config;

@@ -9,7 +9,8 @@ use crate::args::{ClientCommand, GlobalArgs};
 use crate::output::Output;
 use crate::terminal::Prompt;
 use crate::{
-    acl, cluster, config, consume, doctor, group, produce, quota, schema, search, topic, user,
+    acl, apply, cluster, config, consume, doctor, group, produce, quota, schema, search, topic,
+    user,
 };
 
 /// Runs a command against the cluster of `globals`: results go to `stdout`, one line about a
@@ -52,6 +53,8 @@ fn execute(command: &ClientCommand, globals: &GlobalArgs, out: &mut dyn Write) -
         ClientCommand::User(command) => user::run(command, client),
         ClientCommand::Acl(command) => acl::run(command, client, Prompt::new(format, out)),
         ClientCommand::Quota(command) => quota::run(command, client),
+        ClientCommand::Apply(args) => apply::run(args, client),
+        ClientCommand::Export(args) => apply::export(args, client),
         ClientCommand::Cluster(command) => cluster::run(command, client, globals),
         ClientCommand::Doctor => Ok(doctor::run(globals, client.login())),
         ClientCommand::Group(command) => group::run(command, client),

@@ -126,6 +126,15 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
+# Topics, users, ACLs and quotas. A Job runs `chronik apply` after each install and upgrade: see docs/operate/apply.md.
+apply:
+  # The file as values, such as {topics: [{name: orders}]}, or as text: --set-file apply.file=shop.yaml. Unset for no Job.
+  # file: {}
+  # A Secret whose keys are user names, and whose values are their passwords. Empty for auth.secretName.
+  passwordsSecretName: ""
+  # Such as --prune or --set-passwords.
+  options: []
+
 # The Jobs that move partitions and create users.
 hooks:
   podAnnotations: {}

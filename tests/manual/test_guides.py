@@ -47,6 +47,7 @@ def test_the_tutorial_does_what_it_shows(terminal: Terminal) -> None:
         "use/queues.md",
         "use/stuck-records.md",
         "operate/client-metrics.md",
+        "operate/apply.md",
         "use/console.md",
         "use/schema-commands.md",
     ],

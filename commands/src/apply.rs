@@ -1,0 +1,201 @@
+//! `apply` and `export`: topics, users, ACLs and quotas as YAML files.
+//!
+//! The files are read into a [`Wanted`], and the cluster into a [`Current`]. A pure function makes a plan of the two.
+//! The brokers validate the whole plan, as far as Kafka's protocol allows, before its first change is made.
+
+mod change;
+mod current;
+mod export;
+mod files;
+mod plan;
+mod settings;
+mod strimzi;
+#[cfg(test)]
+mod tests;
+mod wanted;
+mod yaml;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use chronik_client::{Client, ClientError, ClientResult, described, system};
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+
+use self::change::{Change, Difference, Passwords};
+use self::current::Current;
+pub(crate) use self::export::{ExportArgs, export};
+use self::wanted::Wanted;
+use crate::output::{Output, prefixed, tell};
+use crate::report::count;
+use crate::table::Table;
+
+const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+
+/// Arguments of `apply`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct ApplyArgs {
+    /// Files as `export` writes them, or with Strimzi's KafkaTopic and KafkaUser; directories of them; or - for standard input.
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Change nothing: show the plan, and exit with 3 if the cluster differs.
+    #[arg(long)]
+    dry_run: bool,
+    /// Remove the other settings, ACLs, quotas and mechanisms of the topics, principals and clients in the files.
+    #[arg(long)]
+    prune: bool,
+    /// Delete everything of these kinds that the files do not list, except internal topics and your own user.
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
+    delete_unlisted: Vec<Kind>,
+    /// Allow changes that may delete records: a lower retention, another cleanup policy, or the deletion of a topic.
+    #[arg(long)]
+    accept_data_loss: bool,
+    /// Directory with a password file for each user, named like the user, such as a mounted Secret.
+    #[arg(long, value_name = "DIR")]
+    passwords: Option<PathBuf>,
+    /// Also set the passwords of existing users. Brokers do not tell whether those differ.
+    #[arg(long)]
+    set_passwords: bool,
+    /// Skip the resources whose label strimzi.io/cluster names another cluster.
+    #[arg(long, value_name = "NAME")]
+    strimzi_cluster: Option<String>,
+}
+
+/// A section of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+enum Kind {
+    Topics,
+    Users,
+    Acls,
+    Quotas,
+}
+
+described! {
+    /// The result of `apply`.
+    #[derive(Debug, Serialize)]
+    pub struct Applied {
+        /// What was changed, or in a dry run would be.
+        pub changes: Vec<Difference>,
+        /// What only the cluster has, and --prune would remove.
+        pub kept: Vec<Difference>,
+        /// What was skipped, or needs attention.
+        pub notes: Vec<String>,
+    }
+}
+
+impl Kind {
+    const ALL: [Self; 4] = [Self::Topics, Self::Users, Self::Acls, Self::Quotas];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Topics => "topics",
+            Self::Users => "users",
+            Self::Acls => "acls",
+            Self::Quotas => "quotas",
+        }
+    }
+}
+
+/// Runs `apply`.
+///
+/// # Errors
+/// [`ClientError::Usage`] for a mistake in a file, with its line, and [`ClientError::No`] if records may be lost without the flag
+/// for that. Nothing was changed then. A later failure comes with the changes that were made.
+pub(crate) fn run(args: &ApplyArgs, client: &mut Client) -> ClientResult<Output> {
+    let wanted = Wanted::of(
+        &files::documents(&args.files)?,
+        args.strimzi_cluster.as_deref(),
+    )?;
+    let current = Current::read(client, &wanted.kinds, |it| wanted.topics.contains_key(it))?;
+    let mut plan = plan::plan(&wanted, &current, args)?;
+    let mut passwords = Passwords::new();
+    for name in plan.changes.iter().filter_map(Change::needs_password) {
+        match files::password(name, &wanted.users[name], args.passwords.as_deref()) {
+            // The check of a pull request often runs without secrets.
+            Err(missing) if args.dry_run => plan.notes.push(missing.to_string()),
+            password => drop(passwords.insert(name, password?)),
+        }
+    }
+    each(&plan.changes, "checked", |it| it.validate(client, &wanted)).1?;
+    if !args.accept_data_loss && !plan.losses.is_empty() {
+        let why = format!(
+            "{} may delete records, and needs --accept-data-loss",
+            plan.losses.join(", ")
+        );
+        if !args.dry_run {
+            return Err(ClientError::No(format!("nothing was changed: {why}")));
+        }
+        plan.notes.push(why);
+    }
+    let (done, outcome) = match args.dry_run {
+        true if plan.changes.is_empty() && plan.kept.is_empty() => (0, Ok(())),
+        true => (
+            plan.changes.len(),
+            Err(ClientError::No(
+                "the cluster differs from the files. Nothing was changed".to_owned(),
+            )),
+        ),
+        false => each(&plan.changes, "applied", |it| it.make(client, &passwords)),
+    };
+    let differences = |changes: &[Change]| {
+        changes
+            .iter()
+            .flat_map(|it| it.differences(&current))
+            .collect()
+    };
+    let applied = Applied {
+        changes: differences(&plan.changes[..done]),
+        kept: differences(&plan.kept),
+        notes: plan.notes,
+    };
+    let made = count(applied.changes.len(), "change");
+    let summary = match &outcome {
+        Ok(()) if done == 0 => Some("Nothing to change.".to_owned()),
+        Ok(()) => Some(format!("Made {made}.")),
+        Err(_) if args.dry_run => None,
+        Err(_) => Some(format!(
+            "Stopped after {made}. Run the command again to make the others."
+        )),
+    };
+    Ok(Output::new(&applied, applied.lines(summary)).failing(outcome.err()))
+}
+
+/// Works until the first failure, and shows its progress. Returns how many changes have passed.
+fn each(
+    changes: &[Change],
+    verb: &str,
+    mut work: impl FnMut(&Change) -> ClientResult<()>,
+) -> (usize, ClientResult<()>) {
+    let mut next_line = system::now() + PROGRESS_EVERY;
+    for (done, change) in changes.iter().enumerate() {
+        if system::now() >= next_line {
+            tell(&format_args!("{verb} {done} of {} steps", changes.len()));
+            next_line = system::now() + PROGRESS_EVERY;
+        }
+        if let Err(error) = work(change) {
+            return (done, Err(error));
+        }
+    }
+    (changes.len(), Ok(()))
+}
+
+impl Applied {
+    fn lines(&self, summary: Option<String>) -> Vec<String> {
+        let mut parts = Vec::new();
+        if !self.changes.is_empty() {
+            parts.push(Table::of(&self.changes).lines());
+        }
+        if !self.kept.is_empty() {
+            parts.push(
+                [
+                    vec!["Not done without --prune:".to_owned()],
+                    Table::of(&self.kept).lines(),
+                ]
+                .concat(),
+            );
+        }
+        parts.push([prefixed("note: ", &self.notes), Vec::from_iter(summary)].concat());
+        parts.retain(|it| !it.is_empty());
+        parts.join(&String::new())
+    }
+}

@@ -1,0 +1,237 @@
+//! One step of a plan: how it is shown, validated and made.
+
+use std::collections::BTreeMap;
+use std::slice;
+
+use chronik_client::admin::acls::{self, Acl};
+use chronik_client::admin::configs::{Alteration, ConfigResource};
+use chronik_client::admin::quotas::{self, Entity};
+use chronik_client::admin::topics::{self, NewTopic};
+use chronik_client::admin::users::{self, Credential};
+use chronik_client::admin::words::Word;
+use chronik_client::calls::ConfigEdits;
+use chronik_client::{Client, ClientError, ClientResult, described, plain};
+use chronik_model::{ErrorCode, TopicName};
+use serde::Serialize;
+
+use super::current::Current;
+use super::wanted::{Wanted, WantedTopic};
+use super::yaml::Location;
+
+/// By user.
+pub(super) type Passwords<'a> = BTreeMap<&'a str, String>;
+
+/// A key without a value is removed.
+#[derive(Debug)]
+pub(super) enum Change {
+    CreateTopic(TopicName, NewTopic),
+    /// With the new total.
+    AddPartitions(TopicName, i32),
+    Configure(TopicName, ConfigEdits),
+    DeleteTopic(TopicName),
+    /// With the iterations of each mechanism.
+    SetPassword(String, BTreeMap<Word, u32>),
+    DeleteCredential(Credential),
+    Limit(Entity, Vec<(String, Option<f64>)>),
+    CreateAcls(Vec<Acl>),
+    DeleteAcls(Vec<Acl>),
+}
+
+described! {
+    /// One line of a plan.
+    #[derive(Debug, Serialize)]
+    pub struct Difference {
+        /// create, alter or delete.
+        pub action: &'static str,
+        /// topic, user, acl or quota.
+        pub kind: &'static str,
+        /// The topic, the user, the principal or the entity.
+        pub name: String,
+        /// The values, for people.
+        pub detail: String,
+    }
+}
+
+impl Change {
+    /// The user whose password it needs.
+    pub(super) fn needs_password(&self) -> Option<&str> {
+        if let Self::SetPassword(user, _) = self {
+            Some(user)
+        } else {
+            None
+        }
+    }
+
+    /// Asks the cluster whether it would take the change. Kafka can not ask that about users, ACLs and deletions.
+    ///
+    /// # Errors
+    /// Those of [`Client::call`], and [`ClientError::Usage`] with the line of what is refused.
+    pub(super) fn validate(&self, client: &mut Client, wanted: &Wanted) -> ClientResult<()> {
+        let Err(error) = self.send(client, None) else {
+            return Ok(());
+        };
+        let at = if let Self::CreateTopic(name, _)
+        | Self::AddPartitions(name, _)
+        | Self::Configure(name, _) = self
+        {
+            Some(blamed(&wanted.topics[name], &error))
+        } else if let Self::Limit(entity, _) = self {
+            wanted.quotas.get(&entity.canonical()).map(|it| &it.at)
+        } else {
+            None
+        };
+        match at.filter(|_| error.code().is_some() && !error.is_retriable()) {
+            Some(at) => Err(at.error(error.advising(""))),
+            None => Err(error),
+        }
+    }
+
+    /// Makes the change.
+    ///
+    /// # Errors
+    /// Those of [`Client::call`], and the cluster's refusal.
+    pub(super) fn make(&self, client: &mut Client, passwords: &Passwords<'_>) -> ClientResult<()> {
+        self.send(client, Some(passwords))
+    }
+
+    /// Without passwords it only validates.
+    fn send(&self, client: &mut Client, passwords: Option<&Passwords<'_>>) -> ClientResult<()> {
+        let validate_only = passwords.is_none();
+        match (self, passwords) {
+            (Self::CreateTopic(name, new), _) => {
+                topics::create_one(client, name, new, validate_only).map_err(|it| it.advising(""))
+            }
+            (Self::AddPartitions(name, total), _) => {
+                topics::add_partitions(client, slice::from_ref(name), *total, validate_only)?
+                    .into_iter()
+                    .try_for_each(|it| it.1)
+            }
+            (Self::Configure(name, edits), _) => {
+                let alteration = Alteration {
+                    resource: ConfigResource::Topic(name.clone()),
+                    values: edits.clone(),
+                    reverts: None,
+                };
+                alteration.send(client, validate_only)
+            }
+            (Self::Limit(entity, edits), _) => {
+                let edits = Vec::from_iter(edits.iter().map(|(key, value)| (key.as_str(), *value)));
+                quotas::alter(client, entity, &edits, validate_only)
+            }
+            (_, None) => Ok(()),
+            (Self::DeleteTopic(name), _) => topics::delete(client, slice::from_ref(name))?
+                .into_iter()
+                .try_for_each(|it| it.1),
+            (Self::SetPassword(user, mechanisms), Some(passwords)) => {
+                let what = format!("set the password of user {}", plain(user));
+                mechanisms.iter().try_for_each(|(&mechanism, &iterations)| {
+                    let new = Credential {
+                        user: user.clone(),
+                        mechanism,
+                        iterations,
+                    };
+                    users::upsert(client, &what, &new, &passwords[user.as_str()])
+                })
+            }
+            (Self::DeleteCredential(old), _) => {
+                users::remove(client, &format!("delete user {}", plain(&old.user)), old)
+            }
+            (Self::CreateAcls(new), _) => acls::add(client, new),
+            (Self::DeleteAcls(old), _) => acls::delete(client, old),
+        }
+    }
+
+    /// Its lines. `current` is the cluster before the plan.
+    pub(super) fn differences(&self, current: &Current) -> Vec<Difference> {
+        let line = |action, kind, name: &dyn ToString, detail| Difference {
+            action,
+            kind,
+            name: name.to_string(),
+            detail,
+        };
+        let acl_line = |action, it: &Acl| {
+            let detail = format!(
+                "{} {} on {} {} ({}) from {}",
+                it.permission, it.operation, it.resource_type, it.name, it.pattern, it.host
+            );
+            line(action, "acl", &it.principal, detail)
+        };
+        match self {
+            Self::CreateTopic(name, new) => {
+                let counts = [
+                    ("partitions", new.partitions),
+                    ("replicas", new.replicas.map(i32::from)),
+                ];
+                let counts = counts
+                    .into_iter()
+                    .filter_map(|(key, it)| Some(format!("{key}={}", it?)));
+                let values = counts.chain(
+                    new.config
+                        .iter()
+                        .map(|it| format!("{}={}", it.key, it.value)),
+                );
+                vec![line(
+                    "create",
+                    "topic",
+                    name,
+                    Vec::from_iter(values).join(" "),
+                )]
+            }
+            Self::AddPartitions(name, total) => vec![line(
+                "alter",
+                "topic",
+                name,
+                format!("partitions: {} -> {total}", current.topics[name].partitions),
+            )],
+            Self::Configure(name, edits) => Vec::from_iter(edits.iter().map(|(key, new)| {
+                let [old, new] = [current.topics[name].value(key), new.as_deref()]
+                    .map(|it| it.unwrap_or("default"));
+                line("alter", "topic", name, format!("{key}: {old} -> {new}"))
+            })),
+            Self::DeleteTopic(name) => vec![line(
+                "delete",
+                "topic",
+                name,
+                "with all its records".to_owned(),
+            )],
+            Self::SetPassword(user, mechanisms) => {
+                let action = if current.users.contains_key(user) {
+                    "alter"
+                } else {
+                    "create"
+                };
+                let names = Vec::from_iter(mechanisms.keys().copied()).join(", ");
+                vec![line(action, "user", user, format!("password for {names}"))]
+            }
+            Self::DeleteCredential(old) => vec![line(
+                "delete",
+                "user",
+                &old.user,
+                format!("password for {}", old.mechanism),
+            )],
+            Self::Limit(entity, edits) => Vec::from_iter(edits.iter().map(|(key, new)| {
+                let (action, detail) =
+                    match (current.quotas.get(entity).and_then(|it| it.get(key)), new) {
+                        (Some(old), Some(new)) => ("alter", format!("{key}: {old} -> {new}")),
+                        (None, Some(new)) => ("create", format!("{key}={new}")),
+                        (_, None) => ("delete", key.clone()),
+                    };
+                line(action, "quota", entity, detail)
+            })),
+            Self::CreateAcls(new) => new.iter().map(|it| acl_line("create", it)).collect(),
+            Self::DeleteAcls(old) => old.iter().map(|it| acl_line("delete", it)).collect(),
+        }
+    }
+}
+
+/// The line that a refusal is about. Brokers name a wrong setting only in their message.
+fn blamed<'a>(topic: &'a WantedTopic, error: &ClientError) -> &'a Location {
+    let message = error.to_string();
+    let named = topic.config.iter().filter(|it| message.contains(it.0));
+    let found = match error.code() {
+        Some(ErrorCode::InvalidPartitions) => topic.partitions.as_ref().map(|it| &it.1),
+        Some(ErrorCode::InvalidReplicationFactor) => topic.replicas.as_ref().map(|it| &it.1),
+        _ => named.max_by_key(|it| it.0.len()).map(|(_, (_, at))| at),
+    };
+    found.unwrap_or(&topic.at)
+}

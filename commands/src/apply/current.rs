@@ -1,0 +1,145 @@
+//! What the cluster has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_client::admin::acls::{self, Acl, Selection};
+use chronik_client::admin::quotas::{self, Entity};
+use chronik_client::admin::words::Word;
+use chronik_client::admin::{own_topics, users};
+use chronik_client::calls::{self, ConfigResource, ConfigValues};
+use chronik_client::{BrokerError, Client, ClientResult, OrRefused};
+use chronik_model::{ErrorCode, TopicName};
+
+use super::Kind;
+
+/// Topics whose settings one request asks for.
+const AT_ONCE: usize = 200;
+
+/// Kinds that were not asked for are empty.
+#[derive(Debug, Default)]
+pub(super) struct Current {
+    /// Without the internal ones.
+    pub(super) topics: BTreeMap<TopicName, CurrentTopic>,
+    /// The iterations of each mechanism.
+    pub(super) users: BTreeMap<String, BTreeMap<Word, u32>>,
+    pub(super) acls: BTreeSet<Acl>,
+    pub(super) quotas: BTreeMap<Entity, BTreeMap<String, f64>>,
+    pub(super) lacks_authorizer: bool,
+    /// The user of SCRAM who runs the command.
+    pub(super) own_user: Option<String>,
+    pub(super) registry_topic: String,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct CurrentTopic {
+    pub(super) partitions: usize,
+    pub(super) replicas: usize,
+    pub(super) config: ConfigValues,
+}
+
+impl Current {
+    /// Asks only about these kinds, and for the settings of the topics that `needs_config`, so that few permissions are needed.
+    ///
+    /// # Errors
+    /// Those of [`Client::call`], and the cluster's refusals.
+    pub(super) fn read(
+        client: &mut Client,
+        kinds: &BTreeSet<Kind>,
+        needs_config: impl Fn(&TopicName) -> bool,
+    ) -> ClientResult<Self> {
+        let mut current = Self {
+            own_user: client.login().scram_user().map(str::to_owned),
+            ..Self::default()
+        };
+        if kinds.contains(&Kind::Topics) {
+            current.read_topics(client, needs_config)?;
+        }
+        if kinds.contains(&Kind::Users) {
+            for it in users::list(client)? {
+                current
+                    .users
+                    .entry(it.user)
+                    .or_default()
+                    .insert(it.mechanism, it.iterations);
+            }
+        }
+        if kinds.contains(&Kind::Acls) {
+            match acls::list(client, &Selection::default()) {
+                Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
+                    current.lacks_authorizer = true
+                }
+                acls => current.acls.extend(acls?),
+            }
+        }
+        if kinds.contains(&Kind::Quotas) {
+            for it in quotas::list(client, &Entity::default())? {
+                let values = current.quotas.entry(it.entity).or_default();
+                values.extend(it.value.as_f64().map(|value| (it.key, value)));
+            }
+        }
+        Ok(current)
+    }
+
+    /// Whether the brokers create and configure such a topic themselves.
+    pub(super) fn is_internal(&self, name: &TopicName) -> bool {
+        name.as_str().starts_with("__") || name.as_str() == self.registry_topic
+    }
+
+    fn read_topics(
+        &mut self,
+        client: &mut Client,
+        needs_config: impl Fn(&TopicName) -> bool,
+    ) -> ClientResult<()> {
+        let mut topics = client.all_topics()?;
+        self.registry_topic = own_topics::registry_topic(client);
+        topics
+            .retain(|it| !it.internal && !self.is_internal(&it.name) && !it.partitions.is_empty());
+        for some in topics.chunks(AT_ONCE) {
+            let names = some.iter().map(|it| it.name.clone()).filter(&needs_config);
+            let call =
+                calls::describe_configs(&Vec::from_iter(names.map(ConfigResource::Topic)), &[]);
+            let mut answers = client.ask_any(&call)?;
+            for topic in some {
+                let config = match needs_config(&topic.name) {
+                    true => answers
+                        .remove(topic.name.as_str())
+                        .unwrap_or(Err(BrokerError::LEFT_OUT)),
+                    false => Ok(ConfigValues::default()),
+                };
+                let found = CurrentTopic {
+                    partitions: topic.partitions.len(),
+                    // A partition has more while it is reassigned.
+                    replicas: topic
+                        .partitions
+                        .iter()
+                        .map(|it| it.replicas.len())
+                        .min()
+                        .unwrap_or(0),
+                    config: config
+                        .or_refused(format_args!("read the settings of topic {}", topic.name))?,
+                };
+                self.topics.insert(topic.name.clone(), found);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl CurrentTopic {
+    /// The value that is in effect.
+    pub(super) fn value(&self, key: &str) -> Option<&str> {
+        self.config
+            .own
+            .get(key)
+            .or_else(|| self.config.inherited.get(key))
+            .map(String::as_str)
+    }
+
+    /// The settings of the topic itself, without the throttles that a running reassignment has set.
+    pub(super) fn settings(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.config
+            .own
+            .iter()
+            .filter(|it| !it.0.ends_with(".replication.throttled.replicas"))
+    }
+}

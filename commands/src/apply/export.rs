@@ -1,0 +1,178 @@
+//! `export`: the cluster as a file for `apply`, in a fixed order, so that two exports can be compared.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_client::admin::acls::Acl;
+use chronik_client::{Client, ClientResult};
+use clap::Args;
+use serde_json::{Map, Value, json};
+
+use super::Kind;
+use super::current::Current;
+use crate::output::Output;
+
+/// Arguments of `export`.
+#[derive(Debug, Clone, Args)]
+pub struct ExportArgs {
+    /// What to export; without it everything. Passwords and internal topics are never exported.
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
+    only: Vec<Kind>,
+}
+
+/// The keys and values of one item of a section, in the order of the file.
+type Item = Vec<(String, Value)>;
+
+/// Runs `export`. `apply` reads its JSON too.
+///
+/// # Errors
+/// Those of [`Current::read`].
+pub(crate) fn export(args: &ExportArgs, client: &mut Client) -> ClientResult<Output> {
+    let kinds = Kind::ALL
+        .into_iter()
+        .filter(|it| args.only.is_empty() || args.only.contains(it))
+        .collect();
+    let (json, lines) = file(&Current::read(client, &kinds, |_| true)?, &kinds);
+    Ok(Output::new(json, lines))
+}
+
+/// As JSON, and as lines of YAML.
+pub(super) fn file(current: &Current, kinds: &BTreeSet<Kind>) -> (Value, Vec<String>) {
+    let (mut sections, mut lines) = (Map::new(), Vec::new());
+    for kind in kinds {
+        let items = items(current, *kind);
+        lines.push(format!(
+            "{}:{}",
+            kind.name(),
+            if items.is_empty() { " []" } else { "" }
+        ));
+        for (at, (key, value)) in items.iter().flat_map(|it| it.iter().enumerate()) {
+            let start = format!("  {} {}:", if at == 0 { '-' } else { ' ' }, scalar(key));
+            if let Value::Object(entries) = value {
+                lines.push(start);
+                lines.extend(
+                    entries
+                        .iter()
+                        .map(|(key, it)| format!("      {}: {}", scalar(key), inline(it))),
+                );
+            } else {
+                lines.push(format!("{start} {}", inline(value)));
+            }
+        }
+        sections.insert(
+            kind.name().to_owned(),
+            items.into_iter().map(Value::from_iter).collect(),
+        );
+    }
+    (sections.into(), lines)
+}
+
+fn items(current: &Current, kind: Kind) -> Vec<Item> {
+    match kind {
+        Kind::Topics => Vec::from_iter(current.topics.iter().map(|(name, topic)| {
+            let config = Some(BTreeMap::from_iter(topic.settings())).filter(|it| !it.is_empty());
+            item(&[
+                ("name", json!(name.as_str())),
+                ("partitions", json!(topic.partitions)),
+                ("replicas", json!(topic.replicas)),
+                ("config", json!(config)),
+            ])
+        })),
+        Kind::Users => Vec::from_iter(
+            current
+                .users
+                .iter()
+                .map(|(name, it)| item(&[("name", json!(name)), ("mechanisms", json!(it))])),
+        ),
+        Kind::Acls => {
+            let mut grouped = BTreeMap::<_, Vec<_>>::new();
+            for acl in &current.acls {
+                grouped
+                    .entry(Acl {
+                        operation: "",
+                        ..acl.clone()
+                    })
+                    .or_default()
+                    .push(acl.operation);
+            }
+            Vec::from_iter(grouped.into_iter().map(|(acl, operations)| {
+                let name = if acl.resource_type == "cluster" {
+                    json!(true)
+                } else {
+                    json!(acl.name)
+                };
+                item(&[
+                    (acl.permission, json!(acl.principal)),
+                    (acl.resource_type, name),
+                    (
+                        "pattern",
+                        json!(Some(acl.pattern).filter(|it| *it != "literal")),
+                    ),
+                    ("operations", json!(operations)),
+                    ("host", json!(Some(acl.host).filter(|it| it != "*"))),
+                ])
+            }))
+        }
+        Kind::Quotas => Vec::from_iter(current.quotas.iter().map(|(entity, values)| {
+            let parts = entity
+                .canonical()
+                .0
+                .into_iter()
+                .rev()
+                .map(|(kind, name)| match name {
+                    Some(name) => (kind, json!(name)),
+                    None => (format!("{kind}-default"), json!(true)),
+                });
+            // A whole number gets no decimal point.
+            parts
+                .chain(
+                    values
+                        .iter()
+                        .map(|(key, it)| (key.clone(), it.to_string().parse().unwrap_or_default())),
+                )
+                .collect()
+        })),
+    }
+}
+
+fn item(fields: &[(&str, Value)]) -> Item {
+    fields
+        .iter()
+        .filter(|it| !it.1.is_null())
+        .map(|(key, it)| ((*key).to_owned(), it.clone()))
+        .collect()
+}
+
+fn inline(value: &Value) -> String {
+    match value {
+        Value::String(text) => scalar(text),
+        Value::Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(inline)).join(", ")),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => value.to_string(),
+    }
+}
+
+/// In quotes, unless every reader of YAML gives the same text back. Helm turns long numbers into floats, and `no` into false.
+fn scalar(text: &str) -> String {
+    let is_number = text.len() < 16 && text.parse::<i64>().is_ok_and(|it| it.to_string() == text);
+    let is_word = text.starts_with(|it: char| it.is_ascii_alphabetic())
+        && text
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || "-._:=".contains(it))
+        && !text.ends_with(':')
+        && !["null", "true", "false", "yes", "no", "y", "n", "on", "off"]
+            .contains(&&*text.to_ascii_lowercase());
+    if is_number || is_word {
+        return text.to_owned();
+    }
+    let escaped = text.chars().map(|it| match it {
+        '"' | '\\' => format!("\\{it}"),
+        '\0'..' '
+        | '\u{7f}'..='\u{a0}'
+        | '\u{2028}'
+        | '\u{2029}'
+        | '\u{feff}'
+        | '\u{fffe}'
+        | '\u{ffff}' => format!("\\u{:04x}", u32::from(it)),
+        _ => it.to_string(),
+    });
+    format!("\"{}\"", String::from_iter(escaped))
+}

@@ -1,0 +1,335 @@
+//! Decides what to change, without IO.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_client::admin::quotas::Entity;
+use chronik_client::admin::topics::NewTopic;
+use chronik_client::admin::users::{Credential, DEFAULT_ITERATIONS, MECHANISMS};
+use chronik_client::{ClientError, ClientResult, KeyValue};
+use chronik_model::{ErrorCode, TopicName};
+
+use super::change::Change;
+use super::current::{Current, CurrentTopic};
+use super::settings::{is_same, may_delete_records};
+use super::wanted::{PasswordSource, Wanted, WantedTopic};
+use super::{ApplyArgs, Kind};
+use crate::report::count;
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    /// In the order in which they are made.
+    pub(super) changes: Vec<Change>,
+    /// What `--prune` would add.
+    pub(super) kept: Vec<Change>,
+    /// Names the changes that may delete records.
+    pub(super) losses: Vec<String>,
+    pub(super) notes: Vec<String>,
+}
+
+struct Planner<'a> {
+    wanted: &'a Wanted,
+    current: &'a Current,
+    args: &'a ApplyArgs,
+    plan: Plan,
+}
+
+/// The changes that make the cluster equal to the files, as far as the flags allow.
+///
+/// # Errors
+/// [`ClientError::Usage`] for what no change can reach, such as fewer partitions.
+pub(super) fn plan(wanted: &Wanted, current: &Current, args: &ApplyArgs) -> ClientResult<Plan> {
+    if let Some(kind) = args
+        .delete_unlisted
+        .iter()
+        .find(|it| !wanted.kinds.contains(it))
+        .map(|it| it.name())
+    {
+        return Err(ClientError::Usage(format!(
+            "the files say nothing about {kind}. To delete them all, write `{kind}: []`"
+        )));
+    }
+    let plan = Plan {
+        notes: wanted.notes.clone(),
+        ..Plan::default()
+    };
+    let mut planner = Planner {
+        wanted,
+        current,
+        args,
+        plan,
+    };
+    planner.topics()?;
+    planner.users();
+    // Quotas may throttle this command, and ACLs may lock it out, so they come last.
+    planner.quotas();
+    planner.acls()?;
+    Ok(planner.plan)
+}
+
+impl Planner<'_> {
+    fn topics(&mut self) -> ClientResult<()> {
+        // Brokers validate each new topic alone, so they do not see two that collide.
+        let mut metric_names = BTreeMap::new();
+        for (name, topic) in &self.wanted.topics {
+            if self.current.is_internal(name) {
+                self.plan
+                    .notes
+                    .push(format!("{}: skipped the internal topic {name}", topic.at));
+            } else if let Some(old) = self.current.topics.get(name) {
+                self.counts(name, topic, old)?;
+                self.settings(name, topic, old);
+            } else if let Some(other) = metric_names.insert(name.as_str().replace('.', "_"), name) {
+                return Err(topic.at.error(format_args!(
+                    "topic {name} collides with {other}, because '.' and '_' count as the same"
+                )));
+            } else {
+                let config = topic.config.iter().map(|(key, it)| KeyValue {
+                    key: key.clone(),
+                    value: it.0.clone(),
+                });
+                let new = NewTopic {
+                    partitions: topic.partitions.as_ref().map(|it| it.0),
+                    replicas: topic.replicas.as_ref().map(|it| it.0),
+                    config: config.collect(),
+                };
+                self.plan
+                    .changes
+                    .push(Change::CreateTopic(name.clone(), new));
+            }
+        }
+        for name in self.current.topics.keys() {
+            let is_listed = self.wanted.topics.contains_key(name)
+                || self.is_unmanaged(Kind::Topics, name.as_str());
+            if !is_listed && self.args.delete_unlisted.contains(&Kind::Topics) {
+                self.plan.losses.push(format!("deleting topic {name}"));
+                self.plan.changes.push(Change::DeleteTopic(name.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    fn counts(
+        &mut self,
+        name: &TopicName,
+        topic: &WantedTopic,
+        old: &CurrentTopic,
+    ) -> ClientResult<()> {
+        if let Some((replicas, at)) = &topic.replicas
+            && usize::try_from(*replicas) != Ok(old.replicas)
+        {
+            let has = count(old.replicas, "replica");
+            return Err(at.error(format_args!("topic {name} has {has}. Change that first with: topic alter {name} --replicas {replicas}")));
+        }
+        if let Some((total, at)) = &topic.partitions
+            && usize::try_from(*total) != Ok(old.partitions)
+        {
+            if usize::try_from(*total).is_ok_and(|it| it < old.partitions) {
+                return Err(at.error(format_args!(
+                    "topic {name} has {} partitions, and their number can not be lowered",
+                    old.partitions
+                )));
+            }
+            self.plan
+                .changes
+                .push(Change::AddPartitions(name.clone(), *total));
+        }
+        Ok(())
+    }
+
+    /// All edits of a topic are one change, because brokers check settings against each other.
+    fn settings(&mut self, name: &TopicName, topic: &WantedTopic, old: &CurrentTopic) {
+        let differing = topic.config.iter().filter(|(key, new)| {
+            old.config
+                .own
+                .get(*key)
+                .is_none_or(|it| !is_same(it, &new.0))
+        });
+        let mut edits =
+            Vec::from_iter(differing.map(|(key, new)| (key.clone(), Some(new.0.clone()))));
+        let others = old.settings().filter(|it| !topic.config.contains_key(it.0));
+        let others = Vec::from_iter(others.map(|it| (it.0.clone(), None)));
+        if self.args.prune {
+            edits.extend(others);
+        } else if !others.is_empty() {
+            self.plan.kept.push(Change::Configure(name.clone(), others));
+        }
+        for (key, new) in &edits {
+            if old
+                .value(key)
+                .is_some_and(|it| may_delete_records(key, it, new.as_deref()))
+            {
+                self.plan
+                    .losses
+                    .push(format!("changing {key} of topic {name}"));
+            }
+        }
+        if !edits.is_empty() {
+            self.plan
+                .changes
+                .push(Change::Configure(name.clone(), edits));
+        }
+    }
+
+    fn users(&mut self) {
+        let (none, mut has_unused_password) = (BTreeMap::new(), false);
+        for (name, user) in &self.wanted.users {
+            let old = self.current.users.get(name).unwrap_or(&none);
+            let usual = MECHANISMS
+                .names
+                .iter()
+                .filter(|it| old.is_empty() || old.contains_key(*it));
+            let listed = user
+                .mechanisms
+                .clone()
+                .unwrap_or_else(|| usual.map(|it| (*it, None)).collect());
+            // A mechanism that stays gets the password too, or the old one would still work.
+            let mut new = old.clone();
+            for (mechanism, iterations) in &listed {
+                new.insert(
+                    mechanism,
+                    iterations
+                        .or_else(|| old.get(mechanism).copied())
+                        .unwrap_or(DEFAULT_ITERATIONS),
+                );
+            }
+            let has_password = !listed.is_empty()
+                && (self.args.passwords.is_some()
+                    || matches!(
+                        user.password,
+                        PasswordSource::Variable(_) | PasswordSource::File(_)
+                    ));
+            if new != *old || (self.args.set_passwords && !listed.is_empty()) {
+                self.plan
+                    .changes
+                    .push(Change::SetPassword(name.clone(), new));
+            } else if has_password {
+                has_unused_password = true;
+            }
+        }
+        if has_unused_password {
+            self.plan
+                .notes
+                .push("existing users keep their passwords without --set-passwords".to_owned());
+        }
+        for (name, old) in &self.current.users {
+            let user = self.wanted.users.get(name);
+            let stays = self.current.own_user.as_ref() == Some(name)
+                || self.is_unmanaged(Kind::Users, name);
+            for (&mechanism, &iterations) in old {
+                let is_listed = user.is_some_and(|it| {
+                    it.mechanisms
+                        .as_ref()
+                        .is_none_or(|it| it.contains_key(mechanism))
+                });
+                if !is_listed && !stays {
+                    let credential = Credential {
+                        user: name.clone(),
+                        mechanism,
+                        iterations,
+                    };
+                    self.remove(
+                        Kind::Users,
+                        user.is_some(),
+                        Change::DeleteCredential(credential),
+                    );
+                }
+            }
+        }
+    }
+
+    fn quotas(&mut self) {
+        // An address has several spellings, and a change has to use the cluster's.
+        let known =
+            BTreeMap::from_iter(self.current.quotas.iter().map(|it| (it.0.canonical(), it)));
+        for (entity, quota) in &self.wanted.quotas {
+            let old = known.get(entity);
+            let differing = quota
+                .values
+                .iter()
+                .filter(|(key, new)| old.and_then(|it| it.1.get(*key)) != Some(new));
+            let edits = Vec::from_iter(differing.map(|(key, new)| (key.clone(), Some(*new))));
+            if !edits.is_empty() {
+                self.plan
+                    .changes
+                    .push(Change::Limit(old.map_or(entity, |it| it.0).clone(), edits));
+            }
+        }
+        for (canonical, (entity, old)) in known {
+            let (quota, user) = (self.wanted.quotas.get(&canonical), only_user(entity));
+            let others = old
+                .keys()
+                .filter(|key| quota.is_none_or(|it| !it.values.contains_key(*key)));
+            let others = Vec::from_iter(others.map(|it| (it.clone(), None)));
+            if !others.is_empty() && !user.is_some_and(|it| self.is_unmanaged(Kind::Users, it)) {
+                let is_named =
+                    quota.is_some() || user.is_some_and(|it| self.wanted.users.contains_key(it));
+                self.remove(
+                    Kind::Quotas,
+                    is_named,
+                    Change::Limit(entity.clone(), others),
+                );
+            }
+        }
+    }
+
+    fn acls(&mut self) -> ClientResult<()> {
+        let (wanted, mut new) = (self.wanted, Vec::new());
+        for (acl, at) in wanted
+            .acls
+            .iter()
+            .filter(|it| !self.current.acls.contains(it.0))
+        {
+            acl.check().map_err(|why| at.error(why))?;
+            if self.current.lacks_authorizer {
+                return Err(at.error(ClientError::refused(
+                    "create ACLs",
+                    ErrorCode::SecurityDisabled.code(),
+                    None,
+                )));
+            }
+            new.push(acl.clone());
+        }
+        // Many ACLs take several requests. Denials come first and go last, so that nobody is allowed too much meanwhile.
+        new.sort_by_key(|it| it.permission != "deny");
+        self.plan
+            .changes
+            .extend((!new.is_empty()).then_some(Change::CreateAcls(new)));
+        let principals = BTreeSet::from_iter(wanted.acls.keys().map(|it| &it.principal));
+        let deletes_all = self.args.delete_unlisted.contains(&Kind::Acls);
+        let others = self.current.acls.iter().filter(|acl| {
+            let user = acl.principal.strip_prefix("User:").unwrap_or_default();
+            let is_named = principals.contains(&acl.principal) || wanted.users.contains_key(user);
+            !wanted.acls.contains_key(acl)
+                && (is_named || deletes_all)
+                && !self.is_unmanaged(Kind::Users, user)
+        });
+        let mut others = Vec::from_iter(others.cloned());
+        others.sort_by_key(|it| it.permission == "deny");
+        if !others.is_empty() {
+            self.remove(Kind::Acls, true, Change::DeleteAcls(others));
+        }
+        Ok(())
+    }
+
+    /// Plans a removal if a flag asks for it. It `is_named` if it concerns somebody whom the files name.
+    fn remove(&mut self, kind: Kind, is_named: bool, change: Change) {
+        if self.args.delete_unlisted.contains(&kind) || (is_named && self.args.prune) {
+            self.plan.changes.push(change);
+        } else if is_named {
+            self.plan.kept.push(change);
+        }
+    }
+
+    fn is_unmanaged(&self, kind: Kind, name: &str) -> bool {
+        self.wanted.unmanaged.contains(&(kind, name.to_owned()))
+    }
+}
+
+/// The name of the user, if the entity has no other part.
+fn only_user(entity: &Entity) -> Option<&str> {
+    entity
+        .0
+        .get("user")
+        .filter(|_| entity.0.len() == 1)?
+        .as_deref()
+}

@@ -1,0 +1,42 @@
+//! Compares the values of a topic's settings.
+
+use std::collections::BTreeSet;
+
+/// Whether two texts mean the same. Brokers describe a value as they have parsed it, such as `0.5` for `0.50`.
+pub(super) fn is_same(one: &str, other: &str) -> bool {
+    let (one, other) = (one.trim(), other.trim());
+    if let (Ok(one), Ok(other)) = (one.parse::<i64>(), other.parse::<i64>()) {
+        return one == other;
+    }
+    one.eq_ignore_ascii_case(other)
+        || one.parse::<f64>().is_ok_and(|it| other.parse() == Ok(it))
+        || items(one) == items(other)
+}
+
+/// Whether records may go that would stay under the `old` value. `None` is the broker's default, which may be any value.
+pub(super) fn may_delete_records(key: &str, old: &str, new: Option<&str>) -> bool {
+    // A negative limit is none.
+    let limit = |text: &str| {
+        text.trim()
+            .parse::<i64>()
+            .ok()
+            .map(|it| if it < 0 { i64::MAX } else { it })
+    };
+    match key {
+        "retention.ms" | "retention.bytes" | "delete.retention.ms" | "min.compaction.lag.ms" => {
+            new.and_then(limit) < limit(old)
+        }
+        "cleanup.policy" => !items(new.unwrap_or("compact,delete")).is_subset(&items(old)),
+        "remote.storage.enable" => {
+            is_same(old, "true") && new.is_none_or(|it| !is_same(it, "true"))
+        }
+        _ => false,
+    }
+}
+
+fn items(list: &str) -> BTreeSet<&str> {
+    list.split(',')
+        .map(str::trim)
+        .filter(|it| !it.is_empty())
+        .collect()
+}

@@ -1,0 +1,342 @@
+//! What the files say, and Chronik's own format for it. Its keys are the options of `topic`, `user`, `acl` and `quota`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use chronik_client::admin::acls::{
+    Acl, CLUSTER_NAME, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCE_TYPES,
+};
+use chronik_client::admin::quotas::{self, Entity};
+use chronik_client::admin::users::{self, ITERATIONS, MECHANISMS};
+use chronik_client::admin::words::Word;
+use chronik_client::{ClientError, ClientResult};
+use chronik_model::TopicName;
+
+use super::yaml::{Location, Node};
+use super::{Kind, strimzi};
+use crate::args::parse_non_empty;
+
+/// The content of all files.
+#[derive(Debug, Default)]
+pub(super) struct Wanted {
+    /// The sections that they have, even empty ones. The cluster is asked about no others.
+    pub(super) kinds: BTreeSet<Kind>,
+    pub(super) topics: BTreeMap<TopicName, WantedTopic>,
+    pub(super) users: BTreeMap<String, WantedUser>,
+    pub(super) acls: BTreeMap<Acl, Location>,
+    pub(super) quotas: BTreeMap<Entity, WantedQuota>,
+    /// Topics and users whose resources Strimzi is told to leave alone.
+    pub(super) unmanaged: BTreeSet<(Kind, String)>,
+    pub(super) notes: Vec<String>,
+}
+
+/// A count that is left out is the broker's default for a new topic, and stays as it is for another.
+#[derive(Debug)]
+pub(super) struct WantedTopic {
+    pub(super) at: Location,
+    pub(super) partitions: Option<(i32, Location)>,
+    pub(super) replicas: Option<(i16, Location)>,
+    pub(super) config: BTreeMap<String, (String, Location)>,
+}
+
+#[derive(Debug)]
+pub(super) struct WantedUser {
+    pub(super) at: Location,
+    /// Each perhaps with its iterations. `None` gives a new user both, and leaves those of another.
+    pub(super) mechanisms: Option<BTreeMap<Word, Option<u32>>>,
+    pub(super) password: PasswordSource,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum PasswordSource {
+    Variable(String),
+    File(PathBuf),
+    /// The file of the user's name under `--passwords`.
+    Directory,
+    /// `NAME/KEY` of a Secret under `--passwords` if that exists, or else as `Directory`.
+    Secret(PathBuf),
+}
+
+#[derive(Debug)]
+pub(super) struct WantedQuota {
+    pub(super) at: Location,
+    pub(super) values: BTreeMap<String, f64>,
+}
+
+impl Wanted {
+    /// Reads documents of either format.
+    ///
+    /// # Errors
+    /// [`ClientError::Usage`] for the first mistake, and if they list nothing.
+    pub(super) fn of(documents: &[Node], strimzi_cluster: Option<&str>) -> ClientResult<Self> {
+        let (mut wanted, mut resources) = (Self::default(), Vec::new());
+        for document in documents {
+            match document.get("kind")?.is_given() || document.get("apiVersion")?.is_given() {
+                true => resources.push(document),
+                false => wanted.read(document)?,
+            }
+        }
+        strimzi::read(&resources, strimzi_cluster, &mut wanted)?;
+        if wanted.kinds.is_empty() {
+            let why =
+                "the files list no topics, users, acls or quotas. See an example with: export";
+            return Err(ClientError::Usage(why.to_owned()));
+        }
+        Ok(wanted)
+    }
+
+    pub(super) fn add_topic(
+        &mut self,
+        [name, partitions, replicas, config]: [Node; 4],
+    ) -> ClientResult<()> {
+        let mut topic = WantedTopic {
+            at: name.at.clone(),
+            partitions: partitions.optional(count)?.map(|it| (it, partitions.at)),
+            replicas: replicas.optional(count)?.map(|it| (it, replicas.at)),
+            config: BTreeMap::new(),
+        };
+        for entry in config.entries()? {
+            let value = match entry.is_given() {
+                true => entry
+                    .items()
+                    .iter()
+                    .map(Node::text)
+                    .collect::<ClientResult<Vec<_>>>()?
+                    .join(","),
+                false => entry.text()?.to_owned(),
+            };
+            topic
+                .config
+                .insert(entry.key.to_string(), (value, entry.at.clone()));
+        }
+        let earlier = self.topics.insert(name.required(TopicName::new)?, topic);
+        once("topic", &name.at, earlier.map(|it| it.at))
+    }
+
+    pub(super) fn add_user(&mut self, name: String, user: WantedUser) -> ClientResult<()> {
+        let at = user.at.clone();
+        users::check_name(&name).map_err(|why| at.error(why))?;
+        once("user", &at, self.users.insert(name, user).map(|it| it.at))
+    }
+
+    /// Adds `acl` with each of these operations in place of its own.
+    pub(super) fn add_acls(
+        &mut self,
+        at: &Location,
+        acl: &Acl,
+        operations: &Node,
+    ) -> ClientResult<()> {
+        if operations.items().is_empty() {
+            return Err(operations
+                .at
+                .error("an ACL needs operations, such as [read, describe]"));
+        }
+        for item in operations.items() {
+            let operation = item.required(|it| OPERATIONS.find(it))?;
+            self.acls.insert(
+                Acl {
+                    operation,
+                    ..acl.clone()
+                },
+                at.clone(),
+            );
+        }
+        Ok(())
+    }
+
+    /// `values` are by Kafka's keys.
+    pub(super) fn add_quota(
+        &mut self,
+        at: &Location,
+        entity: Entity,
+        values: &[(&str, &Node)],
+    ) -> ClientResult<()> {
+        let mut quota = WantedQuota {
+            at: at.clone(),
+            values: BTreeMap::new(),
+        };
+        for (key, node) in values {
+            quota.values.insert(
+                (*key).to_owned(),
+                node.required(|it| quotas::parse_value(key, it))?,
+            );
+        }
+        once(
+            "quota",
+            at,
+            self.quotas
+                .insert(entity.canonical(), quota)
+                .map(|it| it.at),
+        )
+    }
+
+    fn read(&mut self, document: &Node) -> ClientResult<()> {
+        for (kind, section) in Kind::ALL
+            .into_iter()
+            .zip(document.fields(Kind::ALL.map(Kind::name))?)
+        {
+            self.kinds.extend(section.is_given().then_some(kind));
+            for item in section.items() {
+                match kind {
+                    Kind::Topics => {
+                        self.add_topic(item.fields(["name", "partitions", "replicas", "config"])?)
+                    }
+                    Kind::Users => self.read_user(item),
+                    Kind::Acls => self.read_acls(item),
+                    Kind::Quotas => self.read_quota(item),
+                }?;
+            }
+        }
+        Ok(())
+    }
+
+    fn read_user(&mut self, item: &Node) -> ClientResult<()> {
+        let [name, listed, variable, file] =
+            item.fields(["name", "mechanisms", "password-env", "password-file"])?;
+        let password = match (
+            variable.optional(parse_non_empty)?,
+            file.optional(parse_non_empty)?,
+        ) {
+            (None, None) => PasswordSource::Directory,
+            (Some(variable), None) => PasswordSource::Variable(variable),
+            (None, Some(path)) => {
+                PasswordSource::File(Path::new(&*file.at.file).with_file_name(path))
+            }
+            (Some(_), Some(_)) => {
+                return Err(file
+                    .at
+                    .error("give password-env or password-file, not both"));
+            }
+        };
+        let mut mechanisms = BTreeMap::new();
+        for item in listed.items() {
+            let Ok(entries) = item.entries() else {
+                mechanisms.insert(item.required(|it| MECHANISMS.find(it))?, None);
+                continue;
+            };
+            for entry in entries {
+                let mechanism = MECHANISMS
+                    .find(&entry.key)
+                    .map_err(|why| entry.at.error(why))?;
+                mechanisms.insert(mechanism, entry.optional(iterations)?);
+            }
+        }
+        let (at, mechanisms) = (name.at.clone(), listed.is_given().then_some(mechanisms));
+        self.add_user(
+            name.required(parse_non_empty)?,
+            WantedUser {
+                at,
+                mechanisms,
+                password,
+            },
+        )
+    }
+
+    fn read_acls(&mut self, item: &Node) -> ClientResult<()> {
+        item.check_keys(
+            &[
+                PERMISSIONS.names,
+                RESOURCE_TYPES.names,
+                &["pattern", "operations", "host"],
+            ]
+            .concat(),
+        )?;
+        let (permission, principal) = one_of(item, PERMISSIONS.names)?;
+        let (resource_type, name) = one_of(item, RESOURCE_TYPES.names)?;
+        let acl = Acl {
+            principal: principal.text()?.to_owned(),
+            resource_type,
+            name: match resource_type {
+                "cluster" => name.required(is_true).map(|()| CLUSTER_NAME)?.to_owned(),
+                _ => name.text()?.to_owned(),
+            },
+            pattern: item
+                .get("pattern")?
+                .optional(|it| PATTERNS.find(it))?
+                .unwrap_or("literal"),
+            permission,
+            operation: "",
+            host: host(item)?,
+        };
+        self.add_acls(&item.at, &acl, &item.get("operations")?)
+    }
+
+    /// The brokers check the entity and the keys.
+    fn read_quota(&mut self, item: &Node) -> ClientResult<()> {
+        let (mut entity, mut values) = (Entity::default(), Vec::new());
+        for entry in item.entries()? {
+            let kind = entry.key.strip_suffix("-default").unwrap_or(&entry.key);
+            let name = match kind {
+                "user" | "client-id" | "ip" if *kind == *entry.key => {
+                    Some(entry.required(parse_non_empty)?)
+                }
+                "user" | "client-id" | "ip" => entry.required(is_true).map(|()| None)?,
+                _ => {
+                    values.push((&*entry.key, entry));
+                    continue;
+                }
+            };
+            if let ("user", Some(name)) = (kind, &name) {
+                users::check_name(name).map_err(|why| entry.at.error(why))?;
+            }
+            if entity.0.insert(kind.to_owned(), name).is_some() {
+                return Err(entry
+                    .at
+                    .error(format_args!("give {kind} or {kind}-default, not both")));
+            }
+        }
+        if entity.0.is_empty() {
+            return Err(item.at.error(
+                "a quota needs user, client-id or ip, or a default such as `user-default: true`",
+            ));
+        }
+        self.add_quota(&item.at, entity, &values)
+    }
+}
+
+/// That of an ACL. One that a template has left blank must not stand for all.
+pub(super) fn host(acl: &Node) -> ClientResult<String> {
+    let given = acl.entries()?.iter().find(|it| &*it.key == "host");
+    Ok(given.map_or(Ok("*"), Node::text)?.to_owned())
+}
+
+fn one_of<'a>(acl: &'a Node, keys: &[Word]) -> ClientResult<(Word, &'a Node)> {
+    let mut given = acl
+        .entries()?
+        .iter()
+        .filter_map(|node| Some((*keys.iter().find(|it| **it == &*node.key)?, node)));
+    match (given.next(), given.next()) {
+        (Some(only), None) => Ok(only),
+        _ => Err(acl.at.error(format_args!(
+            "an ACL needs exactly one of: {}",
+            keys.join(", ")
+        ))),
+    }
+}
+
+fn once(what: &str, at: &Location, earlier: Option<Location>) -> ClientResult<()> {
+    earlier.map_or(Ok(()), |it| {
+        Err(at.error(format_args!("this {what} is also at {it}: list it once")))
+    })
+}
+
+fn count<T: TryFrom<u32>>(text: &str) -> Result<T, &'static str> {
+    let number = text.parse::<u32>().ok().filter(|it| *it > 0);
+    number
+        .and_then(|it| it.try_into().ok())
+        .ok_or("expected a count from 1")
+}
+
+fn iterations(text: &str) -> Result<u32, String> {
+    let (least, most) = ITERATIONS.into_inner();
+    text.parse()
+        .ok()
+        .filter(|it| ITERATIONS.contains(it))
+        .ok_or_else(|| format!("expected iterations from {least} to {most}"))
+}
+
+fn is_true(text: &str) -> Result<(), &'static str> {
+    matches!(&*text.to_lowercase(), "true" | "yes")
+        .then_some(())
+        .ok_or("write true, or leave it out")
+}

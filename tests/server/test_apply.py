@@ -1,0 +1,243 @@
+"""`apply` and `export`, on Chronik and on Apache Kafka."""
+
+import json
+import os
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from security.acls import AUTHORIZER
+from security.logins import ADMIN, SHA_256, SHA_512, Login, bootstrap, sasl_listener
+from support import kafka_tools
+from support.commands import command, output_of
+from support.deadline import PATIENCE_S, wait_until
+from support.harness import Broker, ChronikBroker, KafkaBroker, write_properties
+from support.serving import scratch, serve
+from support.tools import require_tool
+
+pytestmark = pytest.mark.chronik_only
+
+EMPTY = "topics: []\nusers: []\nacls: []\nquotas: []\n"
+EVERYTHING = ("--delete-unlisted=topics,users,acls,quotas", "--accept-data-loss")
+SHOP = """\
+topics:
+  - name: "007"
+    partitions: 1
+    replicas: 1
+  - name: orders
+    partitions: 2
+    replicas: 1
+    config:
+      cleanup.policy: "compact,delete"
+      min.cleanable.dirty.ratio: "0.5"
+      retention.ms: 604800000
+users:
+  - name: ann
+    mechanisms:
+      SCRAM-SHA-256: 4096
+      SCRAM-SHA-512: 4100
+acls:
+  - deny: "User:CN=Zo\u00eb, O=shop"
+    group: "*"
+    operations: [read]
+    host: "192.0.2.1"
+  - allow: User:ann
+    cluster: true
+    operations: [describe-configs]
+  - allow: User:ann
+    topic: ord
+    pattern: prefixed
+    operations: [read, write]
+quotas:
+  - user-default: true
+    client-id: app
+    request_percentage: 12.5
+  - ip: "2001:db8::1"
+    connection_creation_rate: 50
+  - user: ann
+    producer_byte_rate: 1048576
+"""
+STRIMZI = """\
+apiVersion: v1
+kind: List
+items:
+- apiVersion: kafka.strimzi.io/v1beta2
+  kind: KafkaTopic
+  metadata: {name: billing, labels: {strimzi.io/cluster: east}}
+  spec: {topicName: Billing_1, partitions: 2}
+  status: {observedGeneration: 1}
+- {kind: KafkaTopic, metadata: {name: orders, annotations: {strimzi.io/managed: "false"}}, spec: {partitions: 9}}
+- {kind: KafkaTopic, metadata: {name: elsewhere, labels: {strimzi.io/cluster: west}}}
+- {kind: KafkaConnect, metadata: {name: workers}}
+---
+kind: KafkaUser
+metadata: {name: till}
+spec:
+  authentication: {type: tls-external}
+  authorization:
+    type: simple
+    acls:
+      - {resource: {type: transactionalId, name: till-, patternType: prefix}, operation: Write}
+      - {type: deny, resource: {type: cluster}, operations: [AlterConfigs]}
+  quotas: {consumerByteRate: 2000}
+---
+kind: KafkaUser
+metadata: {name: bob}
+spec:
+  authentication: {type: scram-sha-512, password: {valueFrom: {secretKeyRef: {name: shop, key: word}}}}
+"""
+
+
+class Site(NamedTuple):
+    broker: Broker
+    folder: Path
+
+    def apply(self, text: str | bytes, *options: object, status: int = 0) -> str:
+        """Its output, or else its error."""
+        (self.folder / "f.yaml").write_bytes(text.encode() if isinstance(text, str) else text)
+        done = command(
+            self.broker.bootstrap, "apply", "f.yaml", "--passwords=.", *options, status=status, cwd=self.folder
+        )
+        return done.stdout or done.stderr
+
+    def plan(self, text: str | bytes, *options: str) -> dict[str, list[str]]:
+        told = json.loads(self.apply(text, "--dry-run", "--output=json", *options, status=3))
+        return {
+            key: ["{action} {kind} {name}: {detail}".format(**it) for it in told[key]] for key in ("changes", "kept")
+        }
+
+    def export(self, *options: str) -> str:
+        return output_of(self.broker.bootstrap, "export", *options)
+
+    def expect(self, text: str) -> None:
+        """A broker of Kafka learns of a change a moment after its controller has answered."""
+        if isinstance(self.broker, KafkaBroker):
+            wait_until(f"the export {text}", PATIENCE_S, lambda: self.export() == text)
+        assert self.export() == text
+
+
+@pytest.fixture(scope="module", params=[ChronikBroker, KafkaBroker])
+def server(request: pytest.FixtureRequest) -> Broker:
+    if request.param is KafkaBroker and not (require_tool("java") and kafka_tools.installed()):
+        pytest.skip("Kafka's jars are not fetched")
+    return serve(request, request.param(scratch(request), AUTHORIZER | {"super.users": "User:ANONYMOUS"}))
+
+
+@pytest.fixture
+def site(server: Broker, tmp_path: Path) -> Site:
+    """An empty cluster."""
+    (tmp_path / "ann").write_text("of-ann\n")
+    made = Site(server, tmp_path)
+    made.apply(EMPTY, *EVERYTHING)
+    made.expect(EMPTY)
+    return made
+
+
+@pytest.fixture
+def shop(site: Site) -> Site:
+    site.apply(SHOP)
+    site.expect(SHOP)
+    return site
+
+
+def test_an_export_applied_to_an_empty_cluster_gives_the_same_export(shop: Site) -> None:
+    for exported in (shop.export(), shop.export("--output=json")):
+        assert "Nothing to change" in shop.apply(exported, "--dry-run", "--prune", *EVERYTHING)
+        shop.apply(EMPTY, *EVERYTHING)
+        shop.expect(EMPTY)
+        shop.apply(exported)
+        shop.expect(SHOP)
+
+
+def test_files_as_people_save_them_give_the_same_plan(site: Site) -> None:
+    expected = site.plan(SHOP)
+    variants: list[str | bytes] = [
+        SHOP.replace("\n", "\r\n").encode("utf-8-sig"),
+        SHOP.replace("\n", "\r\n").encode("utf-16"),
+        "---\n" + SHOP.replace("\n", "  # why\n\n").replace("acls:", "---\n\ufeffacls:") + "---",
+        SHOP.replace('"007"', "007").replace("[read]", "READ").replace("1048576", "1M").rstrip(),
+        SHOP.replace('"compact,delete"', "[compact, delete]").replace("describe-configs", "DescribeConfigs"),
+        SHOP.replace("replicas: 1", "<<: &usual {replicas: 01, partitions: 9}", 1).replace("replicas: 1", "<<: *usual"),
+    ]
+    for variant in variants:
+        assert site.plan(variant) == expected, variant
+    assert "f.yaml:18: it has another encoding" in site.apply(SHOP.encode("latin-1"), status=2)
+    site.expect(EMPTY)
+
+
+def test_a_mistake_changes_nothing_and_names_its_line(site: Site) -> None:
+    for right, wrong, line in [
+        ("retention.ms", "retention.msec", 11),
+        ("604800000", "a week", 11),
+        ("2\n    replicas: 1", "2\n    replicas: 3", 7),
+        ("name: ann", "name: without-password", 13),
+        ("[read, write]", "[read, wirte]", 28),
+        ("producer_byte_rate", "connection_creation_rate", 35),
+    ]:
+        assert site.apply(SHOP.replace(right, wrong), status=2).startswith(f"f.yaml:{line}: "), wrong
+    site.expect(EMPTY)
+
+
+def test_nothing_is_deleted_or_lowered_without_its_flag(shop: Site) -> None:
+    more = SHOP.replace("partitions: 2", "partitions: 3")
+    lower = more.replace("604800000", "1000")
+    assert "--accept-data-loss" in shop.apply(lower, status=3)
+    assert "--accept-data-loss" in shop.apply(EMPTY, EVERYTHING[0], status=3)
+    assert "nothing about users" in shop.apply("topics: []", *EVERYTHING, status=2)
+    assert "f.yaml:6: " in shop.apply(SHOP.replace("partitions: 2", "partitions: 1"), status=2)
+    less = """
+        topics: {name: orders, config: {retention.ms: 604800000, cleanup.policy: "delete, compact"}}
+        users: {name: ann, mechanisms: SCRAM-SHA-512}
+        acls: {allow: "User:ann", topic: ord, pattern: prefixed, operations: [read, write]}
+        quotas: []"""
+    removals = [
+        "alter topic orders: min.cleanable.dirty.ratio: 0.5 -> default",
+        "delete user ann: password for SCRAM-SHA-256",
+        "delete quota user=ann: producer_byte_rate",
+        "delete acl User:ann: allow describe-configs on cluster kafka-cluster (literal) from *",
+    ]
+    assert shop.plan(less) == {"changes": [], "kept": removals}
+    assert shop.plan(less, "--prune") == {"changes": removals, "kept": []}
+    shop.apply(less)
+    shop.expect(SHOP)
+    pruned = lower.replace('      min.cleanable.dirty.ratio: "0.5"\n', "").replace("read, write", "read")
+    shop.apply(pruned, "--accept-data-loss", "--prune")
+    shop.expect(pruned)
+
+
+def test_strimzis_resources_mean_what_they_mean_to_strimzi(shop: Site) -> None:
+    assert "clusters east and west" in shop.apply(STRIMZI, status=2)
+    assert shop.plan(STRIMZI, "--strimzi-cluster=east", "--delete-unlisted=topics")["changes"] == [
+        "create topic Billing_1: partitions=2",
+        "delete topic 007: with all its records",
+        "create user bob: password for SCRAM-SHA-512",
+        "create quota user=CN=till: consumer_byte_rate=2000",
+        "create acl User:CN=till: deny alter-configs on cluster kafka-cluster (literal) from *",
+        "create acl User:CN=till: allow write on transactional-id till- (prefixed) from *",
+    ]
+    (shop.folder / "shop").mkdir()
+    (shop.folder / "shop/word").write_text("of-bob")
+    assert "Made 5 changes" in shop.apply(STRIMZI, "--strimzi-cluster=east")
+    wait_until("the last change", PATIENCE_S, lambda: "till-" in shop.export())
+
+
+def test_passwords_come_from_files_and_variables(request: pytest.FixtureRequest, tmp_path: Path) -> None:
+    broker = ChronikBroker(scratch(request))
+    broker.properties |= sasl_listener(broker, SHA_256, SHA_512)
+    bootstrap(broker)
+    serve(request, broker)
+    login = write_properties(tmp_path / "client.properties", ADMIN.java())
+    (tmp_path / "team").mkdir()
+    (tmp_path / "team/word").write_bytes("of-bob\r\n".encode("utf-16"))
+    (tmp_path / "team/bob.yml").write_text("users: [{name: bob, password-file: word}]")
+    (tmp_path / "ann.yaml").write_text("users: [{name: ann, password-env: WORD}]")
+    for word, option, valid in [
+        ("first", "--delete-unlisted=users", "first"),
+        ("second", "--prune", "first"),
+        ("third", "--set-passwords", "third"),
+    ]:
+        words = ("apply", tmp_path, "--command-config", login, option)
+        assert word not in output_of(broker.bootstrap, *words, env=os.environ | {"WORD": word})
+        for it in (Login(SHA_256, "ann", valid), Login(SHA_512, "ann", valid), Login(SHA_512, "bob", "of-bob"), ADMIN):
+            assert it.attempt(broker.port).code == 0, (it, option)
