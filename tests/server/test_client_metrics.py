@@ -201,3 +201,17 @@ def test_a_subscription_needs_level_1_and_has_a_history(start_broker):
     assert (entry["key"], entry["source"]) == ("metrics", "subscription")
     assert config(server, "revert", str(change["change"])).returncode == 0
     assert {it["source"] for it in json.loads(config(server, "get", "--client-metrics", "all").stdout)} == {"default"}
+
+
+def test_librdkafka_logs_nothing_without_a_subscription(
+    server: ChronikBroker, capfd: pytest.CaptureFixture[str]
+) -> None:
+    producer, lines = Producer({"bootstrap.servers": server.bootstrap, "debug": "telemetry"}), []
+    producer.list_topics(timeout=PATIENCE_S)
+
+    def has_terms() -> bool:
+        lines.extend(capfd.readouterr().err.splitlines())
+        return any("push interval" in line for line in lines)
+
+    wait_until("the answer to GetTelemetrySubscriptions", PATIENCE_S, has_terms)
+    assert [line for line in lines if re.match(r"%[0-6]\|", line)] == []

@@ -36,6 +36,7 @@ pub struct Who {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Terms {
     /// A hash of the rest and of the instance. So every node takes a push on the terms that another one has named.
+    /// It is 0 without a subscription.
     pub id: i32,
     /// Prefixes of metric names, in order, or only `*`.
     pub metrics: Vec<String>,
@@ -138,9 +139,15 @@ impl Subscriptions {
             metrics = BTreeSet::from([ALL]);
         }
         let metrics: Vec<String> = metrics.into_iter().map(str::to_owned).collect();
+        let is_default = metrics.is_empty() && interval_ms == Subscription::DEFAULT_INTERVAL_MS;
         let text = format!("{} {interval_ms} {}", who.instance, metrics.join(","));
         Terms {
-            id: crc32c::crc32c(text.as_bytes()).cast_signed(),
+            // librdkafka logs its new instance id with any other id.
+            id: if is_default {
+                0
+            } else {
+                crc32c::crc32c(text.as_bytes()).cast_signed()
+            },
             metrics,
             interval_ms,
         }
