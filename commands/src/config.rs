@@ -1,12 +1,12 @@
 //! `config get|set|delete|history|revert`.
 
-use chronik_client::admin::configs::{self, Alteration};
+use chronik_client::admin::configs::{self, Alteration, ConfigResource};
 use chronik_client::admin::own_topics;
 use chronik_client::{Client, ClientResult};
 use clap::Args;
 
 use crate::args::{ConfigCommand, ResourceArgs};
-use crate::output::Output;
+use crate::output::{Output, warn};
 use crate::table::Table;
 use crate::terminal::Prompt;
 
@@ -125,5 +125,13 @@ fn alter(
             prompt.ask(&forecast.lines(), "Deleted records do not come back.")?;
         }
     }
-    Ok(Table::of(&alteration.apply(client)?).into())
+    let altered = alteration.apply(client)?;
+    // The change is made, also for a user who may not read the settings.
+    if matches!(alteration.resource, ConfigResource::Group(_))
+        && let Ok(forecast) = alteration.dry_run(client)
+        && let Some(warning) = forecast.warning()
+    {
+        warn(warning);
+    }
+    Ok(Table::of(&altered).into())
 }

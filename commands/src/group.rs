@@ -140,6 +140,15 @@ fn dead_letter_failure(position: &Position) -> Option<String> {
     let why = plain(known.dead_letter_error.as_ref()?);
     let (topic, index, count) = (&position.topic, position.partition, known.dead_letters);
     Some(format!(
-        "{topic} [{index}] can not write its dead letters ({count} wait): {why}"
+        "{topic} [{index}] {}",
+        blocked_letters(count, &why)
     ))
+}
+
+/// A new leader counts no waiting records before a member fetches, so a count of 0 is left out.
+pub(crate) fn blocked_letters(waiting: u64, why: &str) -> String {
+    match waiting {
+        0 => format!("can not write its dead letters: {why}"),
+        _ => format!("can not write its dead letters ({waiting} wait): {why}"),
+    }
 }

@@ -33,6 +33,17 @@ In the tables, *yes* means passed and **no** means failed. *-* means not run,
 
 [Share groups](../use/queues.md) have tests of their own, on one node and on three: Java 4.3.1, confluent-kafka,
 the tests that come with franz-go, and Kafka's share tools. `tests/run --long queues` runs them.
+
+## Frameworks
+
+`tests/run --long ecosystem` runs these on three nodes: in plain text, and with TLS, authentication and ACLs.
+
+| Program | Test | What it shows |
+| --- | --- | --- |
+| Flink 1.20.3 and 2.2.1 | `test_flink.py` | Sums arrive exactly once, through a job's crash and killed nodes. |
+| Spark 4.3.0 | `test_spark.py` | Time ranges are exact. A stream survives killed nodes and added partitions. |
+| Debezium 3.7.1, PostgreSQL | `test_debezium.py` | Changes arrive exactly once, through kills and `ALTER TABLE`. |
+| Spring for Apache Kafka 4.2.0 | `test_spring.py` | Retry topics, rollbacks and share listeners work. |
 """
 
 

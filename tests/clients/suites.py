@@ -97,6 +97,7 @@ SUITES_IN_DEPTH = (
     "java_2_8",
     "java_3_9",
     "java_4_3",
+    "java_4_4",
     "librdkafka_old",
     "sarama",
 )

@@ -38,13 +38,13 @@ LOOSE = (
     r".*\.thread\.pool\.size",
     r"num\.replica\.fetchers",
     r"log\.cleaner\.dedupe\.buffer\.size",
-    r"log\.local\.retention\.ms",
+    r"log\.(local\.retention|remote\.copy\.lag)\.ms",
     r"max\.connections\.per\.ip\.overrides",
     r"metric\.reporters",
     r"cordoned\.log\.dirs",
     r"group\..*\.assignment\.interval\.ms",
 )
-# Kafka 4.3 has no such settings, or does not tell of them.
+# Kafka 4.4 has no such settings, or does not tell of them.
 EARLIER = (
     r"allow\.everyone\.if\.no\.acl\.found",
     r"auto\.include\.jmx\.reporter",
@@ -127,17 +127,6 @@ MEANT: tuple[Difference, ...] = (
                 "It lists the feature `chronik.version`.",
             ),
             Row(
-                Subject.CLUSTER,
-                "ApiVersions",
-                "It has version 5, as in Kafka 4.4.",
-            ),
-            Row(
-                Subject.SETTINGS,
-                "`errors.deadletterqueue.*`",
-                "Topics, groups and brokers have these keys of Kafka 4.4, for [dead "
-                "letters](../use/queues.md#dead-letters).",
-            ),
-            Row(
                 Subject.SETTINGS,
                 "DescribeConfigs",
                 "A key of a group that has no key of the broker behind it lists no default among its synonyms.",
@@ -151,8 +140,8 @@ MEANT: tuple[Difference, ...] = (
             ),
         ),
         (
-            r"(configs\[|, )errors\.deadletterqueue\.",
-            r"\.synonyms\[share\.",
+            r"\.synonyms\[(share|errors)\.",
+            r"^keys of groups: .*, errors\.deadletterqueue\..*: default$",
             r"^keys of groups: .*, share\.(auto\.offset\.reset|isolation\.level|renew\..*): default$",
             r", share\.coordinator\.state\.topic\.segment\.bytes: default$",
             r"configs\[flush\.messages\]",
@@ -162,7 +151,6 @@ MEANT: tuple[Difference, ...] = (
             r", (chronik|confluent\.(key|value))\.",
             rf"^keys of brokers: .*, ({'|'.join(OF_THE_PROCESS)}): ",
             r"Features\[chronik\.version\]",
-            apis(18) + r"\.maxVersion",
         ),
     ),
     Difference(
@@ -287,8 +275,7 @@ MEANT: tuple[Difference, ...] = (
             Row(
                 Subject.STREAMS,
                 "StreamsGroupHeartbeat",
-                "Static members, task offsets, and a new topology for an empty group are "
-                "[accepted](../use/streams.md). Kafka 4.3 refuses them.",
+                "A new topology for an empty group is [accepted](../use/streams.md). Kafka refuses it.",
             ),
             Row(
                 Subject.SHARES,
@@ -298,10 +285,10 @@ MEANT: tuple[Difference, ...] = (
             ),
         ),
         (
-            r"StreamsGroupHeartbeat v0, a group that is not there: errorCode$",
+            r"StreamsGroupHeartbeat v\d, a group that is not there: errorCode$",
             r"StreamsGroupHeartbeat .*: heartbeatIntervalMs$",
-            r"StreamsGroupHeartbeat v0, has given it up: (active|standby|warmup)Tasks$",
-            r"^streams groups: more than Kafka: StreamsGroupHeartbeat |ListGroups .*groups\[streams-groups-more-than-",
+            r"StreamsGroupHeartbeat v\d, (has given it up|a warm-up task): (active|standby|warmup)Tasks$",
+            r", another topology for an empty group: |ListGroups .*groups\[streams-groups-more-than-",
             r"^topics: describe: Metadata .*, made by asking: topics.*errorCode",
             r"ConsumerGroupHeartbeat v\d+, (a group that is not there|a stranger of the other protocol): errorCode$",
         ),
@@ -396,8 +383,10 @@ MEANT: tuple[Difference, ...] = (
                 "The start offset is the first unfinished record. Kafka's is that from before the last "
                 "acknowledgement.",
             ),
+            Row(Subject.SHARES, "ReadShareGroupState", "It needs no leader epoch.", "A backup fences no leader."),
         ),
         (
+            r"ReadShareGroupState v0, without a leader epoch: .*errorCode$",
             r", below the start offset: .*errorCode$",
             r"DescribeShareGroupOffsets v\d, (with (finished|two) records.*|at the end): .*startOffset$",
             r", the largest time of what is gone: ",
@@ -458,6 +447,12 @@ MEANT: tuple[Difference, ...] = (
             Row(
                 Subject.TELEMETRY,
                 "GetTelemetrySubscriptions",
+                "Without a subscription, the subscription id is 0.",
+                "librdkafka logs a line for any other.",
+            ),
+            Row(
+                Subject.TELEMETRY,
+                "GetTelemetrySubscriptions",
                 "It asks for cumulative values. Kafka asks for deltas.",
                 "A node keeps only the [last push](../operate/client-metrics.md) of a client.",
             ),
@@ -469,8 +464,9 @@ MEANT: tuple[Difference, ...] = (
         ),
         (
             r"^client metrics: .*, (one more prefix|one less|the prefixes): ",
-            r"GetTelemetrySubscriptions .*: deltaTemporality$",
+            r"GetTelemetrySubscriptions .*(: deltaTemporality|, without a subscription: subscriptionId)$",
             rf"^keys of brokers: .*, ({'|'.join(LIVE)}): (changes|takes)",
+            r", streams\.rack\.aware\.assignment\.tags: takes\.x,x$",
             r", (message\.max|max\.message)\.bytes: takes",
             rf"^keys of brokers: .*, ({'|'.join(LOOSE)}): takes",
             rf"^keys of brokers: .*, ({'|'.join(EARLIER)}): ",

@@ -49,7 +49,7 @@ HEAD = """# Differences from Apache Kafka
 
 <!-- Written by PYTHONPATH=tests python -m differential.differences. Do not edit. -->
 
-This page lists where Chronik behaves differently from Apache Kafka 4.3.1, one difference a row. You will most likely
+This page lists where Chronik behaves differently from Apache Kafka 4.4.0, one difference a row. You will most likely
 notice [what is not supported](#not-supported), and that Chronik [syncs every batch to disk](#settings) by default.
 
 Tests send the same valid and invalid requests to both servers, for every [API that Chronik serves](apis.md), and
@@ -58,6 +58,17 @@ too, and are not listed.
 """
 
 OTHERS = (
+    Row(
+        Subject.SHARES,
+        "Dead letters",
+        "If their topic is not allowed to take them, the records stay unfinished. Kafka drops them.",
+        "You lose no record to a wrong setting.",
+    ),
+    Row(
+        Subject.SHARES,
+        "Dead letters",
+        "They also have `__dlq.errors.timestamp`, and `__dlq.errors.message` is worded differently.",
+    ),
     Row(
         Subject.SHARES,
         "AlterShareGroupOffsets",

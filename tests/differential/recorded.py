@@ -13,7 +13,7 @@ from pathlib import Path
 
 from differential.questions import Answers, Question
 
-PATH = Path(__file__).with_name("kafka-4.3.1.jsonl.xz")
+PATH = Path(__file__).with_name("kafka-4.4.0.jsonl.xz")
 ADVICE = f"{PATH.name} is old: CHRONIK_RECORD=1 tests/run -k test_the_record_is_what_kafka_answers"
 
 

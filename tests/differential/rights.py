@@ -199,6 +199,7 @@ def _of_groups() -> Iterator[Request]:
     tasks = {"activeTasks": [], "standbyTasks": [], "warmupTasks": []}
     member = {"memberId": "first", "processId": "one", "rebalanceTimeoutMs": 60_000}
     yield ask("StreamsGroupHeartbeat", "", groupId=STREAMING, **member, topology=topology, **tasks)
+    yield ask("StreamsGroupTopologyDescriptionUpdate", "", groupId=STREAMING, memberId="a", topologyDescription={})
     yield ask("StreamsGroupDescribe", "", groupIds=[STREAMING], includeAuthorizedOperations=True)
 
 
@@ -257,6 +258,7 @@ def _of_cluster() -> Iterator[Request]:
     for verb in ("Initialize", "Read", "Write", "Summary", "Delete"):
         yield share_groups.state(verb, "", GROUP, TopicId(TOPIC))
     yield ask("UnregisterBroker", "", brokerId=77)
+    yield ask("UnregisterController", "", controllerId=77)
     yield ask("ListConfigResources", "", resourceTypes=[4])
     yield from _configs("all brokers", 4, "", "log.retention.ms", "100000")
     yield from _configs("loggers", 8, "1", "root", "WARN")

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from clients import skips
-from differential import differences, recorded, rights
+from differential import dead_letters, differences, recorded, rights
 from differential.comparing import Line, compare
 from differential.keys import SUBJECTS, ask_for_keys
 from differential.questions import Answers
@@ -136,6 +136,12 @@ def test_users_are_refused_what_kafka_refuses_them(kafka: Broker, chronik: Broke
     record_property("matrix of rights", f"{len(rights.cases())} users, {len(theirs)} requests, {refusals} refused")
     assert 0 < refusals < len(theirs)
     expect_none(rights.compare_matrix(theirs, ours))
+
+
+@pytest.mark.usefixtures("answers", "running")
+def test_dead_letters_are_those_of_kafka(kafka: Broker, chronik: Broker):
+    """After the scenarios, too."""
+    assert dead_letters.observe(chronik) == dead_letters.observe(kafka)
 
 
 @pytest.mark.gate

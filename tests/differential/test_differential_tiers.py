@@ -80,9 +80,7 @@ EXCUSES = {
     "switching": [Excuse(LARGEST_TIME.format("when on again"), "-1")],
 }
 # What every answer with the keys of a topic differs in.
-OF_ALL_TOPICS = re.compile(
-    r"configs\[(flush\.messages\]|errors\.deadletterqueue\.group\.enable\]|chronik\.|confluent\.)"
-)
+OF_ALL_TOPICS = re.compile(r"configs\[(flush\.messages\]|chronik\.|confluent\.)")
 
 
 class Pair(NamedTuple):

@@ -6,7 +6,7 @@ from support.harness import REPOSITORY
 from support.kafka_tools import run_tool
 from support.tools import require_tool
 
-TABLE = REPOSITORY / "core/model/testdata/kafka-4.3.1-keys.tsv"
+TABLE = REPOSITORY / "core/model/testdata/kafka-4.4.0-keys.tsv"
 PROGRAM = Path(__file__).with_name("KeyTable.java")
 
 

@@ -12,7 +12,7 @@
   <packaging>pom</packaging>
 
   <properties>
-    <kafka.version>4.3.1</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
     <log4j.version>2.24.3</log4j.version>
     <lib>${project.basedir}/../../target/kafka-tools/lib</lib>
   </properties>
@@ -70,7 +70,7 @@
                   <groupId>org.apache.kafka</groupId>
                   <artifactId>kafka-storage</artifactId>
                   <version>${kafka.version}</version>
-                  <classifier>test</classifier>
+                  <classifier>test-fixtures</classifier>
                 </artifactItem>
               </artifactItems>
               <outputDirectory>${lib}/../tiered</outputDirectory>

@@ -9,7 +9,9 @@ from live_config.lab import EFFECT_S, HOUR_MS, Lab, unique
 from live_config.probes import probe, probe_each
 from queues.sharing import REJECT, Member, Queue
 from support import wire
+from support.clusters import partitions_of
 from support.deadline import wait_until
+from support.reading import read_topic
 
 OFFSET_METADATA_TOO_LARGE, INVALID_SESSION_TIMEOUT, INVALID_CONFIG = 12, 26, 40
 GROUP_ID_NOT_FOUND, MEMBER_ID_REQUIRED, GROUP_MAX_SIZE_REACHED, UNSUPPORTED_ASSIGNOR = 69, 79, 81, 112
@@ -141,6 +143,32 @@ def dead_letters_wait_for_the_prefix(lab: Lab):
     assert member.take() and member.acknowledge((0, 0, REJECT)) == 0
     lab.releases("errors.deadletterqueue.topic.name.prefix", letters, lambda: lab.read(letters))
     member.leave()
+
+
+@probe("errors.deadletterqueue.auto.create.topics.enable")
+def dead_letters_bring_their_topic(lab: Lab) -> None:
+    letters = unique("dlq.letters")
+    queue = Queue(lab.node.bootstrap, lab.topic(), settings={"errors.deadletterqueue.topic.name": letters})
+    queue.produce(1)
+    member = Member(queue)
+    assert member.take() and member.acknowledge((0, 0, REJECT)) == 0
+    lab.releases("errors.deadletterqueue.auto.create.topics.enable", "true", lambda: lab.read(letters))
+    member.leave()
+
+
+@probe("chronik.offsets.record.version")
+def offsets_for_older_lag_monitors(lab: Lab) -> None:
+    def version() -> int:
+        group, topic = unique("group"), "__consumer_offsets"
+        lab.ask("OffsetCommit", None, 8, **commit_body(group))
+        (told,) = lab.ask("OffsetFetch", None, 5, groupId=group, topics=None)["topics"]
+        stored = read_topic(lab.node.bootstrap, topic, len(partitions_of(lab.node, topic)))
+        (value,) = (it.value() for it in stored if wire.string(group) in it.key())
+        found, offset = struct.unpack_from(">hq", value)
+        assert offset == told["partitions"][0]["committedOffset"] == 1
+        return found
+
+    lab.turns("chronik.offsets.record.version", 3, version, 4, 3)
 
 
 @probe("group.consumer.migration.policy")

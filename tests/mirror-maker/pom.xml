@@ -11,7 +11,7 @@
   <packaging>pom</packaging>
 
   <properties>
-    <kafka.version>4.3.1</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
     <log4j.version>2.24.3</log4j.version>
     <lib>${project.basedir}/../../target/mirror-maker/lib</lib>
   </properties>

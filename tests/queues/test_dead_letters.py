@@ -8,9 +8,10 @@ import pytest
 from confluent_kafka import Consumer, Message, TopicPartition
 
 from queues.sharing import ACCEPT, REJECT, RELEASE, Member, Queue, kill_and_start
-from queues.test_share_commands import run
+from queues.test_share_commands import DEAD_LETTER_TOPIC, findings, run
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
+from support.metrics import scrape
 
 pytestmark = pytest.mark.chronik_only
 
@@ -96,6 +97,68 @@ def test_a_record_waits_over_a_kill_until_its_dead_letter_can_be_written(servers
         assert member.acknowledge((3, 3, ACCEPT)) == 0
         queue.wait_drained()
     assert [(headers(one)["offset"], one.value()) for one in read(letters)] == [("1", b"1")]
+
+
+def blocked(servers: Cluster) -> float:
+    return sum(scrape(node)["chronik_share_blocked_dead_letters"] for node in servers.nodes)
+
+
+def block(servers: Cluster, topic: str) -> Queue:
+    """A group without members that has rejected two records, and lacks its topic for them."""
+    queue = with_dead_letters(servers, topic)
+    queue.produce(2)
+    member = Member(queue)
+    assert member.take() == [(0, 1, 1)] and member.acknowledge((0, 1, REJECT)) == 0
+    member.leave()
+    return queue
+
+
+def test_dead_letters_are_shown_and_written_without_members(servers: Cluster, topic: str) -> None:
+    queue = block(servers, topic)
+    assert "(2 wait)" in str(findings(queue)) and "does not exist" in shown(queue)
+    assert blocked(servers) == 2
+    letters = Queue(servers.bootstrap, f"dlq.{topic}", config=AGREES)
+    queue.wait_drained()
+    assert (len(read(letters)), blocked(servers)) == (2, 0)
+    assert "dead letters" not in str(findings(queue))
+
+
+def test_a_restarted_leader_still_tells_why_dead_letters_wait(one_node: Cluster, topic: str) -> None:
+    queue = block(one_node, topic)
+    with kill_and_start(one_node, queue.leader()):
+        assert queue.offsets() == {0: (0, 2)}
+        assert "does not exist" in str(findings(queue))
+
+
+def test_a_reset_or_a_deletion_ends_the_wait_of_dead_letters(one_node: Cluster, topic: str) -> None:
+    queue = block(one_node, topic)
+    topics = [{"topicName": topic, "partitions": [{"partitionIndex": 0, "startOffset": 0}]}]
+    queue.ask("AlterShareGroupOffsets", groupId=queue.group, topics=topics)
+    member = Member(queue)
+    assert member.fetch(wait_ms=2_000) == [(0, 1, 1)] and member.acknowledge((0, 1, REJECT)) == 0
+    member.leave()
+    wait_until("the dead letters", PATIENCE_S, lambda: blocked(one_node) == 2)
+    assert queue.ask("DeleteGroups", groupsNames=[queue.group])["results"][0]["errorCode"] == 0
+    wait_until("their end", PATIENCE_S, lambda: blocked(one_node) == 0)
+
+
+@pytest.mark.parametrize(
+    ("prefix", "config", "reason"),
+    [
+        ("", AGREES, "must begin with"),
+        ("dlq.missing-", AGREES, "does not exist"),
+        ("dlq.", {}, "group.enable"),
+        ("dlq.", AGREES | {"cleanup.policy": "compact"}, "compacted"),
+        ("dlq.", AGREES, ""),
+    ],
+)
+def test_config_set_warns_of_a_topic_that_takes_no_dead_letters(
+    one_node: Cluster, topic: str, prefix: str, config: dict[str, object], reason: str
+) -> None:
+    letters = Queue(one_node.bootstrap, f"dlq.{topic}", config=config)
+    words = ("config", "set", "--group", topic, f"{DEAD_LETTER_TOPIC}={prefix}{topic}")
+    for said in (run(letters, *words, "--dry-run").stdout, run(letters, *words).stderr):
+        assert reason in said and ("warning" in said) == bool(reason), said
 
 
 def test_no_dead_letter_is_lost_with_the_leader_of_its_topic(servers: Cluster, topic: str):

@@ -20,6 +20,7 @@ from transactions.jvm import Jvm
 
 MISSING_INTERNAL_TOPICS, GROUP_ID_NOT_FOUND = 3, 69
 AT_ONCE = {"streams.initial.rebalance.delay.ms": 0, "streams.assignment.interval.ms": 0}
+NON_EMPTY_GROUP = 68
 TOOL = "org.apache.kafka.tools.streams.StreamsGroupCommand"
 
 pytestmark = pytest.mark.skipif(not kafka_tools.installed(), reason="requests are written by Kafka's definitions")
@@ -102,6 +103,9 @@ def test_any_forwarding_listener_serves_a_group(cluster: Cluster):
         wait_until("tasks", PATIENCE_S, lambda thread=thread: thread.beat()["activeTasks"])
     groups = queues[0].ask("StreamsGroupDescribe", groupIds=list("abcd"))["groups"]
     assert [(one["groupState"], one["errorCode"]) for one in groups] == [("Stable", 0)] * 3 + [("", GROUP_ID_NOT_FOUND)]
+    for version in (2, 3):
+        deleted = queues[0].ask("DeleteGroups", version=version, groupsNames=list("abcd"))["results"]
+        assert [one["errorCode"] for one in deleted] == [NON_EMPTY_GROUP] * 3 + [GROUP_ID_NOT_FOUND]
 
 
 def tool(queue: Queue, *arguments: str) -> list[list[str]]:

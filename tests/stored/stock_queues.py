@@ -75,7 +75,7 @@ def state(broker: Broker) -> dict:
         "start offsets and lags": {
             group["groupId"]: [[row["startOffset"], row["lag"]] for row in rows(group)] for group in offsets["groups"]
         },
-        "streams groups": ask(broker, "StreamsGroupDescribe", groupIds=[STREAMS])["groups"],
+        "streams groups": ask(broker, "StreamsGroupDescribe", version=0, groupIds=[STREAMS])["groups"],
         "committed": [row["committedOffset"] for row in rows(committed)],
         "group settings": settings(broker, GROUP),
         "subscriptions": settings(broker, CLIENT_METRICS),

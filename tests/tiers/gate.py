@@ -12,7 +12,7 @@ from tiers.commands import REPOSITORY, TARGET, Shell, Timed, Word, on_idle_cores
 SEEDS, CLUSTER_SEEDS = "0..30", "0..80"
 HOSTILE_FRAMES = "75000"
 # Most other tests use librdkafka.
-CLIENT_SUITES = ("java_4_3",)
+CLIENT_SUITES = ("java_4_4",)
 LINTING_COMPILER = str(REPOSITORY / ".ci/rustc")
 
 

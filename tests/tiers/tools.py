@@ -38,8 +38,14 @@ def venv(shell: Shell) -> None:
 
 def kafka_jars(shell: Shell) -> None:
     """Apache Kafka and its tools. Tests also write requests by the definitions in these jars."""
-    if not any(TARGET.glob("kafka-tools/tiered/kafka-storage-*.jar")):
-        shell.run("mvn", "--quiet", "--batch-mode", "-f", "tests/kafka-tools/pom.xml", "package")
+    _jars(shell, "kafka-tools", TARGET / "kafka-tools")
+
+
+def ecosystem(shell: Shell) -> None:
+    """Flink, Spark, Debezium and Spring, each in a folder of its own."""
+    for profile in ("flink-1", "flink-2", "spark", "debezium", "spring"):
+        folder = TARGET / "ecosystem" / profile
+        _jars(shell, "ecosystem", folder, f"-P{profile}", f"-DoutputDirectory={folder}")
 
 
 def schema_peers(shell: Shell) -> None:
@@ -155,6 +161,16 @@ def released_servers(shell: Shell) -> None:
     for level, commit in old_releases().items():
         if not released_server_path(level).is_file():
             _build_release(shell, level, commit)
+
+
+def _jars(shell: Shell, project: str, folder: Path, *arguments: str) -> None:
+    """Fills the folder anew if the project's pom.xml has changed, so that no jar of another version stays."""
+    pom, stamp = REPOSITORY / "tests" / project / "pom.xml", folder / "pom.xml"
+    if not (stamp.exists() and filecmp.cmp(pom, stamp, shallow=False)):
+        if folder.exists():
+            shutil.rmtree(folder)
+        shell.run("mvn", "--quiet", "--batch-mode", "-f", pom, *arguments, "package")
+        shutil.copy(pom, stamp)
 
 
 def _build_release(shell: Shell, level: int, commit: str) -> None:

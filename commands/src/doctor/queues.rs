@@ -5,7 +5,7 @@ use chronik_client::{Client, IfMissing, calls, is_unknown_topic};
 use chronik_model::TopicName;
 use chronik_status::Finding;
 
-use crate::group::age;
+use crate::group::{age, blocked_letters};
 
 const CHECK: &str = "queues";
 /// Groups that are looked at.
@@ -79,7 +79,7 @@ fn of_group(group: &Group) -> Vec<Finding> {
     {
         findings.push(Finding::problem(
             CHECK,
-            format!("share group {name} can not write its dead letters ({waiting} wait): {why}"),
+            format!("share group {name} {}", blocked_letters(waiting, why)),
             "They stay unfinished until it can. Create or repair the topic that errors.deadletterqueue.topic.name of the group names.",
         ));
     }

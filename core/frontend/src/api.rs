@@ -25,8 +25,9 @@ use chronik_status::Wish;
 
 pub(crate) use cluster_rights::serve;
 use forward::{
-    Answerer, all_coordinators, any_node, fetch_leaders, group_coordinator, named_node, node_first,
-    offset_coordinators, owners, produce_leaders, registry_leader, txn_coordinator,
+    Answerer, all_coordinators, any_node, deleting_coordinators, fetch_leaders, group_coordinator,
+    named_node, node_first, offset_coordinators, owners, produce_leaders, registry_leader,
+    txn_coordinator,
 };
 
 pub(crate) mod access;
@@ -109,6 +110,7 @@ mod share_groups;
 mod shares;
 mod streams_group_describe;
 mod streams_group_heartbeat;
+mod streams_group_topology_description_update;
 pub(crate) mod support;
 mod sync_group;
 pub(crate) mod tokens;
@@ -116,6 +118,7 @@ pub(crate) mod transactions;
 mod turn;
 mod txn_offset_commit;
 mod unregister_broker;
+mod unregister_controller;
 mod update_features;
 mod write_txn_markers;
 
@@ -189,6 +192,8 @@ pub(crate) type WithTelemetry =
 pub(crate) enum Outcome {
     /// The whole reply frame, length prefix included.
     Reply(Bytes),
+    /// The same for a refusal that no retry mends, with what the operator is told.
+    Refusal(Bytes, crate::Notice),
     /// Ask the controller; later requests of this connection wait.
     Controller(ControllerRequest, AfterController),
     /// Ask the shards that own the partitions.
@@ -351,7 +356,7 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::EndTxn, 0, 5, txn_coordinator, end_txn::handle, &[Write.on(TransactionalId)]),
     row(ApiKey::WriteTxnMarkers, 1, 2, owners::<wire::WriteTxnMarkersResponse>, write_txn_markers::handle,
         &[ClusterAction.on(Cluster), Alter.on(Cluster)]),
-    row(ApiKey::TxnOffsetCommit, 0, 5, group_coordinator, txn_offset_commit::handle,
+    row(ApiKey::TxnOffsetCommit, 0, 6, group_coordinator, txn_offset_commit::handle,
         &[Write.on(TransactionalId), Read.on(Group), Read.on(Topic)]),
     row(ApiKey::DescribeAcls, 1, 3, any_node, describe_acls::handle, &[Describe.on(Cluster)]),
     row(ApiKey::CreateAcls, 1, 3, any_node, create_acls::handle, &[Alter.on(Cluster)]),
@@ -369,7 +374,7 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::ExpireDelegationToken, 1, 2, any_node, expire_delegation_token::handle, &[]),
     row(ApiKey::DescribeDelegationToken, 1, 3, any_node, describe_delegation_token::handle,
         &[Describe.on(DelegationToken), DescribeTokens.on(User)]),
-    row(ApiKey::DeleteGroups, 0, 2, owners::<wire::DeleteGroupsResponse>, delete_groups::handle, &[Delete.on(Group)]),
+    row(ApiKey::DeleteGroups, 0, 3, deleting_coordinators, delete_groups::handle, &[Delete.on(Group)]),
     row(ApiKey::ElectLeaders, 0, 2, any_node, elect_leaders::handle, &[Alter.on(Cluster)]),
     row(ApiKey::IncrementalAlterConfigs, 0, 1, any_node, incremental_alter_configs::handle,
         &[AlterConfigs.on(Cluster), AlterConfigs.on(Topic), AlterConfigs.on(Group)]),
@@ -410,9 +415,9 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::WriteShareGroupState, 0, 1, any_node, share_group_state::handle, &[ClusterAction.on(Cluster)]),
     row(ApiKey::DeleteShareGroupState, 0, 0, any_node, share_group_state::handle, &[ClusterAction.on(Cluster)]),
     row(ApiKey::ReadShareGroupStateSummary, 0, 1, any_node, share_group_state::handle, &[ClusterAction.on(Cluster)]),
-    row(ApiKey::StreamsGroupHeartbeat, 0, 0, group_coordinator, streams_group_heartbeat::handle,
+    row(ApiKey::StreamsGroupHeartbeat, 0, 1, group_coordinator, streams_group_heartbeat::handle,
         &[Read.on(Group), Describe.on(Topic), Create.on(Cluster), Create.on(Topic)]),
-    row(ApiKey::StreamsGroupDescribe, 0, 0, owners::<StreamsGroups>, streams_group_describe::handle,
+    row(ApiKey::StreamsGroupDescribe, 0, 1, owners::<StreamsGroups>, streams_group_describe::handle,
         &[Describe.on(Group), Describe.on(Topic)]),
     row(ApiKey::DescribeShareGroupOffsets, 0, 1, owners::<chronik_protocol::share::DescribeShareGroupOffsetsResponse>,
         describe_share_group_offsets::handle, &[Describe.on(Group), Describe.on(Topic)]),
@@ -420,6 +425,9 @@ pub(crate) const TABLE: &[Row] = &[
         &[Read.on(Group), Read.on(Topic)]),
     row(ApiKey::DeleteShareGroupOffsets, 0, 0, group_coordinator, delete_share_group_offsets::handle,
         &[Delete.on(Group), Read.on(Topic)]),
+    row(ApiKey::StreamsGroupTopologyDescriptionUpdate, 0, 0, any_node, streams_group_topology_description_update::handle,
+        &[Read.on(Group)]),
+    row(ApiKey::UnregisterController, 0, 0, any_node, unregister_controller::handle, &[Alter.on(Cluster)]),
     row(ApiKey::Search, 0, 0, any_node, search::handle, &[Read.on(Topic)]),
     row(ApiKey::Restore, 0, 0, any_node, restore::handle,
         &[Describe.on(Topic), Alter.on(Cluster), Create.on(Cluster), Create.on(Topic)]),

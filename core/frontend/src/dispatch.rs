@@ -11,7 +11,7 @@ use chronik_protocol::{ApiKey, RequestHeader};
 
 use super::access::{INTRODUCTION, take_introduction};
 use super::leader_hints::disconnects_at_metadata;
-use super::{CloseReason, Connection, Frontend, FrontendOutput, Observation, Slot};
+use super::{CloseReason, Connection, Frontend, FrontendOutput, Notice, Observation, Slot};
 use crate::api::{Context, HandlerError, Outcome, Request, Way, serve};
 
 impl Frontend {
@@ -76,7 +76,7 @@ impl Frontend {
             if (header.api_key, header.api_version) == (INTRODUCTION, 0) {
                 return take_introduction(now, &self.env, self.connections.of_request(id), &body);
             }
-            return self.refuse_version(id, &header);
+            return self.refuse_version(id, &header, out);
         };
         if row.key == ApiKey::ApiVersions {
             let connection = self.connections.of_request(id);
@@ -177,6 +177,7 @@ impl Frontend {
         &mut self,
         id: ConnectionId,
         header: &RequestHeader<'_>,
+        out: &mut Vec<FrontendOutput>,
     ) -> Result<(), CloseReason> {
         let refusal =
             chronik_protocol::unsupported::unsupported_version_response(header, &self.served);
@@ -186,6 +187,15 @@ impl Frontend {
             let (key, version) = (header.api_key, header.api_version);
             CloseReason::Malformed(format!("{client} asked for api {key} version {version}"))
         })?;
+        // A client that is too new tries an older version by itself.
+        let row = crate::api::find(header.api_key);
+        if let Some(row) = row.filter(|it| (0..it.min_version).contains(&header.api_version)) {
+            let (api, oldest) = (row.key, row.min_version);
+            let reason =
+                format!("it is too old: upgrade it, or set it to {api} version {oldest} or later");
+            let notice = Notice::refused(self.connections.client(id), header.client_id, reason);
+            out.push(FrontendOutput::Notice(id, notice));
+        }
         self.connections.reply(id, refusal);
         Ok(())
     }
@@ -200,6 +210,10 @@ impl Frontend {
     ) {
         match outcome {
             Outcome::Reply(frame) => self.connections.reply(id, frame),
+            Outcome::Refusal(frame, notice) => {
+                out.push(FrontendOutput::Notice(id, notice));
+                self.connections.reply(id, frame);
+            }
             Outcome::Loggers(changes, then) => {
                 out.push(FrontendOutput::Loggers(changes));
                 self.start(now, id, *then, out);

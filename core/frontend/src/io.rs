@@ -55,6 +55,35 @@ pub enum Notice {
     /// A login has succeeded or failed.
     #[error("authentication has ended")]
     Login(Arc<Client>, Box<LoginReport>),
+    /// A request was refused, and will be until somebody changes the client or a setting.
+    #[error("{}", .0.reason)]
+    Refused(Box<RefusedClient>),
+}
+
+/// Who is refused, and why.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RefusedClient {
+    /// Its address, without the port.
+    pub host: String,
+    /// The beginning of its `client.id`.
+    pub client_id: String,
+    /// With the remedy. It has nothing that the client chooses, so the log can leave out repetitions.
+    pub reason: String,
+}
+
+impl Notice {
+    #[cold]
+    pub(crate) fn refused(
+        client: &Client,
+        client_id: Option<&str>,
+        reason: impl Into<String>,
+    ) -> Self {
+        Self::Refused(Box::new(RefusedClient {
+            host: client.host.to_string(),
+            client_id: format!("{:.200}", client_id.unwrap_or_default()),
+            reason: reason.into(),
+        }))
+    }
 }
 
 /// Why a frontend closes a connection, for the log.

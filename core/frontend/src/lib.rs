@@ -55,7 +55,7 @@ use fetch::FetchSessions;
 use fetch::share::ShareRequests;
 use forwarding::Forwarding;
 pub use forwarding::{TunnelOrder, tunnel_listener};
-pub use io::{CloseReason, FrontendOutput, Notice, Observation};
+pub use io::{CloseReason, FrontendOutput, Notice, Observation, RefusedClient};
 use leader_hints::HeldLookups;
 pub use login::{
     Caller, CallerStep, Door, LOGIN_DEADLINE_MS, LoginFailure, LoginReport, LoginRules, Records,

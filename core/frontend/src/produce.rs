@@ -91,6 +91,12 @@ impl Frontend {
                 .or_else(|| refuse_whole(request.version, &produce)),
             claim: claim.ok().flatten(),
         };
+        if terms.refused == Some(ErrorCode::UnsupportedForMessageFormat) {
+            let reason = "it sends records in a format from before Kafka 0.11: upgrade it, or set it to Produce version 3 or later";
+            let notice =
+                crate::Notice::refused(self.connections.client(id), request.client_id, reason);
+            out.push(FrontendOutput::Notice(id, notice));
+        }
         let (parts, arrival) = self.hand_on(now, ticket, &terms, &produce, out);
         if self.schemas.has_gathered() {
             let connection = self.connections.of_request(id);

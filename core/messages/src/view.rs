@@ -154,6 +154,50 @@ impl ClusterView {
         }
     }
 
+    /// The topic of this name if it takes dead letters; `None` if it has to be created for them.
+    ///
+    /// # Errors
+    /// Why it takes none. Nodes write with their own permissions, so the topic has to agree.
+    pub fn dead_letter_topic(&self, name: &str) -> Result<Option<&TopicImage>, String> {
+        let prefix = &*self.broker.shares.dead_letter_prefix;
+        if !name.starts_with(prefix) {
+            return Err(format!(
+                "its name must begin with {prefix:?} (errors.deadletterqueue.topic.name.prefix)"
+            ));
+        }
+        let Some(topic) = self.image.topic_by_name(name) else {
+            let creates = self.broker.shares.creates_dead_letter_topics
+                && self.image.level() >= chronik_model::Level::TWO;
+            return creates
+                .then_some(None)
+                .ok_or_else(|| "it does not exist".to_owned());
+        };
+        let config = self.topic_config(topic.id);
+        let reason = if !config.takes_dead_letters {
+            "it needs errors.deadletterqueue.group.enable=true"
+        } else if config.cleanup_compact {
+            "it is compacted, and a dead letter may have no key"
+        } else if config.schema_validation.is_on() {
+            "it validates schemas, and a dead letter may have no value"
+        } else if topic.is_mirrored()
+            || topic.is_fenced
+            || self.image.attachment(topic.id).is_some()
+        {
+            "it takes no records from producers"
+        } else {
+            return Ok(Some(topic));
+        };
+        Err(reason.to_owned())
+    }
+
+    /// Why a share group with these settings could write no dead letter, if the metadata shows it.
+    #[must_use]
+    pub fn dead_letter_refusal(&self, config: &ShareConfig) -> Option<String> {
+        let letters = config.dead_letters.as_ref()?;
+        let why = self.dead_letter_topic(letters.topic.as_str()).err()?;
+        Some(letters.refusal(&why))
+    }
+
     /// Whether sick nodes are set aside.
     #[must_use]
     #[inline]

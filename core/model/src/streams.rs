@@ -3,6 +3,7 @@
 //! An application's *topology* consists of subtopologies. A *task* is one partition of the sources of one subtopology.
 
 use crate::codec::kafka::{self, Nullable};
+use crate::codec::wire::WireError;
 use crate::{ErrorCode, fields};
 
 /// Partition numbers under a name: of a subtopology for tasks, else of a topic.
@@ -203,6 +204,25 @@ pub struct DescribedGroup {
     pub members: Vec<DescribedMember>,
     /// What the caller may do with it, as bits; `i32::MIN` if it has not asked.
     pub authorized_operations: i32,
+    /// The caller has asked for the description of the topology (KIP-1331), and none is stored.
+    pub lacks_description: bool,
+    /// What assigns its tasks.
+    pub assignor: Option<String>,
+}
+
+/// Adapter for a description of a topology that is null, and the status behind it: NOT_REQUESTED or NOT_STORED.
+struct NoDescription;
+
+impl NoDescription {
+    fn write(self, is_lacking: &bool, out: &mut kafka::Writer<'_>) {
+        out.i8(-1);
+        out.i8((*is_lacking).into());
+    }
+
+    fn read(self, input: &mut kafka::Reader<'_>) -> Result<bool, WireError> {
+        let _null = input.i8()?;
+        Ok(input.i8()? != 0)
+    }
 }
 
 impl DescribedGroup {
@@ -219,6 +239,8 @@ impl DescribedGroup {
             topology: None,
             members: Vec::new(),
             authorized_operations: i32::MIN,
+            lacks_description: false,
+            assignor: None,
         }
     }
 }
@@ -291,7 +313,8 @@ fields! { kafka:
     struct Roles { active, standby, warmup }
     struct DescribedGroup {
         error, message, group_id, state, group_epoch, assignment_epoch, topology with Nullable, members,
-        authorized_operations,
+        authorized_operations, lacks_description (versions 1.., else false) with NoDescription,
+        assignor (versions 1.., else None),
     }
     struct DescribedSubtopology { id, sources, repartition_sinks, changelogs, repartition_sources }
     struct DescribedMember {

@@ -37,7 +37,8 @@ use crate::messages::{
     DeleteShareGroupOffsetsResponse, GetTelemetrySubscriptionsRequest,
     GetTelemetrySubscriptionsResponse, ListConfigResourcesRequest, ListConfigResourcesResponse,
     PushTelemetryRequest, PushTelemetryResponse, ReadShareGroupStateRequest,
-    ReadShareGroupStateResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
+    ReadShareGroupStateResponse, ReadShareGroupStateSummaryRequest,
+    ReadShareGroupStateSummaryResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
 use crate::own::{OwnRequest, OwnResponse};
@@ -157,6 +158,7 @@ apis! {
     ShareFetchRequest => ShareFetchResponse, changes ShareFetch 1..=2;
     ShareAcknowledgeRequest => ShareAcknowledgeResponse, changes ShareAcknowledge 1..=2;
     ReadShareGroupStateRequest => ReadShareGroupStateResponse, reads ReadShareGroupState 0..=0;
+    ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse, reads ReadShareGroupStateSummary 0..=0;
     DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse, reads DescribeShareGroupOffsets 0..=1;
     AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse, changes AlterShareGroupOffsets 0..=0;
     DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, changes DeleteShareGroupOffsets 0..=0;

@@ -140,6 +140,8 @@ api_keys! {
     DescribeShareGroupOffsets = 90 flexible 0,
     AlterShareGroupOffsets = 91 flexible 0,
     DeleteShareGroupOffsets = 92 flexible 0,
+    StreamsGroupTopologyDescriptionUpdate = 93 flexible 0,
+    UnregisterController = 94 flexible 0,
     Search = 10_005 flexible NEVER,
     Restore = 10_006 flexible NEVER,
     Turn = 10_007 flexible NEVER,

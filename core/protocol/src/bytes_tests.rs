@@ -14,7 +14,7 @@ use crate::own::clients::ClientsResponse;
 use crate::own::handover::{HandoverRequest, HandoverResponse};
 use crate::own::restore::{RestoreRequest, RestoreResponse};
 use crate::own::turn::{TurnRequest, TurnResponse};
-use crate::{ApiKey, RequestHeader, markers, offsets, share, streams};
+use crate::{ApiKey, RequestHeader, delete_groups, markers, offsets, share, streams};
 
 #[test]
 fn recorded_bytes_are_read_written_and_refused_as_ever() {
@@ -30,6 +30,11 @@ fn decode(decoder: &str, bytes: &Bytes) -> Option<Accepted> {
             &offsets::CommitRequest::decode(bytes).ok()?,
             &[],
         )),
+        "txn-commit" => Some(Accepted::new(
+            &offsets::TxnCommitRequest::decode(bytes).ok()?,
+            &[],
+        )),
+        "delete-groups-response" => message::<delete_groups::DeleteResponse>(bytes, version),
         "offsets" => Some(Accepted::new(
             &offsets::FetchRequest::decode(bytes).ok()?,
             &[],

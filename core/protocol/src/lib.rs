@@ -14,6 +14,7 @@
 pub mod api;
 pub mod api_key;
 pub mod calls;
+pub mod delete_groups;
 pub mod fetch;
 pub mod frame;
 pub mod header;

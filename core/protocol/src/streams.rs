@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat (API 88) and StreamsGroupDescribe (API 89), both in version 0 (KIP-1071). The generated structs have
+//! StreamsGroupHeartbeat (API 88) and StreamsGroupDescribe (API 89), in versions 0 and 1 (KIP-1071). The generated structs have
 //! neither. The parts of the messages are in [`chronik_model::streams`].
 
 use bytes::{Bytes, BytesMut};
@@ -14,13 +14,17 @@ use crate::api::{Api, Versions};
 use crate::schema::{self, messages};
 use crate::wire::{MAX_PARTITIONS, WireError};
 
-/// The body of a message.
+/// Kafka's defaults for warm-up tasks. Members are told them, although they get no such tasks.
+const ACCEPTABLE_RECOVERY_LAG: i64 = 10_000;
+const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
+
+/// The body of a message in version 0.
 #[must_use]
 pub fn encode(message: &impl for<'a> Encode<Writer<'a>>) -> BytesMut {
     schema::encode(message, 0)
 }
 
-/// Reads the body of a message. Bytes behind its end are passed over.
+/// Reads the body of a message in version 0. Bytes behind its end are passed over.
 ///
 /// # Errors
 /// The first malformed field, or more than [`MAX_PARTITIONS`] elements in all lists together.
@@ -37,13 +41,15 @@ pub struct HeartbeatResponse {
     member_id: String,
     member_epoch: i32,
     heartbeat_interval_ms: i32,
-    /// Kafka leaves this and the next at 0.
-    acceptable_recovery_lag: i32,
+    /// Kafka leaves it at 0.
+    legacy_recovery_lag: i32,
     task_offset_interval_ms: i32,
+    acceptable_recovery_lag: i64,
     statuses: Option<Vec<(i8, String)>>,
     active: Option<Numbered>,
     standby: Option<Numbered>,
     warmup: Option<Numbered>,
+    wants_description: bool,
     endpoint_epoch: i32,
     endpoints: Option<Vec<EndpointPartitions>>,
 }
@@ -60,6 +66,7 @@ impl HeartbeatResponse {
             Some(tasks) => (Some(tasks.active), Some(tasks.standby), Some(tasks.warmup)),
             None => (None, None, None),
         };
+        let is_member = reply.member_epoch > 0;
         let statuses = reply.statuses.into_iter();
         Self {
             throttle_time_ms: 0,
@@ -68,15 +75,31 @@ impl HeartbeatResponse {
             member_id: reply.member_id,
             member_epoch: reply.member_epoch,
             heartbeat_interval_ms: reply.heartbeat_interval_ms,
-            acceptable_recovery_lag: 0,
-            task_offset_interval_ms: 0,
+            legacy_recovery_lag: 0,
+            task_offset_interval_ms: if is_member {
+                TASK_OFFSET_INTERVAL_MS
+            } else {
+                0
+            },
+            acceptable_recovery_lag: if is_member {
+                ACCEPTABLE_RECOVERY_LAG
+            } else {
+                -1
+            },
             statuses: Some(statuses.map(|(status, text)| (status.0, text)).collect()),
             active,
             standby,
             warmup,
+            wants_description: false,
             endpoint_epoch: reply.endpoint_epoch,
             endpoints: reply.endpoints,
         }
+    }
+
+    /// The body.
+    #[must_use]
+    pub fn encode(&self, version: i16) -> BytesMut {
+        schema::encode(self, version)
     }
 
     /// What [`Self::new`] was given.
@@ -111,6 +134,8 @@ pub struct DescribeRequest {
     pub group_ids: Vec<String>,
     /// Also asks what the caller may do with each.
     pub include_authorized_operations: bool,
+    /// Also asks for the descriptions of their topologies (KIP-1331).
+    pub include_description: bool,
 }
 
 /// The answer to a [`DescribeRequest`].
@@ -124,15 +149,15 @@ pub struct DescribeResponse {
 
 fields! { kafka:
     struct HeartbeatResponse {
-        throttle_time_ms, error, message, member_id, member_epoch, heartbeat_interval_ms, acceptable_recovery_lag,
-        task_offset_interval_ms, statuses, active, standby, warmup, endpoint_epoch, endpoints,
+        throttle_time_ms, error, message, member_id, member_epoch, heartbeat_interval_ms, legacy_recovery_lag (versions 0, else 0),
+        task_offset_interval_ms, acceptable_recovery_lag (versions 1.., else -1), statuses, active, standby, warmup,
+        wants_description (versions 1.., else false), endpoint_epoch, endpoints,
     }
-    struct DescribeRequest { group_ids, include_authorized_operations }
+    struct DescribeRequest { group_ids, include_authorized_operations, include_description (versions 1.., else false) }
     struct DescribeResponse { throttle_time_ms, groups }
 }
 
-// For clients, which send a message as they send generated ones.
-messages! { DescribeRequest => DescribeResponse, 0..=0, Limit::Elements(MAX_PARTITIONS); }
+messages! { DescribeRequest => DescribeResponse, 0..=1, Limit::Elements(MAX_PARTITIONS); }
 
 impl Api for DescribeRequest {
     type Response = DescribeResponse;

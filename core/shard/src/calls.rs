@@ -192,16 +192,21 @@ pub(crate) fn want_topic(
     let brokers = view
         .listed_brokers()
         .unwrap_or_else(|| view.voters.len().max(1));
-    let request = ControllerRequest::CreateTopics(CreateTopics {
-        topics: vec![make(view, brokers)],
-        validate_only: false,
-    });
-    let asker = Asker::Nobody;
-    out.messages
-        .push(Message::Quorum(QuorumInput::Request { asker, request }));
+    out.create_topic(make(view, brokers));
 }
 
 impl ShardOutputs {
+    /// Asks the controller. Only a view shows the outcome.
+    pub(crate) fn create_topic(&mut self, topic: NewTopic) {
+        let request = ControllerRequest::CreateTopics(CreateTopics {
+            topics: vec![topic],
+            validate_only: false,
+        });
+        let asker = Asker::Nobody;
+        self.messages
+            .push(Message::Quorum(QuorumInput::Request { asker, request }));
+    }
+
     /// All shard calls of a step for one shard leave as one message.
     pub(crate) fn send_shard_call(&mut self, to: ShardId, shard_call: ShardCall) {
         for message in self.messages.iter_mut().rev() {

@@ -24,6 +24,8 @@ pub struct ShardGauges {
     pub max_fetch_lag: u64,
     /// What has happened to the records of share groups since the start.
     pub shares: Counters,
+    /// Their records whose dead letters can not be written.
+    pub blocked_dead_letters: u64,
 }
 
 impl Shard {
@@ -52,6 +54,7 @@ impl Shard {
             }
         }
         gauges.shares += self.shares.counters();
+        gauges.blocked_dead_letters += self.shares.blocked_dead_letters();
         let lags = self.following.lags(&self.replicas);
         gauges.max_fetch_lag = lags.fold(gauges.max_fetch_lag, u64::max);
     }

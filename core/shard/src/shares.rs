@@ -184,6 +184,11 @@ impl Shares {
         sum
     }
 
+    /// How many records wait for dead letters that can not be written.
+    pub(crate) fn blocked_dead_letters(&self) -> u64 {
+        self.hosted.values().map(Hosted::blocked_dead_letters).sum()
+    }
+
     /// Takes what a member wants of the share-partitions of this shard.
     pub(crate) fn request(&mut self, request: ShareRequest, cx: &mut ShareContext<'_>) {
         match request {
@@ -342,7 +347,11 @@ impl Shares {
             return hosted.touch(&key, &mut self.touched);
         }
         if hosted.is_unused(cx.now.mono) {
-            return self.unload(cx.state_calls, &key, ErrorCode::NotLeaderOrFollower, cx.out);
+            if hosted.blocked_dead_letters() == 0 {
+                return self.unload(cx.state_calls, &key, ErrorCode::NotLeaderOrFollower, cx.out);
+            }
+            // It stays to show its dead letters and to write them, until its offsets are reset or deleted.
+            hosted.check_state_epoch(cx.now.mono, cx.state_calls, &key);
         }
         let has_released = |it: &SharePartition| it.counters().released > 0;
         if hosted.line.wants_news()
@@ -418,6 +427,11 @@ impl Hosted {
         self.loaded_mut().map(|it| &mut it.machine)
     }
 
+    fn blocked_dead_letters(&self) -> u64 {
+        self.loaded()
+            .map_or(0, |it| it.machine.blocked_dead_letters())
+    }
+
     /// The machine, once it may lend records.
     fn open(&self) -> Option<&SharePartition> {
         let loaded = self.loaded()?;
@@ -433,7 +447,7 @@ impl Hosted {
     fn is_worth_waiting(&self, now: Mono) -> bool {
         match self.open() {
             Some(_) => self.question.is_some(),
-            None => now < self.patient_until && self.error().is_none(),
+            None => now < self.patient_until && !matches!(self.phase, Phase::Refused),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Dead letters (KIP-1191): what a topic must be like to take them, and the batch that has them.
+//! A batch of dead letters (KIP-1191).
 
 use chronik_model::batch::{self, BatchBuilder, BatchSpec, BatchView, Header};
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
@@ -52,24 +52,6 @@ struct Filling<'a> {
     /// All before it have their letters.
     next: Offset,
     is_full: bool,
-}
-
-/// Why a topic takes no dead letters, if its name or its settings say so. Nodes write with their own rights, so the topic has
-/// to agree.
-#[must_use]
-pub fn refusal(name: &str, config: &TopicConfig, prefix: &str) -> Option<String> {
-    let reason = if !name.starts_with(prefix) {
-        &format!("its name must begin with {prefix:?} (errors.deadletterqueue.topic.name.prefix)")
-    } else if !config.takes_dead_letters {
-        "it needs errors.deadletterqueue.group.enable=true"
-    } else if config.cleanup_compact {
-        "it is compacted, and a dead letter may have no key"
-    } else if config.schema_validation.is_on() {
-        "it validates schemas, and a dead letter may have no value"
-    } else {
-        return None;
-    };
-    Some(reason.to_owned())
 }
 
 impl Sender<'_> {
@@ -288,16 +270,5 @@ mod tests {
         let mut log = source(&[(0, 10), (1, 10), (2, 10)]);
         *log.last_mut().unwrap() ^= 1;
         assert_eq!(letters(&log, 1, true), (vec![(1, None), (2, None)], 3));
-    }
-
-    #[test]
-    fn a_topic_has_to_agree_by_its_name_and_its_settings() {
-        let mut config = TopicConfig::default();
-        assert!(refusal("dlq.t", &config, "dlq.").is_some());
-        config.takes_dead_letters = true;
-        assert_eq!(refusal("dlq.t", &config, "dlq."), None);
-        assert!(refusal("t", &config, "dlq.").is_some());
-        config.cleanup_compact = true;
-        assert!(refusal("dlq.t", &config, "dlq.").is_some());
     }
 }

@@ -86,6 +86,9 @@ pub struct DryRun {
     pub check_interval_ms: i64,
     /// The effect on the partitions that this broker leads.
     pub effect: DataEffect,
+    /// What would not work after the change, although it is allowed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// One key of a dry run. Values are those that count, wherever they are set.

@@ -257,3 +257,11 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.instance }} have offsets that are neither in object storage nor on its disk"
           description: Run "chronik doctor", which names them and says what to do.
+
+      - alert: ChronikDeadLettersBlocked
+        expr: chronik_share_blocked_dead_letters > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can not write {{ $value }} dead letters"
+          description: Their partitions stop at share.partition.max.record.locks. "chronik doctor" names the group and the reason.

@@ -352,10 +352,25 @@ impl EventLoop {
         }
     }
 
-    /// Says how the login of a client has ended.
+    /// Says how the login of a client has ended, or why it is refused.
     fn log_notice(&mut self, id: ConnectionId, notice: &Notice) {
         match notice {
             Notice::Login(client, report) => self.login_ended(id, client, report),
+            Notice::Refused(it) => {
+                let (client, client_id, reason) =
+                    (it.host.as_str(), it.client_id.as_str(), it.reason.as_str());
+                let kind = format!("{client} {reason}");
+                if let Some(suppressed) = self.repeats.admit(kind, std::time::Instant::now()) {
+                    log!(
+                        WARN,
+                        client,
+                        client_id,
+                        reason,
+                        suppressed,
+                        "client refused"
+                    );
+                }
+            }
         }
     }
 

@@ -66,9 +66,9 @@ pub(super) fn api_name(api_key: usize) -> &'static str {
     known.map(ApiKey::name).or_else(removed).unwrap_or(OTHER)
 }
 
-/// Rows of the table; Kafka 4.3 ends at key 92.
+/// Rows of the table; Kafka 4.4 ends at key 94.
 const API_KEYS: usize = 96;
-/// Columns of the table; the highest version of Kafka 4.3 is Fetch 18.
+/// Columns of the table; the highest version of Kafka 4.4 is Fetch 18.
 const VERSIONS: usize = 24;
 
 /// APIs that have no name.

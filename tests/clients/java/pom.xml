@@ -43,7 +43,14 @@
       <id>kafka_4_3</id>
       <properties>
         <kafka.version>4.3.1</kafka.version>
-        <edition>kafka_4_3</edition>
+        <edition>kafka_4</edition>
+      </properties>
+    </profile>
+    <profile>
+      <id>kafka_4_4</id>
+      <properties>
+        <kafka.version>4.4.0</kafka.version>
+        <edition>kafka_4</edition>
       </properties>
     </profile>
   </profiles>

@@ -10,6 +10,10 @@ def versions(about: str, name: str, version: str) -> Request:
     return Request("ApiVersions", about, {"clientSoftwareName": name, "clientSoftwareVersion": version}, since=since)
 
 
+def meaning(about: str, **whom: object) -> Request:
+    return Request("ApiVersions", about, {"clientSoftwareName": "a", "clientSoftwareVersion": "1", **whom}, since=5)
+
+
 def quotas(about: str, *components: tuple[str, int, str | None], strict: bool = False) -> Request:
     wanted = [{"entityType": kind, "matchType": match, "match": name} for kind, match, name in components]
     return ask("DescribeClientQuotas", about, components=wanted, strict=strict)
@@ -26,6 +30,9 @@ SCENARIOS = {
         versions("software without a name", "", "1.0"),
         versions("software with a strange name", "a b", "1.0"),
         versions("software without a version", "differential", ""),
+        meaning("another cluster", clusterId="other", nodeId=1),
+        meaning("a cluster without a node", clusterId="other"),
+        meaning("a node without a cluster", nodeId=1),
     ],
     "brokers": [
         ask("DescribeCluster", "brokers"),
@@ -37,6 +44,8 @@ SCENARIOS = {
         quorum("of another partition", "__cluster_metadata", 1),
         quorum("of another topic", "~other", 0),
         ask("DescribeQuorum", "of nothing", topics=[]),
+        ask("UnregisterController", "one that is not there", controllerId=77),
+        ask("UnregisterController", "the active one", controllerId=1),
     ],
     "quotas and passwords": [
         quotas("all"),

@@ -38,6 +38,10 @@ def look(about: str, *groups: str, **more: Any) -> Request:
     return ask("StreamsGroupDescribe", about, groupIds=list(groups), **more)
 
 
+def describes(about: str, group: str, member: str) -> Request:
+    return ask("StreamsGroupTopologyDescriptionUpdate", about, groupId=group, memberId=member, topologyDescription={})
+
+
 def kept(name: str, **more: Any) -> dict[str, Any]:
     """An internal topic."""
     return {"name": name, "topicConfigs": [{"key": "cleanup.policy", "value": "compact"}], **more}
@@ -59,6 +63,10 @@ SCENARIOS = {
         joins("joins again", FIRST, keeps=True),
         look("a group with a member", "~group"),
         look("with authorized operations", "~group", includeAuthorizedOperations=True),
+        look("with its description", "~group", "~nobody", includeTopologyDescription=True),
+        describes("by the member", "~group", FIRST),
+        describes("of a group that is not there", "~nobody", FIRST),
+        describes("without names", "", ""),
         look("a group that is not there", "~nobody"),
         look("a group without a name", ""),
         look("nothing"),

@@ -6,7 +6,7 @@ from typing import Any
 from differential.scenarios.groups import committed
 from support import requests
 from support.batches import TRANSACTIONAL, Batch
-from support.exchange import Kept, Request
+from support.exchange import Kept, Request, TopicId
 from support.requests import ask
 
 READ_COMMITTED = 1
@@ -40,7 +40,7 @@ def _dialect(protocol: int, produce: tuple[int, int, int], **others: tuple[int, 
 
 EARLY = _dialect(1, (8, 5, 3), init=(2, 1, 0), add=(2, 1, 0), group=(2, 1, 0), offsets=(2, 1, 0), end=(2, 1, 0))
 FIRST = _dialect(1, (11, 10, 9), init=(5, 4, 3), add=(3, 3, 3), group=(4, 3, 3), offsets=(4, 3, 3), end=(4, 3, 3))
-SECOND = _dialect(2, (13, 13, 12), init=(5, 5, 4), add=(3, 3, 3), group=(4, 4, 4), offsets=(5, 5, 5), end=(5, 5, 5))
+SECOND = _dialect(2, (13, 13, 12), init=(5, 5, 4), add=(3, 3, 3), group=(4, 4, 4), offsets=(6, 5, 5), end=(5, 5, 5))
 
 
 @dataclass(frozen=True)
@@ -103,7 +103,7 @@ class Writer:
 
     def offsets(self, about: str, group: str, topic: str, offset: int, partition: int = 0, **more: Any) -> Request:
         wanted = {"partitionIndex": partition, "committedOffset": offset, "committedMetadata": more.pop("text", "")}
-        topics = [{"name": topic, "partitions": [wanted]}]
+        topics = [{"name": topic, "topicId": TopicId(topic), "partitions": [wanted]}]
         return self.dialect.request("TxnOffsetCommit", about, **self._names(), groupId=group, topics=topics, **more)
 
     def send_offsets(self, about: str, group: str, topic: str, offset: int, **more: Any) -> list[Request]:

@@ -197,11 +197,16 @@ def members(dialect: Dialect) -> list[Step]:
 
         return [
             *writer.send_offsets(f"{group[1:]}, without a member", group, TOPIC, 4),
-            commit("by the member", memberId=member, generationId=generation),
-            commit("of an old generation", memberId=member, generationId=0),
-            commit("of a future generation", memberId=member, generationId=99),
-            commit("by a stranger", memberId="stranger", generationId=generation),
-            commit("of an unknown instance", memberId=member, generationId=generation, groupInstanceId="~instance"),
+            commit("by the member", memberId=member, generationIdOrMemberEpoch=generation),
+            commit("of an old generation", memberId=member, generationIdOrMemberEpoch=0),
+            commit("of a future generation", memberId=member, generationIdOrMemberEpoch=99),
+            commit("by a stranger", memberId="stranger", generationIdOrMemberEpoch=generation),
+            commit(
+                "of an unknown instance",
+                memberId=member,
+                generationIdOrMemberEpoch=generation,
+                groupInstanceId="~instance",
+            ),
         ]
 
     subscription = consumer_groups.ALL | {"subscribedTopicNames": [TOPIC]}
@@ -213,7 +218,9 @@ def members(dialect: Dialect) -> list[Step]:
         *commits("~classic", groups.FIRST, groups.GENERATION),
         consumer_groups.beat("joins", "~consumer", "first", 0, {"member epoch": ("memberEpoch",)}, **subscription),
         *commits("~consumer", "first", Kept("member epoch")),
-        *writer.send_offsets("a member of no group", "~nobody", TOPIC, 5, memberId="stranger", generationId=1),
+        *writer.send_offsets(
+            "a member of no group", "~nobody", TOPIC, 5, memberId="stranger", generationIdOrMemberEpoch=1
+        ),
         *writer.finish("a commit", True),
         stable_commit("of the classic group", "~classic", TOPIC, 0),
         stable_commit("of the consumer group", "~consumer", TOPIC, 0),

@@ -73,7 +73,7 @@ const BODIES: &[(ApiKey, &str)] = &[
     (ApiKey::EndTxn, "txn long epoch16 flag"),
     (
         ApiKey::TxnOffsetCommit,
-        "txn group long epoch16 epoch@3- member@3- instance?@3- [topic [part offset epoch@2- text?]]",
+        "txn group long epoch16 epoch@3- member@3- instance?@3- [topic@-5 topicid@6- [part offset epoch@2- text?]]",
     ),
     (
         ApiKey::DescribeAcls,
@@ -186,13 +186,19 @@ const BODIES: &[(ApiKey, &str)] = &[
         ApiKey::StreamsGroupHeartbeat,
         "group member epoch epoch instance? text? ms {epoch [text <topic> <pattern> [newtopic count factor [setting value]] <newtopic> [newtopic count factor [setting value]] [<epoch16> <epoch16> <epoch16>]]}? [text <part>]? [text <part>]? [text <part>]? text? {text epoch16}? [text text]? [text part offset]? [text part offset]? seldom",
     ),
-    (ApiKey::StreamsGroupDescribe, "<group> flag"),
+    (ApiKey::StreamsGroupDescribe, "<group> flag flag@1-"),
     (ApiKey::DescribeShareGroupOffsets, "[group [topic <part>]?]"),
     (
         ApiKey::AlterShareGroupOffsets,
         "group [topic [part offset]]",
     ),
     (ApiKey::DeleteShareGroupOffsets, "group [topic]"),
+    // The broker reads no further than the group.
+    (
+        ApiKey::StreamsGroupTopologyDescriptionUpdate,
+        "group member epoch",
+    ),
+    (ApiKey::UnregisterController, "part"),
 ];
 
 /// Topics that every broker under test has.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use rustix::fs::{Advice, fadvise};
 use serde_json::{Value, json};
 
+use crate::programs::KAFKA_VERSION;
 use crate::stats::quantile;
 
 /// Facts for people and files.
@@ -22,6 +23,7 @@ pub(crate) fn facts(folder: &Path) -> Value {
         "congestion_control": read("/proc/sys/net/ipv4/tcp_congestion_control"),
         "disk": said(Command::new("df").args(["--output=source,fstype"]).arg(folder)),
         "java": java_version(),
+        "kafka": KAFKA_VERSION,
         "date": said(Command::new("date").args(["-u", "+%Y-%m-%d"])),
         "commit": said(Command::new("git").args(["describe", "--always", "--dirty"])),
         "load_average": load_average(),

@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::options::Options;
 
 /// The version that tests/kafka-tools/pom.xml fetches.
-pub(crate) const KAFKA_VERSION: &str = "4.3.1";
+pub(crate) const KAFKA_VERSION: &str = "4.4.0";
 
 /// Where everything is.
 #[derive(Debug, Clone)]
@@ -73,6 +73,8 @@ impl Programs {
             return Ok(());
         }
         eprintln!("fetching Kafka {KAFKA_VERSION} from Maven Central");
+        // The jars of another version must not stay on the class path.
+        drop(fs::remove_dir_all(crate::root().join("target/kafka-tools")));
         run(Command::new("mvn")
             .args(["--quiet", "--batch-mode", "-f"])
             .args(["tests/kafka-tools/pom.xml", "package"]))?;
@@ -89,6 +91,7 @@ pub(crate) fn mirror_maker() -> Result<PathBuf, String> {
     let folder = crate::root().join("target/mirror-maker/lib");
     if fs::metadata(folder.join(format!("connect-mirror-{KAFKA_VERSION}.jar"))).is_err() {
         eprintln!("fetching MirrorMaker {KAFKA_VERSION} from Maven Central");
+        drop(fs::remove_dir_all(&folder));
         run(Command::new("mvn")
             .args(["--quiet", "--batch-mode", "-f"])
             .args(["tests/mirror-maker/pom.xml", "package"]))?;

@@ -4,7 +4,6 @@ use std::fmt::Write as _;
 
 use crate::names::{Metric, Subject};
 use crate::plan::{Plan, Shown};
-use crate::programs::KAFKA_VERSION;
 use crate::report::Report;
 use crate::{CHART, README, chart, numbers, page, read, root, write};
 
@@ -58,10 +57,13 @@ pub(crate) fn publish(reports: &[Report]) -> Result<(), String> {
 fn put_in(readme: &str, reports: &[Report]) -> Result<String, String> {
     let compared = on_page(reports).filter_map(|it| it.is_kafka_ahead());
     let ahead = Vec::from_iter(kafka_ahead(reports).iter().map(Row::words));
+    let mut versions = Vec::from_iter(reports.iter().map(|it| it.fact("kafka")));
+    versions.dedup();
     let mut out = format!(
         "![Bar chart of Chronik beside Kafka, syncing and with its defaults]({CHART})\n\n{}\n\
-         Kafka {KAFKA_VERSION} with its defaults is ahead in {} of {} figures:\n\n",
+         Kafka {} with its defaults is ahead in {} of {} figures:\n\n",
         table(&headlines(reports, Shown::Table)),
+        versions.join(" or "),
         ahead.len(),
         compared.count()
     );

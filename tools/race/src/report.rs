@@ -10,7 +10,6 @@ use crate::figures::{Figures, Sample};
 use crate::names::{Metric, Subject};
 use crate::numbers;
 use crate::plan::{Life, Plan};
-use crate::programs::KAFKA_VERSION;
 use crate::three::ALL_LOADS;
 
 const PROBLEM_CHARS: usize = 240;
@@ -66,9 +65,15 @@ impl Report {
     /// Puts the figures of a part in the place of older ones. What is compared was measured in one run, before and after.
     ///
     /// # Errors
-    /// The part was run without Kafka. Or it is of one node and lacks some workloads of a server's life: who measures
+    /// The part was run without Kafka, or beside another version. Or it is of one node and lacks some workloads of a server's life: who measures
     /// again does not choose among them.
     pub(crate) fn renew(&mut self, mut part: Self) -> Result<(), String> {
+        let kafka = self.fact("kafka");
+        if part.fact("kafka") != kafka {
+            return Err(format!(
+                "the page compares with Kafka {kafka}: measure all of it again"
+            ));
+        }
         // These are figures of all lives.
         part.figures
             .0
@@ -105,12 +110,13 @@ impl Report {
             .figures
             .find("start", Subject::Chronik, Metric::DeviceSyncUs);
         format!(
-            "Run: {}, commit {}, {} rounds of {} s, beside Apache Kafka {KAFKA_VERSION} on {}.\n\
+            "Run: {}, commit {}, {} rounds of {} s, beside Apache Kafka {} on {}.\n\
              Machine: {} x {}, {} GB, Linux {}, {}. A synced write of 4 KiB takes {} us.",
             self.fact("date"),
             self.fact("commit"),
             self.rounds,
             self.seconds,
+            self.fact("kafka"),
             self.fact("java"),
             self.fact("cpus"),
             self.fact("cpu"),
@@ -138,7 +144,7 @@ impl Report {
         lines.into_iter().collect()
     }
 
-    fn fact(&self, name: &str) -> String {
+    pub(crate) fn fact(&self, name: &str) -> String {
         match self.machine.get(name) {
             Some(Value::String(text)) => text.clone(),
             Some(value) if !value.is_null() => value.to_string(),

@@ -9,6 +9,7 @@ use chronik_protocol::messages::alter_share_group_offsets_request::{
 };
 use chronik_protocol::messages::read_share_group_state_request::{PartitionData, ReadStateData};
 pub use chronik_protocol::messages::read_share_group_state_response::PartitionResult as SharePartitionState;
+use chronik_protocol::messages::read_share_group_state_summary_request as summary;
 use chronik_protocol::messages::{
     self, AlterShareGroupOffsetsRequest, ReadShareGroupStateRequest, ShareGroupDescribeRequest,
 };
@@ -81,16 +82,17 @@ pub fn alter_share_offsets(
     })
 }
 
-/// The stored state of these partitions, as far as one broker keeps it. It fences no leader.
+/// The stored state of these partitions, as far as one broker keeps it. It fences the leaders before `leader_epoch`.
 pub fn read_share_state(
     group: &str,
     partitions: &[(TopicId, i32)],
+    leader_epoch: LeaderEpoch,
 ) -> TypedCall<ReadShareGroupStateRequest, BTreeMap<(TopicId, i32), SharePartitionState>> {
     let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|same| {
         let partitions = same.iter().map(|(_, index)| {
             PartitionData::default()
                 .with_partition(*index)
-                .with_leader_epoch(LeaderEpoch::NONE.0)
+                .with_leader_epoch(leader_epoch.0)
         });
         ReadStateData::default()
             .with_topic_id(messages::uuid(same[0].0))
@@ -103,6 +105,24 @@ pub fn read_share_state(
             (topic.partitions.into_iter()).map(move |it| ((id, it.partition), it))
         });
         states.collect()
+    })
+}
+
+/// The leader epoch that is stored with the state of one partition of a share group; `None` if the node refuses.
+#[must_use]
+pub fn share_leader_epoch(
+    group: &str,
+    (topic_id, index): (TopicId, i32),
+) -> TypedCall<summary::ReadShareGroupStateSummaryRequest, Option<LeaderEpoch>> {
+    let topic = summary::ReadStateSummaryData::default()
+        .with_topic_id(messages::uuid(topic_id))
+        .with_partitions(vec![
+            summary::PartitionData::default().with_partition(index),
+        ]);
+    let request = summary::ReadShareGroupStateSummaryRequest::default().with_group_id(text(group));
+    TypedCall::new(request.with_topics(vec![topic]), |response| {
+        let state = response.results.first()?.partitions.first()?;
+        (state.error_code == 0).then_some(LeaderEpoch(state.leader_epoch))
     })
 }
 

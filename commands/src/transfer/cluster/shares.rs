@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_client::{ClientResult, OrRefused, Target, call_coordinator, calls, check};
-use chronik_model::{ErrorCode, TopicId};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId, TopicId};
 use chronik_share::state::encode_ranges;
 
 use super::Cluster;
@@ -61,9 +61,12 @@ impl Cluster {
             if unread.is_empty() {
                 break;
             }
-            let request = calls::read_share_state(group, &unread);
+            let request = calls::read_share_state(group, &unread, LeaderEpoch::NONE);
             let answer = self.client.call(Target::Broker(node), &request);
-            for (key, state) in answer.unwrap_or_default() {
+            for (key, mut state) in answer.unwrap_or_default() {
+                if state.error_code == ErrorCode::InvalidRequest.code() {
+                    state = self.read_in_stored_epoch(node, group, key).unwrap_or(state);
+                }
                 if state.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
                     why = "this user lacks ClusterAction on the cluster";
                 }
@@ -82,6 +85,19 @@ impl Cluster {
             }
         }
         unread.is_empty().then_some(()).ok_or(why)
+    }
+
+    /// Kafka 4.4 refuses a read without a leader epoch. The stored one fences nobody either.
+    fn read_in_stored_epoch(
+        &mut self,
+        node: NodeId,
+        group: &str,
+        key: (TopicId, i32),
+    ) -> Option<calls::SharePartitionState> {
+        let (client, node) = (&mut self.client, Target::Broker(node));
+        let epoch = client.call(node.clone(), &calls::share_leader_epoch(group, key));
+        let read = calls::read_share_state(group, &[key], epoch.ok()??.max(LeaderEpoch(0)));
+        client.call(node, &read).ok()?.remove(&key)
     }
 
     /// Sets the state of a share group without members, and makes the group if it is missing.

@@ -18,6 +18,8 @@ pub struct GroupConfig {
     pub max_size: usize,
     /// `offset.metadata.max.bytes`, which counts characters whatever its name says.
     pub offset_metadata_max_length: usize,
+    /// `chronik.offsets.record.version` is 4.
+    pub offsets_have_topic_ids: bool,
     /// `offsets.retention.minutes`, in ms.
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`.
@@ -92,6 +94,7 @@ impl Default for GroupConfig {
             initial_rebalance_delay_ms: 3_000,
             max_size: usize::MAX,
             offset_metadata_max_length: 4_096,
+            offsets_have_topic_ids: true,
             offsets_retention_ms: 7 * 24 * 3_600_000,
             offsets_retention_check_interval_ms: 600_000,
             consumer_times: times,

@@ -48,7 +48,7 @@ fn offsets_are_written_as_kafka_writes_them() {
             Some(hex(&unhex(&expected)))
         );
     };
-    check(|_| {}, "0004 0000000000000102 00000007 05 6e6f7465 NOW 00");
+    check(|_| {}, "0003 0000000000000102 00000007 0004 6e6f7465 NOW");
     check(
         |request| request.partitions[0].topic_id = TopicId([0xAB; 16]),
         "0004 0000000000000102 00000007 05 6e6f7465 NOW 01 00 10 abababababababababababababababab",

@@ -186,7 +186,7 @@ fn members_are_checked_but_a_commit_without_one_passes() {
         ("g", member(0, &ids[0]), ErrorCode::IllegalGeneration),
         ("g", member(1, "other"), ErrorCode::UnknownMemberId),
         ("g", replaced, ErrorCode::FencedInstanceId),
-        ("absent", member(1, "m"), ErrorCode::IllegalGeneration),
+        ("absent", member(1, "m"), ErrorCode::GroupIdNotFound),
     ] {
         check(&mut story, group, fence, expected);
     }

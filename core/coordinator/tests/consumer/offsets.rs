@@ -153,8 +153,8 @@ fn a_transaction_commits_with_a_member_or_without_any() {
         (fence("m", 1), ErrorCode::None),
         // KAFKA-18060: old producers name no member, although the group has some.
         (fence("", -1), ErrorCode::None),
-        (fence("m", 0), ErrorCode::IllegalGeneration),
-        (fence("m", 2), ErrorCode::IllegalGeneration),
+        (fence("m", 0), ErrorCode::StaleMemberEpoch),
+        (fence("m", 2), ErrorCode::StaleMemberEpoch),
         (fence("other", 1), ErrorCode::UnknownMemberId),
     ] {
         let request = GroupRequest::CommitTransactional(TransactionalCommit {

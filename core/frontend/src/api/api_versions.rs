@@ -3,7 +3,7 @@
 //! - The ranges are those of the table, so that nothing is advertised without a handler. Only Chronik's own client
 //!   is told of Chronik's own requests.
 //! - v3 brings the client's software name and version (KIP-511), which must look like such, and the
-//!   levels of features (KIP-584). `metadata.version` is that of Kafka 4.3, which clients and tools
+//!   levels of features (KIP-584). `metadata.version` is that of Kafka 4.4, which clients and tools
 //!   ask for, and `group.version` says that there are consumer groups of KIP-848. `transaction.version` and
 //!   `chronik.version` are the cluster's choice. A feature at level 0 is not among the finalized ones.
 //! - A forwarding listener names only versions of the cluster's level, as another node may have to serve them.
@@ -31,8 +31,8 @@ use super::{Context, HandlerError, Outcome, Request, all_versions};
 
 /// 3.3-IV3, the oldest level of Kafka 4.
 const OLDEST_METADATA_VERSION: i16 = 7;
-/// 4.3-IV0.
-const CURRENT_METADATA_VERSION: i16 = 30;
+/// 4.4-IV2.
+const CURRENT_METADATA_VERSION: i16 = 33;
 
 /// A feature whose level UpdateFeatures changes.
 pub(super) const TRANSACTION_VERSION: &str = "transaction.version";
@@ -59,8 +59,8 @@ pub(super) fn features(view: &ClusterView) -> [Feature; 6] {
         },
         Feature {
             name: "share.version",
-            supported: 0..=1,
-            level: view.has_share_groups().into(),
+            supported: 0..=2,
+            level: if view.has_share_groups() { 2 } else { 0 },
         },
         Feature {
             name: "streams.version",

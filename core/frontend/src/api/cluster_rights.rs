@@ -89,7 +89,9 @@ fn refuse(request: &Request<'_>) -> Result<Bytes, HandlerError> {
         ApiKey::AlterUserScramCredentials => reply.encode(&altered_users(decode(request)?)),
         ApiKey::DescribeQuorum => reply.encode(&refused!(wire::DescribeQuorumResponse)),
         ApiKey::UpdateFeatures => reply.encode(&refused!(wire::UpdateFeaturesResponse)),
-        ApiKey::UnregisterBroker => reply.encode(&refused!(wire::UnregisterBrokerResponse)),
+        ApiKey::UnregisterBroker | ApiKey::UnregisterController => {
+            reply.error(REFUSED, NOT_ALLOWED)
+        }
         ApiKey::InitializeShareGroupState
         | ApiKey::ReadShareGroupState
         | ApiKey::WriteShareGroupState

@@ -14,9 +14,10 @@ use chronik_messages::{ClusterView, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, NodeId, PartitionIndex};
 use chronik_protocol::api_key::is_flexible;
+use chronik_protocol::delete_groups::{DeleteResponse, MESSAGE_VERSION};
 use chronik_protocol::frame::{seal_frame, start_frame};
 use chronik_protocol::messages::{
-    DescribeConfigsRequest, DescribeConfigsResponse, OffsetFetchResponse,
+    DeleteGroupsResponse, DescribeConfigsRequest, DescribeConfigsResponse, OffsetFetchResponse,
 };
 use chronik_protocol::offsets::BY_ID_VERSION;
 use chronik_protocol::{ApiKey, Reader, TopicRef};
@@ -100,6 +101,14 @@ pub(super) fn offset_coordinators(incoming: Incoming<'_>) -> Planned {
         BY_ID_VERSION.. => owners::<OffsetsById>(incoming),
         MANY_GROUPS.. => owners::<OffsetFetchResponse>(incoming),
         _ => group_coordinator(incoming),
+    }
+}
+
+/// The coordinator of each group in a DeleteGroups.
+pub(super) fn deleting_coordinators(incoming: Incoming<'_>) -> Planned {
+    match incoming.request.version {
+        MESSAGE_VERSION.. => owners::<DeleteResponse>(incoming),
+        _ => owners::<DeleteGroupsResponse>(incoming),
     }
 }
 
@@ -242,7 +251,8 @@ impl Incoming<'_> {
             view: &view,
             ..*self.context
         };
-        let Outcome::Reply(frame) = handler(&context, self.request)? else {
+        let (Outcome::Reply(frame) | Outcome::Refusal(frame, _)) = handler(&context, self.request)?
+        else {
             panic!("a node that leads nothing asks no shard");
         };
         Ok(frame)

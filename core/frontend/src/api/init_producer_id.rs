@@ -5,7 +5,7 @@
 //! - With one, the coordinator raises the epoch, which fences every earlier producer. If a transaction is open, the coordinator
 //!   aborts it and answers CONCURRENT_TRANSACTIONS; the client asks again.
 //! - One of id and epoch without the other, and an empty transactional id, are INVALID_REQUEST. v4 knows PRODUCER_FENCED.
-//! - v6 brings two-phase commit (KIP-939). Kafka 4.3 calls it unstable and does not serve it by default. Here it is served with
+//! - v6 brings two-phase commit (KIP-939). Kafka 4.4 calls it unstable and does not serve it by default. Here it is served with
 //!   `transaction.two.phase.commit.enable`. As in Kafka, such transactions have no timeout, and keeping a prepared transaction
 //!   is UNSUPPORTED_VERSION.
 
@@ -24,6 +24,7 @@ use chronik_security::authorizer::Resource;
 use super::support::{ReplyTo, decode, text};
 use super::transactions::{self, NO_PRODUCER};
 use super::{Context, HandlerError, Outcome, Request};
+use crate::Notice;
 
 const FENCED_VERSION: i16 = 4;
 const TWO_PHASE_VERSION: i16 = 6;
@@ -49,6 +50,17 @@ pub(super) fn handle(
                 expected,
             }))
         });
+        if let Err(error @ ErrorCode::InvalidTransactionTimeout) = question {
+            let reason = format!(
+                "its transaction.timeout.ms is not between 1 and {}: change it, or raise transaction.max.timeout.ms of the brokers",
+                context.view.broker.transactions.max_timeout_ms
+            );
+            let notice = Notice::refused(context.client, request.client_id, reason);
+            return Ok(Outcome::Refusal(
+                answer(reply, (error, NO_PRODUCER))?,
+                notice,
+            ));
+        }
         let finish = move |answered| answer(reply, transactions::granted(answered));
         return transactions::ask(context, question, finish);
     }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use chronik_coordinator::{
     CommitOffsets, CommittedPartition, GroupRequest, GroupResponse, OffsetsFence,
 };
-use chronik_model::rights::Operation::Read;
+use chronik_model::rights::Operation::{Read, Write};
 use chronik_model::{ErrorCode, Offset, TopicId};
 use chronik_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
 use chronik_protocol::messages::offset_commit_response::{
@@ -19,13 +19,14 @@ use chronik_protocol::messages::offset_commit_response::{
 };
 use chronik_protocol::messages::{GroupId, OffsetCommitRequest, OffsetCommitResponse};
 use chronik_protocol::offsets::{
-    BY_ID_VERSION, CommitPartition, CommitRequest, encode_commit_response,
+    BY_ID_VERSION, ById, CommitPartition, CommitRequest, encode_commit_response,
 };
 use chronik_security::authorizer::Resource;
 
 use super::groups::{Pick, ask, owned};
 use super::partitions::{ByTopic, Naming, codes, existing};
 use super::support::{ReplyTo, decode, pick, text};
+use super::txn_offset_commit::Transaction;
 use super::{Context, HandlerError, Outcome, Request};
 
 pub(super) fn handle(
@@ -57,7 +58,7 @@ fn by_name(context: &Context<'_>, request: &Request<'_>) -> Result<Outcome, Hand
         name: topic.name,
         partitions: topic.partitions.into_iter().map(named).collect(),
     });
-    keep(context, commit, topics, move |committed| {
+    keep(context, commit, None, topics, move |committed| {
         reply.encode(&response(committed))
     })
 }
@@ -76,30 +77,37 @@ fn by_id(context: &Context<'_>, request: &Request<'_>) -> Result<Outcome, Handle
         partitions: Vec::new(),
         api_version: reply.version,
     };
-    let topics = body
-        .topics
-        .into_iter()
-        .map(|(topic_id, partitions)| ByTopic {
-            name: topic_id,
-            partitions: partitions.into_iter().map(identified).collect(),
-        });
     keep(
         context,
         commit,
-        topics,
-        move |committed: Vec<ByTopic<_, TopicId>>| {
-            let topics = committed.into_iter();
-            let topics: Vec<_> = topics.map(|topic| (topic.name, topic.partitions)).collect();
-            reply.frame(&encode_commit_response(&topics))
-        },
+        None,
+        with_ids(body.topics),
+        move |committed| reply_by_id(reply, committed),
     )
 }
 
+pub(super) fn with_ids(
+    topics: Vec<ById<CommitPartition<'_>>>,
+) -> impl Iterator<Item = ByTopic<Position, TopicId>> {
+    topics.into_iter().map(|(topic_id, partitions)| ByTopic {
+        name: topic_id,
+        partitions: partitions.into_iter().map(identified).collect(),
+    })
+}
+
+pub(super) fn reply_by_id(
+    reply: ReplyTo,
+    committed: Vec<ByTopic<ErrorCode, TopicId>>,
+) -> Result<Bytes, HandlerError> {
+    let topics = committed.into_iter().map(|it| (it.name, it.partitions));
+    reply.frame(&encode_commit_response(&Vec::from_iter(topics)))
+}
+
 /// What is committed for one partition.
-struct Position {
-    offset: Offset,
-    leader_epoch: i32,
-    metadata: String,
+pub(super) struct Position {
+    pub(super) offset: Offset,
+    pub(super) leader_epoch: i32,
+    pub(super) metadata: String,
 }
 
 fn named(partition: OffsetCommitRequestPartition) -> (i32, Position) {
@@ -121,13 +129,19 @@ fn identified(partition: CommitPartition<'_>) -> (i32, Position) {
 }
 
 /// Has the coordinator keep what is committed for partitions that exist.
-fn keep<N: Naming + Send + 'static>(
+pub(super) fn keep<N: Naming + Send + 'static>(
     context: &Context<'_>,
     mut commit: CommitOffsets,
+    transaction: Option<Transaction<'_>>,
     topics: impl Iterator<Item = ByTopic<Position, N>>,
     finish: impl FnOnce(Vec<ByTopic<ErrorCode, N>>) -> Result<Bytes, HandlerError> + Send + 'static,
 ) -> Result<Outcome, HandlerError> {
-    if let Err(error) = context.require(Read, Resource::group(&commit.group_id)) {
+    let allowed = transaction.map_or(Ok(()), |it| {
+        context.require(Write, Resource::transactional_id(it.id))
+    });
+    if let Err(error) =
+        allowed.and_then(|()| context.require(Read, Resource::group(&commit.group_id)))
+    {
         let refused = topics.map(|ByTopic { name, partitions }| {
             let partitions = partitions.iter().map(|(index, _)| (*index, error));
             let partitions = partitions.collect();
@@ -150,14 +164,17 @@ fn keep<N: Naming + Send + 'static>(
         return Ok(Outcome::Reply(finish(codes(slots, Vec::new())?)?));
     }
     let group_id = GroupId(text(commit.group_id.as_str()));
-    let commit = GroupRequest::CommitOffsets(commit);
-    ask(context, Read, (group_id, Ok(commit)), PICK, move |answer| {
+    let commit = match transaction {
+        Some(it) => it.commit(&group_id, commit),
+        None => Ok(GroupRequest::CommitOffsets(commit)),
+    };
+    ask(context, Read, (group_id, commit), PICK, move |answer| {
         let answers = answer.unwrap_or_else(|error| vec![error; asked]);
         finish(codes(slots, answers)?)
     })
 }
 
-pub(super) const PICK: Pick<Vec<ErrorCode>> = pick!(GroupResponse::CommitOffsets(codes) => codes);
+const PICK: Pick<Vec<ErrorCode>> = pick!(GroupResponse::CommitOffsets(codes) => codes);
 
 fn response(committed: Vec<ByTopic<ErrorCode>>) -> OffsetCommitResponse {
     let topics = committed.into_iter().map(|topic| {

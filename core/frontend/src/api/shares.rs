@@ -45,6 +45,10 @@ pub(super) fn handle(
             partitions: vec![(it.partition.0, *start)],
         }
     });
+    // This needs no state, which a leader lacks until a member fetches.
+    let refusal = context
+        .view
+        .dead_letter_refusal(&context.view.share_config(&body.group));
     let group = Arc::<str>::from(body.group);
     let op = |_: &_, start| Ok(PartitionOp::DescribeShare(Arc::clone(&group), start));
     let max_ranges = (body.max_ranges as usize).min(MAX_RANGES / body.partitions.len().max(1));
@@ -56,17 +60,19 @@ pub(super) fn handle(
         pick,
         move |topics| {
             let answers = topics.into_iter().flat_map(|topic| topic.partitions);
-            let told = answers.map(|(_, answer)| answer.map(|it| told(it, max_ranges)));
+            let told =
+                answers.map(|(_, answer)| answer.map(|it| told(it, max_ranges, refusal.clone())));
             reply.frame(&SharesResponse::Ok(told.collect()).encode())
         },
     )
 }
 
-fn told(described: DescribedShare, max_ranges: usize) -> SharedPartition {
+fn told(described: DescribedShare, max_ranges: usize, refusal: Option<String>) -> SharedPartition {
     let start_timestamp_ms = described.start_timestamp_ms;
     let Some(view) = described.view else {
         return SharedPartition {
             start_timestamp_ms,
+            trouble: refusal,
             ..SharedPartition::default()
         };
     };
@@ -80,7 +86,7 @@ fn told(described: DescribedShare, max_ranges: usize) -> SharedPartition {
         delayed: count(leader::RangeState::Delayed),
         expired: view.counters.expired,
         dead_letters: count(leader::RangeState::Archiving),
-        trouble: view.dead_letter_error.as_deref().map(str::to_owned),
+        trouble: refusal.or_else(|| view.dead_letter_error.as_deref().map(str::to_owned)),
         ranges: view.ranges.iter().take(max_ranges).map(range).collect(),
     }
 }

@@ -1,7 +1,8 @@
-//! StreamsGroupDescribe (API 89), v0 (KIP-1071): state, topology, members and tasks of streams groups.
+//! StreamsGroupDescribe (API 89), v0 and v1 (KIP-1071): state, topology, members and tasks of streams groups.
 //!
 //! - A group is described only to those who may describe all topics of its topology.
 //! - A group of another type is GROUP_ID_NOT_FOUND.
+//! - v1 names the assignor (KIP-1357). A description of the topology (KIP-1331) is never stored.
 
 use chronik_coordinator::{GroupRequest, StreamsRequest, StreamsResponse};
 use chronik_messages::Permissions;
@@ -9,18 +10,18 @@ use chronik_model::ErrorCode;
 use chronik_model::rights::Operation::Describe;
 use chronik_model::streams::DescribedGroup;
 use chronik_protocol::messages::GroupId;
-use chronik_protocol::streams::{DescribeRequest, DescribeResponse, decode, encode};
+use chronik_protocol::streams::{DescribeRequest, DescribeResponse};
 
 use super::groups::{ask_each, check_visible, named, once, operations};
 use super::streams_group_heartbeat::{PICK, check_level};
-use super::support::{ReplyTo, text};
+use super::support::{ReplyTo, decode, text};
 use super::{Context, HandlerError, Outcome, Request};
 
 pub(super) fn handle(
     context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
-    let body: DescribeRequest = decode(request.body)?;
+    let body: DescribeRequest = decode(request)?;
     let reply_to = ReplyTo::new(request);
     let (permissions, tells_operations) =
         (context.permissions(), body.include_authorized_operations);
@@ -36,10 +37,11 @@ pub(super) fn handle(
         let mut response = DescribeResponse::default();
         for (group_id, answer) in answers {
             let operations = operations(&permissions, tells_operations, &group_id);
-            let group = described(&permissions, &group_id, answer, operations)?;
+            let mut group = described(&permissions, &group_id, answer, operations)?;
+            group.lacks_description = body.include_description && group.error.is_none();
             response.groups.push(group);
         }
-        reply_to.frame(&encode(&response))
+        reply_to.encode(&response)
     })
 }
 

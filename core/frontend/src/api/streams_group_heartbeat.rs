@@ -1,9 +1,10 @@
-//! StreamsGroupHeartbeat (API 88), v0 (KIP-1071): a thread of a Kafka Streams application joins, lives, tells which tasks it runs,
+//! StreamsGroupHeartbeat (API 88), v0 and v1 (KIP-1071): a thread of a Kafka Streams application joins, lives, tells which tasks it runs,
 //! learns which it shall run, and leaves.
 //!
 //! - A member that joins must be allowed to describe every topic of its topology.
 //! - Missing internal topics are created before the reply leaves, if the member may create all of them. What keeps them from
 //!   being created is added to the status MISSING_INTERNAL_TOPICS.
+//! - v1 has the request of v0. Its reply never asks for a description of the topology (KIP-1331).
 
 use chronik_controller::{ControllerReply, ControllerRequest, CreateTopics, NewTopic};
 use chronik_coordinator::{
@@ -14,7 +15,7 @@ use chronik_model::rights::Operation::{Create, Describe, Read};
 use chronik_model::streams::{Heartbeat, HeartbeatReply, InternalTopic, Status};
 use chronik_model::{ErrorCode, Form, TopicName};
 use chronik_protocol::ApiKey;
-use chronik_protocol::streams::{HeartbeatResponse, decode, encode};
+use chronik_protocol::streams::{HeartbeatResponse, decode};
 use chronik_security::authorizer::Resource;
 
 use super::groups::{Pick, Refusal, client_of, owner, read};
@@ -159,5 +160,5 @@ fn frame(
     reply_to: ReplyTo,
     answer: Result<HeartbeatReply, Refusal>,
 ) -> Result<bytes::Bytes, HandlerError> {
-    reply_to.frame(&encode(&HeartbeatResponse::new(answer)))
+    reply_to.frame(&HeartbeatResponse::new(answer).encode(reply_to.version))
 }

@@ -10,8 +10,8 @@ use chronik_model::rights::Operation::Describe;
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicPartition};
 use chronik_protocol::header::response_header_version;
 use chronik_protocol::messages::{
-    BrokerId, Decodable, Encodable, StrBytes, decode_request, decode_response, encode_response,
-    frame_response, generated_version,
+    BrokerId, Decodable, Encodable, StrBytes, UnregisterBrokerResponse, decode_request,
+    decode_response, encode_response, frame_response, generated_version,
 };
 use chronik_protocol::{ApiKey, TopicRef};
 use chronik_security::authorizer::Resource;
@@ -83,6 +83,12 @@ impl ReplyTo {
             version,
             message,
         )?)
+    }
+
+    /// Writes a reply that has only a throttle time, a code and a message, as that of UnregisterBroker.
+    pub(super) fn error(self, error: ErrorCode, message: &str) -> Result<Bytes, HandlerError> {
+        let response = UnregisterBrokerResponse::default().with_error_code(error.code());
+        self.encode(&response.with_error_message(Some(text(message))))
     }
 
     /// Reads the reply of another node, which comes without its length prefix.

@@ -1,24 +1,22 @@
-//! TxnOffsetCommit (API 28), v0 to v5: commits a group's offsets as a part of a transaction (KIP-98).
+//! TxnOffsetCommit (API 28), v0 to v6: commits a group's offsets as a part of a transaction (KIP-98).
 //!
 //! - v2 adds leader epochs (KIP-320), v3 names the member that has read the records (KIP-447). Clients of v4 know
 //!   TRANSACTION_ABORTABLE. With v5 the request itself adds the group's partition to the transaction (KIP-890).
+//! - v6 names topics by id, and its clients know STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND (KIP-1319).
 //! - The first commit of a transaction waits for the transaction coordinator, as a first batch of Produce does.
-//! - Partitions that do not exist are UNKNOWN_TOPIC_OR_PARTITION; the others are committed all the same.
+//! - Partitions that do not exist are UNKNOWN_TOPIC_OR_PARTITION or UNKNOWN_TOPIC_ID; the others are committed all the same.
 
-use chronik_coordinator::{
-    CommitOffsets, CommittedPartition, GroupRequest, OffsetsFence, TransactionalCommit,
-};
-use chronik_model::rights::Operation::{Read, Write};
+use chronik_coordinator::{CommitOffsets, GroupRequest, OffsetsFence, TransactionalCommit};
 use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 use chronik_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use chronik_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
-use chronik_security::authorizer::Resource;
+use chronik_protocol::messages::{GroupId, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use chronik_protocol::offsets::{TXN_BY_ID_VERSION, TxnCommitRequest};
 
-use super::groups::{ask, named, owned};
-use super::offset_commit::PICK;
-use super::partitions::{ByTopic, codes, existing};
+use super::groups::{named, owned};
+use super::offset_commit::{Position, keep, reply_by_id, with_ids};
+use super::partitions::ByTopic;
 use super::support::{ReplyTo, decode};
 use super::{Context, HandlerError, Outcome, Request};
 
@@ -28,86 +26,108 @@ const KNOWS_ABORTABLE: i16 = 4;
 /// First version of transaction protocol 2.
 const JOINS: i16 = 5;
 
+/// The transaction that a commit is a part of.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Transaction<'a> {
+    pub(super) id: &'a str,
+    producer_id: ProducerId,
+    producer_epoch: ProducerEpoch,
+}
+
 pub(super) fn handle(
     context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
-    let mut body: TxnOffsetCommitRequest = decode(request)?;
-    let reply = ReplyTo::new(request);
-    let topics = std::mem::take(&mut body.topics).into_iter().map(|topic| {
-        let partitions = topic.partitions.into_iter();
-        ByTopic {
-            name: topic.name,
-            partitions: partitions.map(|it| (it.partition_index, it)).collect(),
-        }
-    });
-    let allowed = context
-        .require(Write, Resource::transactional_id(&body.transactional_id))
-        .and_then(|()| context.require(Read, Resource::group(&body.group_id)));
-    if let Err(error) = allowed {
-        let refused = topics.map(|ByTopic { name, partitions }| ByTopic {
-            name,
-            partitions: partitions.iter().map(|it| (it.0, error)).collect(),
-        });
-        let response = response(reply.version, refused.collect());
-        return reply.encode(&response).map(Outcome::Reply);
+    if request.version >= TXN_BY_ID_VERSION {
+        by_id(context, request)
+    } else {
+        by_name(context, request)
     }
-    let mut partitions = Vec::new();
-    let slots = existing(context, topics, |topic, index, position| {
-        partitions.push(CommittedPartition {
-            topic: topic.name.to_string(),
-            topic_id: topic.id,
-            partition: index,
-            offset: Offset(position.committed_offset),
-            leader_epoch: position.committed_leader_epoch,
-            metadata: owned(position.committed_metadata).unwrap_or_default(),
-        });
-    });
-    let finish = move |answers| reply.encode(&response(reply.version, codes(slots, answers)?));
-    let asked = partitions.len();
-    if asked == 0 {
-        return finish(Vec::new()).map(Outcome::Reply);
-    }
-    let commit = commit(&body, reply.version, partitions);
-    let commit = commit.and_then(|commit| named(&body.group_id, commit));
-    ask(
-        context,
-        Read,
-        (body.group_id, commit),
-        PICK,
-        move |answer| finish(answer.unwrap_or_else(|error| vec![error; asked])),
-    )
 }
 
-fn commit(
-    body: &TxnOffsetCommitRequest,
-    version: i16,
-    partitions: Vec<CommittedPartition>,
-) -> Result<GroupRequest, ErrorCode> {
-    // Such a batch would belong to nobody, and no marker could end it.
-    if body.producer_id.0 < 0 {
-        return Err(ErrorCode::InvalidProducerIdMapping);
-    }
-    if body.producer_epoch < 0 {
-        return Err(ErrorCode::InvalidProducerEpoch);
-    }
-    Ok(GroupRequest::CommitTransactional(TransactionalCommit {
-        transactional_id: body.transactional_id.as_str().into(),
+fn by_name(context: &Context<'_>, request: &Request<'_>) -> Result<Outcome, HandlerError> {
+    let body: TxnOffsetCommitRequest = decode(request)?;
+    let reply = ReplyTo::new(request);
+    let transaction = Transaction {
+        id: &body.transactional_id,
         producer_id: ProducerId(body.producer_id.0),
         producer_epoch: ProducerEpoch(body.producer_epoch),
-        joins: version >= JOINS,
-        offsets: CommitOffsets {
-            group_id: body.group_id.to_string(),
-            fence: OffsetsFence {
-                member_id: body.member_id.to_string(),
-                group_instance_id: owned(body.group_instance_id.clone()),
-                generation_or_epoch: body.generation_id,
-            },
-            retention_ms: None,
-            partitions,
-            api_version: version,
-        },
-    }))
+    };
+    let fence = OffsetsFence {
+        member_id: body.member_id.to_string(),
+        group_instance_id: owned(body.group_instance_id),
+        generation_or_epoch: body.generation_id,
+    };
+    let topics = body.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.into_iter().map(|it| {
+            let position = Position {
+                offset: Offset(it.committed_offset),
+                leader_epoch: it.committed_leader_epoch,
+                metadata: owned(it.committed_metadata).unwrap_or_default(),
+            };
+            (it.partition_index, position)
+        });
+        ByTopic {
+            name: topic.name,
+            partitions: partitions.collect(),
+        }
+    });
+    let commit = empty_commit(&body.group_id, fence, reply.version);
+    let finish = move |codes| reply.encode(&response(reply.version, codes));
+    keep(context, commit, Some(transaction), topics, finish)
+}
+
+fn by_id(context: &Context<'_>, request: &Request<'_>) -> Result<Outcome, HandlerError> {
+    let body = TxnCommitRequest::decode(request.body)?;
+    let reply = ReplyTo::new(request);
+    let transaction = Transaction {
+        id: body.transactional_id,
+        producer_id: ProducerId(body.producer_id),
+        producer_epoch: ProducerEpoch(body.producer_epoch),
+    };
+    let fence = OffsetsFence {
+        member_id: body.member_id.to_owned(),
+        group_instance_id: body.group_instance_id.map(str::to_owned),
+        generation_or_epoch: body.generation_or_epoch,
+    };
+    let commit = empty_commit(body.group_id, fence, reply.version);
+    let (topics, finish) = (with_ids(body.topics), move |it| reply_by_id(reply, it));
+    keep(context, commit, Some(transaction), topics, finish)
+}
+
+fn empty_commit(group_id: &str, fence: OffsetsFence, api_version: i16) -> CommitOffsets {
+    CommitOffsets {
+        group_id: group_id.to_owned(),
+        fence,
+        retention_ms: None,
+        partitions: Vec::new(),
+        api_version,
+    }
+}
+
+impl Transaction<'_> {
+    /// What the coordinator is asked.
+    pub(super) fn commit(
+        self,
+        group_id: &GroupId,
+        offsets: CommitOffsets,
+    ) -> Result<GroupRequest, ErrorCode> {
+        // Such a batch would belong to nobody, and no marker could end it.
+        if self.producer_id.0 < 0 {
+            return Err(ErrorCode::InvalidProducerIdMapping);
+        }
+        if self.producer_epoch.0 < 0 {
+            return Err(ErrorCode::InvalidProducerEpoch);
+        }
+        let commit = TransactionalCommit {
+            transactional_id: self.id.into(),
+            producer_id: self.producer_id,
+            producer_epoch: self.producer_epoch,
+            joins: offsets.api_version >= JOINS,
+            offsets,
+        };
+        named(group_id, GroupRequest::CommitTransactional(commit))
+    }
 }
 
 fn response(version: i16, committed: Vec<ByTopic<ErrorCode>>) -> TxnOffsetCommitResponse {
@@ -130,6 +150,8 @@ fn known_to(version: i16, error: ErrorCode) -> ErrorCode {
         ErrorCode::CoordinatorNotAvailable
     } else if error == ErrorCode::TransactionAbortable && version < KNOWS_ABORTABLE {
         ErrorCode::InvalidTxnState
+    } else if error == ErrorCode::StaleMemberEpoch && version < TXN_BY_ID_VERSION {
+        ErrorCode::IllegalGeneration
     } else {
         error
     }

@@ -2,11 +2,9 @@
 //!
 //! - The controller decides on `chronik.version`, also where the request validates only. That level never falls.
 //! - `share.version` follows that level. The other features have one level each. Asking for that level succeeds and changes nothing.
+//!   So does an upgrade to the levels of Kafka 4.3, which `kafka-features.sh upgrade --release-version 4.3` asks for.
 //! - One refused feature refuses the whole request, with INVALID_UPDATE_VERSION at the top of the answer.
 //! - v1 replaces `allow_downgrade` by a type of upgrade, and can validate only. v2 has no results per feature.
-//!
-//! `share.version` stays at 1, although Kafka 4.4 has dead letters under 2. Otherwise
-//! `kafka-features.sh upgrade --release-version 4.3` would be refused as a downgrade.
 
 use std::cmp::Ordering;
 
@@ -95,6 +93,9 @@ fn check(
                 Some(TransactionVersion::of_level(level).ok_or_else(levels)?);
         }
         _ if level == current => {}
+        _ if level < current && !is_downgrade && OF_KAFKA_4_3.contains(&(name, level)) => {
+            return Ok(());
+        }
         Level::FEATURE if level < current => {
             return Err(format!(
                 "The feature version is {current}, and never falls: the nodes have written what earlier versions can not read."
@@ -156,5 +157,8 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-/// Features of Kafka 4.3 that ApiVersions does not report. Tools take them for level 0.
+/// Levels that Kafka 4.4 has raised.
+const OF_KAFKA_4_3: [(&str, i16); 2] = [("metadata.version", 30), ("share.version", 1)];
+
+/// Features of Kafka that ApiVersions does not report. Tools take them for level 0.
 const ABSENT: [&str; 2] = ["eligible.leader.replicas.version", "kraft.version"];

@@ -198,6 +198,8 @@ pub struct GroupSettings {
     pub min_session_timeout_ms: i32,
     /// Characters of metadata of a committed offset.
     pub offset_metadata_max_length: usize,
+    /// Committed offsets are stored with the ids of their topics.
+    pub offsets_have_topic_ids: bool,
     /// Time between two looks for expired offsets.
     pub offsets_retention_check_interval_ms: i64,
     /// Time that a reply of a coordinator may wait for followers.
@@ -352,6 +354,7 @@ fn transactions(broker: &Broker<'_>) -> TransactionSettings {
 fn shares(broker: &Broker<'_>) -> ShareSettings {
     let segment_bytes: u64 = broker.number("share.coordinator.state.topic.segment.bytes");
     ShareSettings {
+        creates_dead_letter_topics: broker.flag("errors.deadletterqueue.auto.create.topics.enable"),
         dead_letter_prefix: broker
             .text("errors.deadletterqueue.topic.name.prefix")
             .into(),
@@ -389,6 +392,7 @@ fn groups(broker: &Broker<'_>) -> GroupSettings {
         max_size: broker.number("group.max.size"),
         min_session_timeout_ms: broker.number("group.min.session.timeout.ms"),
         offset_metadata_max_length: broker.number("offset.metadata.max.bytes"),
+        offsets_have_topic_ids: broker.number::<i16>("chronik.offsets.record.version") >= 4,
         offsets_retention_check_interval_ms: broker.number("offsets.retention.check.interval.ms"),
         offsets_commit_timeout_ms: broker.number("offsets.commit.timeout.ms"),
         offsets_retention_ms: retention_minutes.saturating_mul(MILLIS_PER_MINUTE),
@@ -520,6 +524,7 @@ mod tests {
             max_size: 2_147_483_647,
             min_session_timeout_ms: 6000,
             offset_metadata_max_length: 4096,
+            offsets_have_topic_ids: true,
             offsets_retention_check_interval_ms: 600_000,
             offsets_commit_timeout_ms: 5000,
             offsets_retention_ms: 604_800_000,

@@ -221,6 +221,9 @@ config_keys! { KEYS:
     "streams.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Milliseconds between two assignments of a streams group (KIP-1071)."
         <- "group.streams.assignment.interval.ms" Same;
+    "streams.assignor.name" String ["sticky"] Validator::OneOf(&["sticky"]), PerTopic AcceptedNoEffect
+        "Assignor of a streams group."
+        <- "group.streams.assignors" Same;
     "streams.heartbeat.interval.ms" Int ["5000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds between heartbeats in a streams group."
         <- "group.streams.heartbeat.interval.ms" Same;
@@ -230,6 +233,9 @@ config_keys! { KEYS:
     "streams.num.standby.replicas" Int ["0"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Standby replicas of each task of a streams group."
         <- "group.streams.num.standby.replicas" Same;
+    "streams.rack.aware.assignment.tags" List [""] ANY, PerTopic AcceptedNoEffect
+        "Client tags over which standby tasks are spread."
+        <- "group.streams.rack.aware.assignment.tags" Same;
     "streams.session.timeout.ms" Int ["45000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds without heartbeat after which a streams member is dropped."
         <- "group.streams.session.timeout.ms" Same;

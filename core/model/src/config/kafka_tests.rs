@@ -1,12 +1,12 @@
-//! Our tables beside those of Kafka 4.3.1.
+//! Our tables beside those of Kafka 4.4.0.
 
 use std::collections::BTreeSet;
 
 use super::*;
 
-/// The keys of Kafka 4.3.1, one a line: scope (B for broker, T for topic), name, type, default, rule, update mode,
+/// The keys of Kafka 4.4.0, one a line: scope (B for broker, T for topic), name, type, default, rule, update mode,
 /// and whether the key is internal.
-const KAFKA: &str = include_str!("../../testdata/kafka-4.3.1-keys.tsv");
+const KAFKA: &str = include_str!("../../testdata/kafka-4.4.0-keys.tsv");
 
 /// What is not as in Kafka, and why.
 const DIFFERENCES: &[(&str, &str, &str)] = &[

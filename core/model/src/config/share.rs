@@ -15,6 +15,8 @@ const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// What a broker sets for all share groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareSettings {
+    /// A missing topic for dead letters is created.
+    pub creates_dead_letter_topics: bool,
     /// How the name of a topic for dead letters must begin.
     pub dead_letter_prefix: Arc<str>,
     /// The settings of a group that has none of its own.
@@ -78,6 +80,14 @@ pub enum ShareOffsetReset {
     Earliest,
     /// At the first record that is not older than so many milliseconds (KIP-1106).
     ByDuration(i64),
+}
+
+impl DeadLetters {
+    /// The sentence that tells operators why these are not written.
+    #[must_use]
+    pub fn refusal(&self, why: &str) -> String {
+        format!("topic {} does not take dead letters: {why}", self.topic)
+    }
 }
 
 impl ShareConfig {

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use super::ConfigKey;
 use super::key::{
     ANY, CLEANUP_POLICIES, COMPRESSION_TYPES, GZIP_LEVELS, LZ4_LEVELS, MIN_SEGMENT_BYTES,
-    TIMESTAMP_TYPES, Validator, ZSTD_LEVELS, at_least, config_keys,
+    TIMESTAMP_TYPES, Validator, ZSTD_LEVELS, at_least, between, config_keys,
 };
 use super::schemas::STRATEGIES;
 
@@ -87,6 +87,9 @@ config_keys! { TOPIC:
     "max.compaction.lag.ms" Long ["9223372036854775807"] at_least(1), PerTopic Honoured(NextCompaction)
         "Longest time in milliseconds until a record is eligible for compaction."
         <- "log.cleaner.max.compaction.lag.ms" Same;
+    "max.decompressed.message.bytes" Int ["2147483639"] between(1, 2_147_483_639), PerTopic AcceptedNoEffect
+        "Largest record of a compressed batch, in bytes after decompression."
+        <- "max.decompressed.message.bytes" Same;
     "max.message.bytes" Int ["1048588"] at_least(0), PerTopic Honoured(NewRecords)
         "Largest record batch that is accepted, in bytes as sent."
         <- "message.max.bytes" Same;
@@ -119,6 +122,12 @@ config_keys! { TOPIC:
         "Another name of confluent.value.schema.validation; either one switches the check on.";
     "redpanda.value.subject.name.strategy" String ["TopicNameStrategy"] Validator::OneOf(STRATEGIES), PerTopic Honoured(NewRecords) Internal
         "Another name of confluent.value.subject.name.strategy, which wins if both are set.";
+    "remote.copy.lag.bytes" Long ["-1"] at_least(-1), PerTopic AcceptedNoEffect
+        "Bytes that must follow a segment before its upload."
+        <- "log.remote.copy.lag.bytes" Same;
+    "remote.copy.lag.ms" Long ["0"] at_least(-1), PerTopic AcceptedNoEffect
+        "Milliseconds that a closed segment waits for its upload."
+        <- "log.remote.copy.lag.ms" Same;
     "remote.log.copy.disable" Boolean ["false"] ANY, PerTopic Honoured
         "Pauses the uploads of a tiered topic. Object storage is still read.";
     "remote.log.delete.on.disable" Boolean ["false"] ANY, PerTopic Honoured

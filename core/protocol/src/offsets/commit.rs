@@ -1,10 +1,10 @@
-//! OffsetCommit.
+//! OffsetCommit and TxnOffsetCommit, whose responses are alike.
 
 use bytes::{Bytes, BytesMut};
 use chronik_model::codec::kafka;
 use chronik_model::{ErrorCode, fields};
 
-use super::{BY_ID_VERSION, ById, NOT_THROTTLED_MS};
+use super::{BY_ID_VERSION, ById, NOT_THROTTLED_MS, TXN_BY_ID_VERSION};
 use crate::schema;
 use crate::wire::WireError;
 
@@ -18,6 +18,27 @@ pub struct CommitRequest<'a> {
     /// Empty for commits by no member.
     pub member_id: &'a str,
     /// Static membership (KIP-345).
+    pub group_instance_id: Option<&'a str>,
+    /// Topics in the order of the request.
+    pub topics: Vec<ById<CommitPartition<'a>>>,
+}
+
+/// Offsets to be kept for a group if a transaction commits.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TxnCommitRequest<'a> {
+    /// Of the producer.
+    pub transactional_id: &'a str,
+    /// The group.
+    pub group_id: &'a str,
+    /// The producer.
+    pub producer_id: i64,
+    /// Its epoch.
+    pub producer_epoch: i16,
+    /// As in [`CommitRequest`].
+    pub generation_or_epoch: i32,
+    /// As in [`CommitRequest`].
+    pub member_id: &'a str,
+    /// As in [`CommitRequest`].
     pub group_instance_id: Option<&'a str>,
     /// Topics in the order of the request.
     pub topics: Vec<ById<CommitPartition<'a>>>,
@@ -38,6 +59,9 @@ pub struct CommitPartition<'a> {
 
 fields! { kafka:
     struct CommitRequest<'a> { group_id, generation_or_epoch, member_id, group_instance_id, topics }
+    struct TxnCommitRequest<'a> {
+        transactional_id, group_id, producer_id, producer_epoch, generation_or_epoch, member_id, group_instance_id, topics,
+    }
     struct CommitPartition<'a> { index, offset, leader_epoch, metadata }
 }
 
@@ -48,6 +72,16 @@ impl<'a> CommitRequest<'a> {
     /// The first malformed field, or more topics and partitions than anybody commits at once.
     pub fn decode(body: &'a Bytes) -> Result<Self, WireError> {
         schema::decode(body, BY_ID_VERSION)
+    }
+}
+
+impl<'a> TxnCommitRequest<'a> {
+    /// Reads the body of a request.
+    ///
+    /// # Errors
+    /// As [`CommitRequest::decode`].
+    pub fn decode(body: &'a Bytes) -> Result<Self, WireError> {
+        schema::decode(body, TXN_BY_ID_VERSION)
     }
 }
 

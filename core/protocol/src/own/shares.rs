@@ -22,7 +22,7 @@ pub struct SharesRequest {
 /// The answer, in the order of the request's partitions.
 pub type SharesResponse = Result<Vec<Result<SharedPartition, ErrorCode>>, ErrorCode>;
 
-/// One partition of the group. While no member reads it, its leader has no state and tells only the timestamp.
+/// One partition of the group. While no member reads it, its leader may have no state, and then counts nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SharedPartition {
     /// About when the first unfinished record was written, in ms since 1970.

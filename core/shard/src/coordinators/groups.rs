@@ -108,6 +108,7 @@ fn config(view: &ClusterView) -> GroupConfig {
         initial_rebalance_delay_ms: groups.initial_rebalance_delay_ms,
         max_size: groups.max_size,
         offset_metadata_max_length: groups.offset_metadata_max_length,
+        offsets_have_topic_ids: groups.offsets_have_topic_ids,
         offsets_retention_ms: groups.offsets_retention_ms,
         offsets_retention_check_interval_ms: groups.offsets_retention_check_interval_ms,
         consumer_times: groups.consumer_times,

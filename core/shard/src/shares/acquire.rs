@@ -92,6 +92,14 @@ impl Shares {
         cx: &mut ShareContext<'_>,
     ) -> Result<(), ErrorCode> {
         let bounds = cx.replicas.share_bounds(key.partition)?;
+        let blocked = self
+            .hosted
+            .get(&key)
+            .filter(|it| it.blocked_dead_letters() > 0);
+        if blocked.is_some_and(|it| it.is_unused(cx.now.mono)) {
+            // Its offsets may have been reset while it had no members.
+            self.unload(cx.state_calls, &key, ErrorCode::NotLeaderOrFollower, cx.out);
+        }
         let hosted = self.visit(
             cx.now.mono,
             cx.state_calls,

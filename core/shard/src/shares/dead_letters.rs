@@ -14,6 +14,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_controller::NewTopic;
 use chronik_messages::{
     Acks, Asker, CallKind, ClusterView, ConnectionId, FetchedPart, PartitionAnswer, Piece,
     ProducePart, ShardCall, Ticket,
@@ -22,7 +23,7 @@ use chronik_model::batch::BatchHeader;
 use chronik_model::config::{DeadLetters, TimestampType};
 use chronik_model::{ErrorCode, Mono, Now, Offset, PartitionIndex, TopicPartition, mutant};
 use chronik_protocol::calls::{letters_frame, letters_result};
-use chronik_share::letters::{self, Letters, Sender};
+use chronik_share::letters::{Letters, Sender};
 use chronik_share::partition::Span;
 use chronik_share::state::ShareKey;
 use chronik_share::window::batches_of;
@@ -38,8 +39,7 @@ const READ_BYTES: usize = 256 << 10;
 /// The first pause after a failure. It doubles with each further one.
 const FIRST_PAUSE_MS: i64 = 10;
 const LONGEST_PAUSE_MS: i64 = 1_000;
-/// A failure that may pass by itself is told after so many in a row: about 15 s of trying. Until then the share-partition
-/// stays in memory, even without members.
+/// A failure that may pass by itself is told after so many in a row: about 15 s of trying.
 const FAILURES_TO_TELL: u32 = 20;
 
 /// The dead letters of one share-partition.
@@ -67,6 +67,8 @@ enum Stage {
 enum Failure {
     /// Somebody has to change a topic or a setting.
     Lasting(String),
+    /// The topic has to be created first.
+    Missing,
     Passing(ErrorCode),
 }
 
@@ -121,15 +123,18 @@ impl Loaded {
         let pause_ms = LONGEST_PAUSE_MS.min(FIRST_PAUSE_MS << mail.failures.min(16));
         mail.stage = Stage::Resting(now.plus_ms(pause_ms));
         mail.failures = mail.failures.saturating_add(1);
-        let why = match failure {
-            Failure::Lasting(why) => why,
-            Failure::Passing(_) if mail.failures < FAILURES_TO_TELL => return,
-            Failure::Passing(error) => error.name().to_owned(),
-        };
-        let Some(DeadLetters { topic, .. }) = &self.machine.config().dead_letters else {
+        let Some(config) = &self.machine.config().dead_letters else {
             return;
         };
-        let reason = format!("topic {} does not take dead letters: {why}", topic.as_str());
+        if matches!(failure, Failure::Missing) {
+            out.create_topic(new_topic(config));
+        }
+        let reason = config.refusal(match &failure {
+            Failure::Lasting(why) => why,
+            Failure::Missing | Failure::Passing(_) if mail.failures < FAILURES_TO_TELL => return,
+            Failure::Missing => "its automatic creation fails. Create it to see why",
+            Failure::Passing(error) => error.name(),
+        });
         if !std::mem::replace(&mut mail.is_told, true) {
             let group = &key.group;
             let line = format!("records of share group {group:?} stay unfinished, as {reason}");
@@ -281,23 +286,26 @@ pub(crate) fn append_letters(
 
 /// Where the letters of a share-partition go.
 fn target(view: &ClusterView, key: &ShareKey, config: &DeadLetters) -> Result<Leader, Failure> {
-    let lasting = |why: &str| Failure::Lasting(why.to_owned());
-    let name = config.topic.as_str();
-    let topic = view.image.topic_by_name(name);
-    let topic = topic.ok_or_else(|| lasting("it does not exist"))?;
-    let prefix = &view.broker.shares.dead_letter_prefix;
-    if let Some(why) = letters::refusal(name, view.topic_config(topic.id), prefix) {
-        return Err(Failure::Lasting(why));
-    }
-    if topic.is_mirrored() || topic.is_fenced || view.image.attachment(topic.id).is_some() {
-        return Err(lasting("it takes no records from producers"));
-    }
+    let topic = view.dead_letter_topic(config.topic.as_str());
+    let topic = topic.map_err(Failure::Lasting)?.ok_or(Failure::Missing)?;
     if topic.id == key.partition.topic_id {
-        return Err(lasting("the records are its own, and would go round"));
+        let why = "the records are its own, and would go round";
+        return Err(Failure::Lasting(why.to_owned()));
     }
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let index = PartitionIndex(key.partition.partition.0 % count.max(1));
     Leader::of(topic, index).map_err(Failure::Passing)
+}
+
+fn new_topic(config: &DeadLetters) -> NewTopic {
+    let agrees = "errors.deadletterqueue.group.enable".to_owned();
+    NewTopic {
+        name: config.topic.to_string(),
+        partitions: -1,
+        replication_factor: -1,
+        assignments: Vec::new(),
+        configs: vec![(agrees, Some("true".to_owned()))],
+    }
 }
 
 fn compose(

@@ -76,12 +76,7 @@ impl Shares {
         });
         hosted.used_at = now;
         hosted.members.insert(Arc::clone(member), now);
-        if let Some(loaded) = hosted.loaded_mut().filter(|it| it.check_at <= now) {
-            loaded.check_at = now.plus_ms(CHECK_MS);
-            if loaded.machine.confirmed() == loaded.machine.last_change() {
-                state_calls.call(StateCaller::Leader, key.clone(), StateOp::Summary, 0);
-            }
-        }
+        hosted.check_state_epoch(now, state_calls, key);
         hosted
     }
 
@@ -103,7 +98,8 @@ impl Shares {
                 ErrorCode::NotLeaderOrFollower
             }
             (Err(ErrorCode::UnknownTopicOrPartition), _) => ErrorCode::UnknownTopicOrPartition,
-            // Kafka's code for a partition that the group has no state of.
+            // The group has no state of it yet, as when its topic was created again. On an error, Java's client asks without a pause.
+            (Err(ErrorCode::InvalidRequest), None) => ErrorCode::None,
             (Ok(StateResponse::Done) | Err(_), _) => ErrorCode::UnknownServerError,
         };
         if hosted.loaded().is_some() {
@@ -206,6 +202,23 @@ impl Shares {
 
     fn enter(&mut self, key: &ShareKey, phase: Phase) {
         self.touch(key).expect("it has asked").phase = phase;
+    }
+}
+
+impl Hosted {
+    /// Asks for the stored state epoch, if that is due.
+    pub(super) fn check_state_epoch(
+        &mut self,
+        now: Mono,
+        state_calls: &mut StateCalls,
+        key: &ShareKey,
+    ) {
+        if let Some(loaded) = self.loaded_mut().filter(|it| it.check_at <= now) {
+            loaded.check_at = now.plus_ms(CHECK_MS);
+            if loaded.machine.confirmed() == loaded.machine.last_change() {
+                state_calls.call(StateCaller::Leader, key.clone(), StateOp::Summary, 0);
+            }
+        }
     }
 }
 

@@ -262,9 +262,11 @@ fn while_the_state_loads_the_partition_is_empty_and_has_no_error() {
 fn a_partition_that_the_group_lacks_is_asked_for_again() {
     let mut bench = Bench::without_state(&[1]);
     bench.produce(1);
-    assert_eq!(bench.error(), ErrorCode::UnknownServerError);
+    let waiting = bench.wait("a", None);
+    assert_eq!(bench.woken(), []);
     bench.initialize(1, Some(0));
     bench.pass(100);
+    assert_eq!(bench.woken(), [waiting]);
     assert_eq!(bench.take("a", 1), [(0, 0, 1)]);
 }
 

@@ -223,6 +223,18 @@ impl SharePartition {
         self.dead_letter_error = Some(reason);
     }
 
+    /// How many records wait for dead letters that can not be written.
+    #[must_use]
+    pub fn blocked_dead_letters(&self) -> u64 {
+        let blocked = self
+            .dead_letter_error
+            .iter()
+            .flat_map(|_| self.dead_letters());
+        blocked
+            .map(|it| it.span.end.0.abs_diff(it.span.start.0))
+            .sum()
+    }
+
     /// Whether a member holds a record, or a dead letter is on its way. Otherwise a load gives the same state.
     #[must_use]
     pub fn is_busy(&self) -> bool {

@@ -1,6 +1,6 @@
 //! What share groups do with their records, in the partitions that this node leads.
 
-use crate::family::{Family, counter, counters};
+use crate::family::{Family, counter, counters, gauge};
 
 pub(super) const SHARES: &[Family] = &[
     counter(
@@ -39,5 +39,10 @@ pub(super) const SHARES: &[Family] = &[
         "chronik_share_dead_letters_total",
         "Records that were written to a topic of dead letters",
         |s| s.store.shards.shares.dead,
+    ),
+    gauge(
+        "chronik_share_blocked_dead_letters",
+        "Records whose dead letters can not be written. A new leader counts them from the first fetch of a member on",
+        |s| s.store.shards.blocked_dead_letters,
     ),
 ];

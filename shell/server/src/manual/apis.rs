@@ -45,12 +45,12 @@ const SUBJECTS: [(&str, &[i16]); 9] = [
     ("Records", &[0, 1, 2, 21, 23]),
     ("Topics", &[3, 19, 20, 37, 75]),
     ("Consumer groups", &[8, 9, 10, 11, 12, 13, 14, 15, 16, 42, 47, 68, 69]),
-    ("Share groups and streams groups", &[76, 77, 78, 79, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92]),
+    ("Share groups and streams groups", &[76, 77, 78, 79, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93]),
     ("Producers and transactions", &[22, 24, 25, 26, 27, 28, 61, 65, 66]),
     ("Settings and quotas", &[32, 33, 44, 48, 49, 74]),
     ("Client metrics", &[71, 72]),
     ("Authentication and ACLs", &[17, 29, 30, 31, 36, 38, 39, 40, 41, 50, 51]),
-    ("Cluster", &[18, 34, 35, 43, 45, 46, 55, 57, 60, 64]),
+    ("Cluster", &[18, 34, 35, 43, 45, 46, 55, 57, 60, 64, 94]),
 ];
 
 const COLUMNS: &str = "API | Key | Versions | ACLs that may be checked";

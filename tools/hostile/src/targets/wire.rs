@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use chronik_protocol::fetch::FetchRequest;
-use chronik_protocol::offsets::{self, BY_ID_VERSION};
+use chronik_protocol::offsets::{self, BY_ID_VERSION, TXN_BY_ID_VERSION};
 use chronik_protocol::own::handover::HandoverResponse;
 use chronik_protocol::own::mirror::{Field, MirrorResponse};
 use chronik_protocol::own::remote::RemoteResponse;
@@ -12,18 +12,20 @@ use chronik_share::state::StateApi;
 
 /// The generated messages, and those that are written by hand in their place.
 mod bodies {
+    pub(super) use chronik_protocol::delete_groups::{DeleteRequest, DeleteResponse};
     pub(super) use chronik_protocol::messages::*;
     pub(super) use chronik_protocol::share::{
         DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
         ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
     };
+    pub(super) use chronik_protocol::streams::{DescribeRequest, DescribeResponse};
 }
 
 macro_rules! generated {
-    ($($api:ident $request:ident $response:ident,)*) => {
+    ($($api:ident $request:ident $response:ident $(from $first:literal)?,)*) => {
         fn generated_request(key: ApiKey, version: i16, body: &Bytes) -> Option<Result<(), String>> {
             Some(match key {
-                $(ApiKey::$api => {
+                $(ApiKey::$api $(if version >= $first)? => {
                     let decoded = bodies::decode_request::<bodies::$request>(body, version);
                     decoded.map(drop).map_err(|error| error.to_string())
                 })*
@@ -33,7 +35,7 @@ macro_rules! generated {
 
         fn generated_reply(key: ApiKey, version: i16, frame: &Bytes) -> Option<Result<i32, String>> {
             Some(match key {
-                $(ApiKey::$api => {
+                $(ApiKey::$api $(if version >= $first)? => {
                     let decoded = bodies::decode_response::<bodies::$response>(frame, key.code(), version);
                     decoded.map(|(id, _)| id).map_err(|error| error.to_string())
                 })*
@@ -74,6 +76,7 @@ generated! {
     AlterReplicaLogDirs AlterReplicaLogDirsRequest AlterReplicaLogDirsResponse,
     DescribeLogDirs DescribeLogDirsRequest DescribeLogDirsResponse,
     CreatePartitions CreatePartitionsRequest CreatePartitionsResponse,
+    DeleteGroups DeleteRequest DeleteResponse from 3,
     DeleteGroups DeleteGroupsRequest DeleteGroupsResponse,
     ElectLeaders ElectLeadersRequest ElectLeadersResponse,
     IncrementalAlterConfigs IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse,
@@ -94,6 +97,8 @@ generated! {
     UpdateFeatures UpdateFeaturesRequest UpdateFeaturesResponse,
     DescribeCluster DescribeClusterRequest DescribeClusterResponse,
     DescribeProducers DescribeProducersRequest DescribeProducersResponse,
+    StreamsGroupDescribe DescribeRequest DescribeResponse,
+    UnregisterController UnregisterBrokerRequest UnregisterBrokerResponse,
     UnregisterBroker UnregisterBrokerRequest UnregisterBrokerResponse,
     DescribeTransactions DescribeTransactionsRequest DescribeTransactionsResponse,
     ListTransactions ListTransactionsRequest ListTransactionsResponse,
@@ -180,13 +185,16 @@ pub(super) fn read_request(key: ApiKey, version: i16, body: &Bytes) -> Result<()
     generated_request(key, version, body).unwrap_or_else(|| Err("not served".to_owned()))
 }
 
-/// Reads a request of a streams group, or one for the state of share groups.
+/// Reads a request that has no struct with the traits of a generated one.
 fn read_by_own_codec(key: ApiKey, version: i16, body: &Bytes) -> Option<Result<(), WireError>> {
     if key == ApiKey::StreamsGroupHeartbeat {
         return Some(streams::decode::<chronik_model::streams::Heartbeat>(body).map(drop));
     }
-    if key == ApiKey::StreamsGroupDescribe {
-        return Some(streams::decode::<streams::DescribeRequest>(body).map(drop));
+    if key == ApiKey::StreamsGroupTopologyDescriptionUpdate {
+        return Some(Reader::new(body, true).string().map(drop));
+    }
+    if key == ApiKey::TxnOffsetCommit && version >= TXN_BY_ID_VERSION {
+        return Some(offsets::TxnCommitRequest::decode(body).map(drop));
     }
     StateApi::from_key(key.code()).map(|api| api.decode_request(version, body).map(drop))
 }
@@ -214,6 +222,9 @@ pub(super) fn read_reply(key: ApiKey, version: i16, frame: &Bytes) -> Result<i32
     }
     if version >= BY_ID_VERSION && matches!(key, ApiKey::OffsetCommit | ApiKey::OffsetFetch) {
         return read_offsets(key, frame).map_err(|error| error.to_string());
+    }
+    if key == ApiKey::TxnOffsetCommit && version >= TXN_BY_ID_VERSION {
+        return read_offsets(ApiKey::OffsetCommit, frame).map_err(|error| error.to_string());
     }
     if matches!(key, ApiKey::Mirror | ApiKey::Handover | ApiKey::Remote) {
         let (id, body) = (correlation_id(frame)?, frame.slice(4..));

@@ -1,7 +1,9 @@
 //! Which version of each API one client speaks: the newest, or an older one that is served.
 
+use chronik_model::{Form, Level};
 use chronik_node::api::served_versions;
-use chronik_protocol::offsets::BY_ID_VERSION;
+use chronik_protocol::delete_groups::MESSAGE_VERSION;
+use chronik_protocol::offsets::{BY_ID_VERSION, TXN_BY_ID_VERSION};
 use chronik_protocol::{ApiKey, ApiVersionRange};
 
 use super::dice::Dice;
@@ -53,12 +55,15 @@ impl Versions {
         (key, (*version).clamp(oldest, newest))
     }
 
-    /// What the server should say of itself. At level 0, a listener that `forwards` leaves the APIs of level 1 out.
+    /// What the server should say of itself. A listener that `forwards` leaves out the APIs and versions of later levels.
     #[must_use]
     pub fn are_served(&self, told: &[(i16, i16, i16)], forwards: bool) -> bool {
         self.0.iter().all(|(range, _)| {
             let wanted = (range.api_key.code(), range.min_version, range.max_version);
-            told.contains(&wanted) || (forwards && is_of_queues(range.api_key))
+            let is_of_level_0 = |it: &i16| Form::Request(wanted.0, *it).level() == Level::ZERO;
+            let at_level_0 = (wanted.1..=wanted.2).rfind(is_of_level_0);
+            let is_older = at_level_0.is_none_or(|it| told.contains(&(wanted.0, wanted.1, it)));
+            told.contains(&wanted) || (forwards && is_older)
         })
     }
 }
@@ -76,16 +81,19 @@ const fn is_of_transactions(key: ApiKey) -> bool {
     )
 }
 
-/// The same holds for the APIs of client metrics, share groups and streams groups.
+/// The same holds for the APIs of client metrics, share groups and streams groups, and for UnregisterController.
 const fn is_of_queues(key: ApiKey) -> bool {
-    matches!(key.code(), 71 | 72 | 76..=79 | 83..=92)
+    matches!(key.code(), 71 | 72 | 76..=79 | 83..=94)
 }
 
-/// The newest version that clients here speak. They are made of the generated structs, which name the topics of offsets by
-/// name only.
+/// The newest version that clients here speak. They are made of the generated structs, which lack some.
 fn newest(range: &ApiVersionRange) -> i16 {
     if matches!(range.api_key, ApiKey::OffsetCommit | ApiKey::OffsetFetch) {
         range.max_version.min(BY_ID_VERSION - 1)
+    } else if range.api_key == ApiKey::TxnOffsetCommit {
+        TXN_BY_ID_VERSION - 1
+    } else if range.api_key == ApiKey::DeleteGroups {
+        MESSAGE_VERSION - 1
     } else {
         range.max_version
     }

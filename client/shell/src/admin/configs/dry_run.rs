@@ -107,10 +107,16 @@ impl Forecast {
         self.plan.effect.loses_records() || (self.plan.may_delete && !self.is_complete())
     }
 
+    /// What would not work after the change, although it is allowed.
+    pub fn warning(&self) -> Option<&str> {
+        self.plan.warning.as_deref()
+    }
+
     /// For people.
     pub fn lines(&self) -> Vec<String> {
         let keys = self.plan.keys.iter().map(key_line);
-        let effects = self.effects().into_iter().chain(self.gaps());
+        let warning = self.warning().map(|it| format!("warning: {it}"));
+        let effects = self.effects().into_iter().chain(self.gaps()).chain(warning);
         let lines = keys.chain(effects.map(|line| format!("  {line}")));
         lines.map(|line| plain(&line).into_owned()).collect()
     }

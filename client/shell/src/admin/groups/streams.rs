@@ -26,6 +26,7 @@ described! {
 /// The group without its partitions; `None` if there is no streams group of this name.
 pub(super) fn ask(client: &mut Client, name: &str) -> ClientResult<Option<Group>> {
     let request = DescribeRequest {
+        include_description: false,
         group_ids: vec![name.to_owned()],
         include_authorized_operations: false,
     };

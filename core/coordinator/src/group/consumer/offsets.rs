@@ -39,8 +39,9 @@ impl OffsetRules for ConsumerGroup {
     }
 
     fn check_transactional_commit(&self, fence: &OffsetsFence) -> Result<(), ErrorCode> {
-        let is_known = fence.generation_or_epoch <= self.fenced(fence)?.current.epoch;
-        is_known.then_some(()).ok_or(ErrorCode::IllegalGeneration)
+        let member = self.fenced(fence)?;
+        let is_known = fence.generation_or_epoch <= member.current.epoch;
+        is_known.then_some(()).ok_or_else(|| stale(member))
     }
 
     /// A member that has not heard of its newest epoch may commit what it was given before (KIP-1251).

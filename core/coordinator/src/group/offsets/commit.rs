@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_model::{ErrorCode, mutant};
+use chronik_model::{ErrorCode, TopicId, mutant};
 
 use super::pending::OffsetKey;
 use crate::group::Groups;
@@ -135,7 +135,11 @@ fn committed(
         metadata: partition.metadata.as_str().into(),
         commit_ms,
         expire_ms: retention_ms.map(|ms| commit_ms.saturating_add(ms)),
-        topic_id: partition.topic_id,
+        topic_id: if step.config.offsets_have_topic_ids {
+            partition.topic_id
+        } else {
+            TopicId::ZERO
+        },
         is_copied: false,
     }
 }

@@ -50,10 +50,13 @@ pub(crate) fn encode_key(version: i16, group_id: &str, topic: &str, partition: i
 }
 
 impl OffsetValue {
-    /// Version 4, or 1 with an expiry, which no later version can say.
+    /// Only version 1 has an expiry, and only version 4 has tags. Without either it is version 3, which more tools read.
     pub(crate) fn encode(&self) -> Bytes {
         match self.expire_ms {
             Some(_) => versioned(1, false, |out| self.write(out)),
+            None if self.topic_id == TopicId::ZERO && !self.is_copied => {
+                versioned(3, false, |out| self.write(out))
+            }
             None => versioned(4, true, |out| self.write(out)),
         }
     }

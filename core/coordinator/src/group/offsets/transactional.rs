@@ -12,6 +12,9 @@ use crate::group::response::GroupResponse;
 use crate::group::share::ShareGroup;
 use crate::group::step::Step;
 
+/// First version whose clients know GROUP_ID_NOT_FOUND for a missing group.
+const KNOWS_GROUP_ID_NOT_FOUND: i16 = 6;
+
 impl Groups {
     /// See [`crate::GroupCoordinator::end_transaction`].
     pub(crate) fn end_transaction(
@@ -55,15 +58,7 @@ impl Groups {
             let applied = self.apply_pending(request.producer_id, record);
             assert_eq!(applied, Ok(()), "a commit has only offsets");
         }
-        // Producers know no member epochs.
-        let codes = codes.into_iter().map(|code| {
-            if code == ErrorCode::StaleMemberEpoch {
-                ErrorCode::IllegalGeneration
-            } else {
-                code
-            }
-        });
-        GroupResponse::CommitOffsets(codes.collect())
+        GroupResponse::CommitOffsets(codes)
     }
 
     /// Takes in a record of a transactional batch.
@@ -97,6 +92,9 @@ impl Groups {
         match self.get(&request.group_id) {
             _ if chronik_model::mutant!(ZombieCommitsOffsets) => Ok(()),
             None if generation < 0 => Ok(()),
+            None if request.api_version >= KNOWS_GROUP_ID_NOT_FOUND => {
+                Err(ErrorCode::GroupIdNotFound)
+            }
             None => Err(ErrorCode::IllegalGeneration),
             Some(_) if self.of::<ShareGroup>(&request.group_id).is_some() => {
                 Err(ErrorCode::GroupIdNotFound)

@@ -37,6 +37,7 @@ impl StreamsGroup {
             group_epoch: self.epochs.group_epoch(),
             assignment_epoch: self.target_epoch(),
             topology,
+            assignor: Some("sticky".to_owned()),
             members: members.collect(),
             ..DescribedGroup::bare(self.id.to_string(), ErrorCode::None, None)
         }

@@ -40,7 +40,7 @@ impl OffsetRules for StreamsGroup {
 
     fn check_transactional_commit(&self, fence: &OffsetsFence) -> Result<(), ErrorCode> {
         let is_known = fence.generation_or_epoch <= self.current_of(fence)?.epoch;
-        is_known.then_some(()).ok_or(ErrorCode::IllegalGeneration)
+        is_known.then_some(()).ok_or(ErrorCode::StaleMemberEpoch)
     }
 
     /// A commit with an older epoch counts for the tasks that the member has had active since then.

@@ -52,7 +52,6 @@ fn fault_of(said: &Heartbeat) -> Option<&'static str> {
         (said.rack_id.as_deref() == Some(""), "RackId can't be empty."),
         (said.member_epoch < STATIC_LEAVE_EPOCH, "MemberEpoch is invalid."),
         (said.member_epoch == STATIC_LEAVE_EPOCH && said.instance_id.is_none(), "InstanceId can't be null."),
-        (said.warmup.as_ref().is_some_and(|it| !it.is_empty()), "The group gives out no warm-up tasks."),
         (parts.any(|it| !it.source_patterns.is_empty()), "A source can not be a regular expression: name the topics."),
         (joins && said.rebalance_timeout_ms == -1, "A member that joins has to send RebalanceTimeoutMs."),
         (joins && (given == 0 || has_tasks), "A member that joins has to send empty lists of tasks."),

@@ -216,7 +216,7 @@ fn committed(world: &mut World) -> usize {
 
 #[test]
 fn an_older_epoch_commits_for_the_tasks_that_were_active_since_then() {
-    use ErrorCode::{IllegalGeneration, StaleMemberEpoch, UnknownMemberId};
+    use ErrorCode::{StaleMemberEpoch, UnknownMemberId};
     let world = &mut world(2, 1);
     let (mut a, mut b) = (Thread::new("a", "p"), Thread::new("b", "q"));
     settle(world, &mut [&mut a, &mut b]);
@@ -242,11 +242,6 @@ fn an_older_epoch_commits_for_the_tasks_that_were_active_since_then() {
             producer_epoch: ProducerEpoch(0),
             joins: false,
             offsets,
-        };
-        let expected = if expected == StaleMemberEpoch {
-            IllegalGeneration
-        } else {
-            expected
         };
         assert_eq!(
             code(world, GroupRequest::CommitTransactional(commit)),

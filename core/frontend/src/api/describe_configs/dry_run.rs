@@ -13,9 +13,11 @@ use chronik_messages::{
 };
 use chronik_model::TopicPartition;
 use chronik_model::config::{
-    BrokerConfig, DescribedConfig, Layers, TopicConfig, describe_broker, describe_group,
-    describe_subscription, describe_topic,
+    BrokerConfig, DescribedConfig, Layers, ShareConfig, TopicConfig, describe_broker,
+    describe_group, describe_subscription, describe_topic,
 };
+use chronik_model::rights::Operation::DescribeConfigs;
+use chronik_security::authorizer::Resource;
 use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange};
 
 use super::Reply;
@@ -56,6 +58,7 @@ pub(super) fn start(
         broker: context.view.node_id.0,
         keys: proposal.keys(values),
         check_interval_ms: broker.log_retention_check_interval_ms,
+        warning: proposal.warning(context),
         ..DryRun::default()
     };
     if values.keys().any(|key| is_about_data(key)) {
@@ -111,6 +114,15 @@ impl<'a> Proposal<'a> {
             current,
             altered,
         })
+    }
+
+    /// Why a group could write no dead letters after the change, for a client that may read the settings of their topic.
+    fn warning(&self, context: &Context<'_>) -> Option<String> {
+        let is_group = matches!(self.resource, ConfigResource::Group(_));
+        let config = is_group.then(|| ShareConfig::resolve(&self.altered, &self.layers()))?;
+        let topic = Resource::topic(config.dead_letters.as_ref()?.topic.as_str());
+        let refusal = self.view.dead_letter_refusal(&config)?;
+        context.has(DescribeConfigs, topic).then(|| format!("{refusal}. Until it does, rejected records stay unfinished, and can block the group"))
     }
 
     /// The settings of this broker after the change.

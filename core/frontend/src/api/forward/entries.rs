@@ -8,7 +8,7 @@ use chronik_model::codec::kafka::{self, Limit};
 use chronik_model::streams::DescribedGroup;
 use chronik_protocol::messages as wire;
 use chronik_protocol::streams;
-use chronik_protocol::{Reader, TopicRef, WireError, Writer};
+use chronik_protocol::{Reader, TopicRef, WireError, Writer, delete_groups};
 
 use super::{coordinator, coordinator_in, leaders};
 use crate::api::HandlerError;
@@ -64,9 +64,9 @@ macro_rules! of_partitions {
 
 /// Each row has a response, its entry, and the field with the entries.
 macro_rules! of_groups {
-    ($($response:ident $module:ident::$entry:ident $groups:ident;)*) => {$(
-        impl Entries for wire::$response {
-            type Entry = wire::$module::$entry;
+    ($($response:ty, $entry:ty, $groups:ident;)*) => {$(
+        impl Entries for $response {
+            type Entry = $entry;
 
             generated_codec!();
 
@@ -89,26 +89,27 @@ of_partitions! {
 }
 
 of_groups! {
-    DescribeGroupsResponse describe_groups_response::DescribedGroup groups;
-    ConsumerGroupDescribeResponse consumer_group_describe_response::DescribedGroup groups;
-    ShareGroupDescribeResponse share_group_describe_response::DescribedGroup groups;
-    DeleteGroupsResponse delete_groups_response::DeletableGroupResult results;
-    OffsetFetchResponse offset_fetch_response::OffsetFetchResponseGroup groups;
+    wire::DescribeGroupsResponse, wire::describe_groups_response::DescribedGroup, groups;
+    wire::ConsumerGroupDescribeResponse, wire::consumer_group_describe_response::DescribedGroup, groups;
+    wire::ShareGroupDescribeResponse, wire::share_group_describe_response::DescribedGroup, groups;
+    wire::DeleteGroupsResponse, wire::delete_groups_response::DeletableGroupResult, results;
+    delete_groups::DeleteResponse, delete_groups::DeletedGroup, results;
+    wire::OffsetFetchResponse, wire::offset_fetch_response::OffsetFetchResponseGroup, groups;
 }
 
 impl Entries for streams::DescribeResponse {
     type Entry = DescribedGroup;
 
-    fn read(_: ReplyTo, frame: &Bytes) -> Result<Self, HandlerError> {
+    fn read(reply: ReplyTo, frame: &Bytes) -> Result<Self, HandlerError> {
         let mut reader = Reader::new(frame, true);
         let _correlation_id = reader.i32()?;
         reader.skip_tags()?;
         // A node has written it, so it may be larger than a request.
-        Ok(kafka::Reader::new(reader, 0, Limit::Elements(frame.len())).read()?)
+        Ok(kafka::Reader::new(reader, reply.version, Limit::Elements(frame.len())).read()?)
     }
 
     fn write(&self, reply: ReplyTo) -> Result<Bytes, HandlerError> {
-        reply.frame(&streams::encode(self))
+        reply.encode(self)
     }
 
     fn entries(&mut self) -> Vec<&mut Self::Entry> {

@@ -54,7 +54,7 @@ fn a_refused_or_validated_update_changes_nothing() {
         &[(NAME, 1, 0)],
         &[(NAME, 1, DOWN), ("group.version", 0, DOWN)],
         &[("share.version", 0, DOWN)],
-        &[("share.version", 2, UP)],
+        &[("share.version", 3, UP)],
         &[("no.such", 0, DOWN)],
     ] {
         check(request(2, updates), ErrorCode::InvalidUpdateVersion);
@@ -63,6 +63,8 @@ fn a_refused_or_validated_update_changes_nothing() {
     check(validated, ErrorCode::None);
     let same = [("metadata.version", 30, UP), ("share.version", 1, UP)];
     check(request(2, &same), ErrorCode::None);
+    let newest = [("metadata.version", 33, UP), ("share.version", 2, UP)];
+    check(request(2, &newest), ErrorCode::None);
 }
 
 #[test]

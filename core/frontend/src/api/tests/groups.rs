@@ -344,7 +344,8 @@ fn a_list_of_groups_is_whole_or_an_error() {
 
 #[test]
 fn delete_groups() {
-    for version in versions(ApiKey::DeleteGroups) {
+    // The differential suite has the later ones.
+    for version in 0..chronik_protocol::delete_groups::MESSAGE_VERSION {
         let mut cluster = with_groups(&[1]);
         let names = vec![group("g"), group("absent"), group("g"), group("")];
         let request = DeleteGroupsRequest::default().with_groups_names(names);

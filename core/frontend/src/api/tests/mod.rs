@@ -173,6 +173,7 @@ impl Cluster {
             Outcome::Telemetry(_) => panic!("only a frontend has client metrics"),
             Outcome::Random(then) => self.finish(then([7; 16])),
             Outcome::ProducerId(after) => after(Ok(NEW_PRODUCER_ID)),
+            Outcome::Refusal(frame, _) => self.finish(Outcome::Reply(frame)),
             Outcome::Loggers(changes, then) => {
                 self.new_levels.extend(changes);
                 self.finish(*then)

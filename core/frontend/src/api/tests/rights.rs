@@ -83,6 +83,8 @@ DeleteShareGroupState: ClusterAction Cluster
 ReadShareGroupStateSummary: ClusterAction Cluster
 StreamsGroupHeartbeat: Read Group
 StreamsGroupDescribe: Describe Group
+StreamsGroupTopologyDescriptionUpdate: Read Group
+UnregisterController: Alter Cluster
 ";
 
 /// Where Kafka's brokers check something else than its documentation says: `-` for what they do not ask for, `+` for

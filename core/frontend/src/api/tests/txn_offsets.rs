@@ -9,6 +9,7 @@ use chronik_protocol::messages::txn_offset_commit_request::{
 use chronik_protocol::messages::{
     ProducerId, TransactionalId, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
+use chronik_protocol::offsets::TXN_BY_ID_VERSION;
 
 use super::groups::{INVALID_GROUP_ID, NOT_COORDINATOR, group, string, with_groups};
 use super::{Cluster, NONE, UNKNOWN_TOPIC, name, versions};
@@ -30,7 +31,8 @@ fn request() -> TxnOffsetCommitRequest {
 
 #[test]
 fn each_version_commits_what_exists() {
-    for version in versions(KEY) {
+    // The differential suite has the later ones.
+    for version in versions(KEY).take_while(|it| *it < TXN_BY_ID_VERSION) {
         let check = |cluster: &mut Cluster, request, expected| {
             let response: TxnOffsetCommitResponse = cluster.call(KEY, version, &request);
             let topics = response.topics.iter();

@@ -38,8 +38,6 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         // They need a frontend, which `telemetry` has.
         ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => {}
         ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {}
-        // They have one version, and no generated structs.
-        ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe => {}
         // `chronik_share::state` reads and writes them.
         ApiKey::InitializeShareGroupState | ApiKey::DeleteShareGroupState => {}
         ApiKey::ReadShareGroupState | ApiKey::ReadShareGroupStateSummary => {}
@@ -48,7 +46,9 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         // The differential suite compares all their versions with Kafka.
         ApiKey::ShareGroupHeartbeat | ApiKey::ShareGroupDescribe => {}
         ApiKey::DescribeShareGroupOffsets | ApiKey::AlterShareGroupOffsets => {}
-        ApiKey::DeleteShareGroupOffsets => {}
+        ApiKey::DeleteShareGroupOffsets | ApiKey::UnregisterController => {}
+        ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe => {}
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => {}
         // `groups` and `offsets` go through all their versions.
         ApiKey::OffsetCommit
         | ApiKey::OffsetFetch
@@ -225,9 +225,9 @@ fn api_versions(cluster: &mut Cluster, version: i16) {
         .collect();
     if version >= 3 {
         let expected = [
-            ("metadata.version", 30),
+            ("metadata.version", 33),
             ("group.version", 1),
-            ("share.version", 1),
+            ("share.version", 2),
             ("streams.version", 1),
             ("transaction.version", 2),
             ("chronik.version", 2),

@@ -27,7 +27,7 @@ config_keys! { ACCEPTED:
         "Answered requests after which waiting DeleteRecords are tidied up.";
     "fetch.purgatory.purge.interval.requests" Int ["1000"] ANY, ReadOnly AcceptedNoEffect
         "Answered requests after which waiting fetches are tidied up.";
-    "inter.broker.protocol.version" String ["4.3"] ANY, ReadOnly AcceptedNoEffect
+    "inter.broker.protocol.version" String ["4.4"] ANY, ReadOnly AcceptedNoEffect
         "Protocol between the brokers of old clusters; tools read it as the version of the cluster.";
     "kafka.metrics.polling.interval.secs" Int ["10"] at_least(1), ReadOnly AcceptedNoEffect
         "Seconds between two polls of metrics by Java reporters.";

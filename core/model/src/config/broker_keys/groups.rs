@@ -1,6 +1,6 @@
 //! Groups, offsets, transactions and producers.
 
-use crate::config::key::{ANY, Validator, at_least, config_keys};
+use crate::config::key::{ANY, Validator, at_least, between, config_keys};
 
 const REBALANCE_PROTOCOLS: &[&str] = &["consumer", "classic", "share", "streams"];
 /// Names, and the classes that Kafka has under them.
@@ -17,8 +17,12 @@ config_keys! { GROUPS:
         "Milliseconds that a request waits at the coordinator for the markers of the previous transaction.";
     "add.partitions.to.txn.retry.backoff.ms" Int ["20"] at_least(1), ReadOnly AcceptedNoEffect
         "First wait in milliseconds before a partition is added to a transaction again.";
+    "chronik.offsets.record.version" Int ["4"] between(3, 4), ClusterWide Honoured(NewRecords)
+        "Version of committed offsets in `__consumer_offsets`. Older lag monitors need 3, which has no topic ids: an offset may then outlive its deleted topic, as before Kafka 4.1.";
     "group.consumer.assignment.interval.ms" Int ["1000"] at_least(0), ClusterWide Honoured(NextHeartbeat)
         "Minimum milliseconds between two assignments of a group with group.protocol=consumer (KIP-1263).";
+    "group.consumer.assignor.offload.enable" Boolean ["true"] ANY, ClusterWide AcceptedNoEffect Internal
+        "Computes assignments on background threads.";
     "group.consumer.assignors" List ["uniform,range"] Validator::ListOf(CONSUMER_ASSIGNORS), ClusterWide Honoured(NextHeartbeat)
         "Assignors for groups with group.protocol=consumer (KIP-848). The first is the default.";
     "group.consumer.heartbeat.interval.ms" Int ["5000"] at_least(1), ClusterWide Honoured(NextHeartbeat)

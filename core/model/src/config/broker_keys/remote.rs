@@ -11,6 +11,10 @@ config_keys! { REMOTE:
         "Bytes that each replica of a tiered partition keeps on its disk; -2 for as many as retention.bytes.";
     "log.local.retention.ms" Long ["-2"] at_least(-2), ClusterWide Honoured(NextCheck)
         "Milliseconds that records of a tiered topic stay on the disks; -2 for as long as retention.ms.";
+    "log.remote.copy.lag.bytes" Long ["-1"] at_least(-1), ClusterWide AcceptedNoEffect
+        "Bytes that must follow a segment before its upload.";
+    "log.remote.copy.lag.ms" Long ["0"] at_least(-1), ClusterWide AcceptedNoEffect
+        "Milliseconds that a closed segment waits for its upload.";
     "remote.fetch.max.wait.ms" Int ["500"] at_least(1), ClusterWide Honoured
         "Milliseconds that a fetch with nothing else to give waits for object storage.";
     "remote.list.offsets.request.timeout.ms" Long ["30000"] at_least(1), ClusterWide Honoured

@@ -3,14 +3,20 @@
 use crate::config::key::{ANY, at_least, between, config_keys};
 
 config_keys! { SHARE_GROUPS:
+    "errors.deadletterqueue.auto.create.topics.enable" Boolean ["false"] ANY, ClusterWide Honoured
+        "Creates the topic that a share group names for its dead letters, when the first is due.";
     "errors.deadletterqueue.topic.name.prefix" String ["dlq."] ANY, ClusterWide Honoured
         "How the name of a topic must begin that takes the dead letters of share groups; empty for any name.";
     "group.share.assignment.interval.ms" Int ["1000"] at_least(0), ClusterWide Honoured(NextHeartbeat)
         "Least milliseconds between two assignments of one share group.";
+    "group.share.assignor.offload.enable" Boolean ["true"] ANY, ClusterWide AcceptedNoEffect Internal
+        "Computes assignments on background threads.";
     "group.share.assignors" List ["simple"] ANY, ReadOnly AcceptedNoEffect
         "Assignors of share groups.";
     "group.share.delivery.count.limit" Int ["5"] between(2, 10), ReadOnly Honoured
         "Deliveries after which a record that nobody acknowledges is given up.";
+    "group.share.dlq.manager.class.name" String ["org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager"] ANY, ReadOnly AcceptedNoEffect Internal
+        "Java class that writes dead letters.";
     "group.share.heartbeat.interval.ms" Int ["5000"] at_least(1), ReadOnly Honoured
         "Milliseconds between heartbeats of a share member.";
     "group.share.initialize.retry.interval.ms" Int ["30000"] at_least(1), ReadOnly AcceptedNoEffect Internal

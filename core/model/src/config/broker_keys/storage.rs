@@ -123,6 +123,8 @@ config_keys! { STORAGE:
         "Size in bytes at which a segment is closed.";
     "log.segment.delete.delay.ms" Long ["60000"] at_least(0), ClusterWide Honoured
         "Milliseconds that an object stays in the bucket after a tiered topic has dropped it.";
+    "max.decompressed.message.bytes" Int ["2147483639"] between(1, 2_147_483_639), ClusterWide AcceptedNoEffect
+        "Largest record of a compressed batch, in bytes after decompression.";
     "message.max.bytes" Int ["1048588"] at_least(0), ClusterWide Honoured(NewRecords)
         "Largest record batch that is accepted, in bytes as sent.";
     "metadata.log.dir" String [] ANY, ReadOnly Honoured

@@ -72,7 +72,8 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::ShareFetch => ask!(ShareFetchRequest, group_id: Some(GROUP)),
         ApiKey::ShareAcknowledge => ask!(ShareAcknowledgeRequest, group_id: Some(GROUP)),
         ApiKey::StreamsGroupHeartbeat => return Some(raw(row, &streams::encode(&chronik_model::streams::Heartbeat::default()))),
-        ApiKey::StreamsGroupDescribe => return Some(raw(row, &streams::encode(&streams::DescribeRequest { group_ids: vec!["t".into()], include_authorized_operations: false }))),
+        ApiKey::StreamsGroupDescribe => return Some(raw(row, &streams::encode(&streams::DescribeRequest { group_ids: vec!["t".into()], include_authorized_operations: false, include_description: false }))),
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => return Some(raw(row, b"\x02t")),
         ApiKey::InitializeShareGroupState => ask!(InitializeShareGroupStateRequest, topics: vec![of!(initialize_share_group_state_request::InitializeStateData, partitions: one())]),
         ApiKey::ReadShareGroupState => ask!(ReadShareGroupStateRequest, topics: vec![of!(read_share_group_state_request::ReadStateData, partitions: one())]),
         ApiKey::WriteShareGroupState => ask!(WriteShareGroupStateRequest, topics: vec![of!(write_share_group_state_request::WriteStateData, partitions: one())]),
@@ -121,7 +122,7 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::AlterUserScramCredentials => ask!(AlterUserScramCredentialsRequest, deletions: one()),
         ApiKey::DescribeQuorum => ask!(DescribeQuorumRequest),
         ApiKey::UpdateFeatures => ask!(UpdateFeaturesRequest),
-        ApiKey::UnregisterBroker => ask!(UnregisterBrokerRequest),
+        ApiKey::UnregisterBroker | ApiKey::UnregisterController => ask!(UnregisterBrokerRequest),
         ApiKey::ListConfigResources => ask!(ListConfigResourcesRequest),
         // They need a login first. The tests of logins ask for the tokens of others.
         ApiKey::CreateDelegationToken | ApiKey::DescribeDelegationToken => return None,

@@ -10,11 +10,6 @@ import org.apache.kafka.clients.consumer.Consumer;
 /** kafka-clients 2.8. */
 final class ThisEdition implements Edition {
     @Override
-    public String name() {
-        return "2.8";
-    }
-
-    @Override
     public Future<Map<String, TopicDescription>> describe(Admin admin, String topic) {
         return admin.describeTopics(List.of(topic)).all();
     }

@@ -27,7 +27,7 @@ final class ConsumerProtocolChecks {
 
     private void all() throws Exception {
         if (!Edition.CURRENT.hasConsumerProtocol()) {
-            throw new Skipped("kafka-clients " + Edition.CURRENT.name() + " has no group.protocol");
+            throw new Skipped("this version of kafka-clients has no group.protocol");
         }
         groupOfTwo();
         if (Edition.CURRENT.hasBrokerSidePatterns()) {

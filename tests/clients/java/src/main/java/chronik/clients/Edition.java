@@ -13,9 +13,6 @@ import org.apache.kafka.clients.consumer.Consumer;
 interface Edition {
     Edition CURRENT = new ThisEdition();
 
-    /** The version as people say it, like 3.9. */
-    String name();
-
     /** Describes one topic by its name. */
     Future<Map<String, TopicDescription>> describe(Admin admin, String topic);
 

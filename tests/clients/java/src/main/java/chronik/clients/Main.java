@@ -2,15 +2,18 @@ package chronik.clients;
 
 import chronik.harness.Settings;
 import chronik.harness.Suite;
-import org.apache.kafka.common.utils.AppInfoParser;
+import java.util.Properties;
 
 /** Everything a program can ask of a broker by way of kafka-clients. */
 public final class Main {
     private Main() {}
 
-    public static void main(String[] ids) {
+    public static void main(String[] ids) throws Exception {
         Settings settings = Settings.fromEnvironment();
-        Suite suite = new Suite("java " + Edition.CURRENT.name(), AppInfoParser.getVersion(), settings, ids);
+        Properties library = new Properties();
+        library.load(Main.class.getResourceAsStream("/kafka/kafka-version.properties"));
+        String version = library.getProperty("version");
+        Suite suite = new Suite("java " + version.substring(0, version.lastIndexOf('.')), version, settings, ids);
         Cluster cluster = new Cluster(settings);
         new TopicChecks(cluster).addTo(suite);
         new ProduceChecks(cluster).addTo(suite);

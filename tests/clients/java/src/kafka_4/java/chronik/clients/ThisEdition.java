@@ -8,13 +8,8 @@ import org.apache.kafka.clients.admin.TopicDescription;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.SubscriptionPattern;
 
-/** kafka-clients 4.3. */
+/** kafka-clients 4.3 and later. */
 final class ThisEdition implements Edition {
-    @Override
-    public String name() {
-        return "4.3";
-    }
-
     @Override
     public Future<Map<String, TopicDescription>> describe(Admin admin, String topic) {
         return admin.describeTopics(List.of(topic)).allTopicNames();
