@@ -104,6 +104,7 @@ NEEDS: dict[str, Callable[[Shell], None]] = {
     "backup": tools.s3_server,
     "console": tools.console_packages,
     "deploy": tools.everything_to_install,
+    "ecosystem": tools.ecosystem,
     "floor": tools.dist_servers,
     "hostile": lambda shell: tools.dev_programs(shell, "chronik-hostile"),
     "kubernetes": tools.kubernetes,

@@ -1,0 +1,1 @@
+"""Frameworks that are built on Kafka's clients, against three nodes."""
