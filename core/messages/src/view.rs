@@ -58,6 +58,8 @@ pub struct ClusterView {
     pub node_id: NodeId,
     /// Offset of the last change to a topic, to its partitions, or to who may see it.
     pub topics_version: i64,
+    /// [`MetadataImage::unopened_mirror_version`] by mirror. That looks at all topics, and coordinators ask for each group and id.
+    pub mirror_versions: BTreeMap<String, i64>,
     /// Whether this life of the broker is registered. Until then the view may be older than what the
     /// broker did in its last life, so that nothing follows from what is missing in it.
     pub is_current: bool,
@@ -277,7 +279,9 @@ impl ViewBuilder {
         let everything = delta.reset || !delta.broker_configs_changed.is_empty();
         self.broker.take_if(|_| everything);
         let of_static = || BrokerConfig::resolve(&Layers::of_static(&self.static_broker));
+        let version_of = |name: &String| Some((name.clone(), image.unopened_mirror_version(name)?));
         let mut view = ClusterView {
+            mirror_versions: image.mirrors().filter_map(|it| version_of(it.0)).collect(),
             image,
             is_current,
             voters: Arc::clone(&self.voters),
@@ -377,7 +381,7 @@ impl Topics for ViewTopics<'_> {
     }
 
     fn mirror_version(&self, name: &str) -> Option<i64> {
-        self.0.image.unopened_mirror_version(name)
+        self.0.mirror_versions.get(name).copied()
     }
 
     fn may_be_own_producer(&self, id: ProducerId) -> bool {

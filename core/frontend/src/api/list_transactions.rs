@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use chronik_coordinator::{
     IdPattern, ListTransactions, ListedTransaction, TxnRequest, TxnResponse, TxnState,
 };
@@ -14,13 +15,11 @@ use chronik_messages::{PartitionAnswer, TRANSACTIONS_TOPIC};
 use chronik_model::rights::Operation::Describe;
 use chronik_model::{ErrorCode, PartitionIndex, ProducerId};
 use chronik_protocol::TopicRef;
-use chronik_protocol::messages::list_transactions_response::TransactionState;
-use chronik_protocol::messages::{
-    self as wire, ListTransactionsRequest, ListTransactionsResponse, StrBytes, TransactionalId,
-};
+use chronik_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, StrBytes};
+use chronik_protocol::wire::Writer;
 use chronik_security::authorizer::Resource;
 
-use super::support::{ReplyTo, decode, find_topic, led_partition, text};
+use super::support::{ReplyTo, decode, find_topic, led_partition};
 use super::{Context, HandlerError, Outcome, Request};
 
 /// States that Kafka has a name for, and lists nothing in.
@@ -50,18 +49,15 @@ pub(super) fn handle(
         requests.extend(led.map(|partition| (partition, request())));
     }
     let after = move |context: &Context<'_>, answers| {
-        let all = match merge(answers) {
+        let mut all = match merge(answers) {
             Ok(all) => all,
             Err(error) => return refusal(error),
         };
-        let shown = all.into_iter().filter(|it| {
+        all.retain(|it| {
             (pattern.as_ref()).is_none_or(|pattern| pattern.matches(&it.transactional_id))
                 && context.has(Describe, Resource::transactional_id(&it.transactional_id))
         });
-        let response = ListTransactionsResponse::default()
-            .with_unknown_state_filters(unknown)
-            .with_transaction_states(shown.map(listed).collect());
-        reply.encode(&response)
+        reply.frame(&encode(&unknown, &all))
     };
     if requests.is_empty() {
         return Ok(Outcome::Reply(after(context, Vec::new())?));
@@ -96,9 +92,23 @@ fn merge(answers: Vec<PartitionAnswer>) -> Result<Vec<ListedTransaction>, ErrorC
     Ok(all)
 }
 
-fn listed(found: ListedTransaction) -> TransactionState {
-    TransactionState::default()
-        .with_transactional_id(TransactionalId(text(&*found.transactional_id)))
-        .with_producer_id(wire::ProducerId(found.producer_id.0))
-        .with_transaction_state(text(found.state.name()))
+/// All versions have this body. For a million ids, the generated structs would take 150 MB and hold the event loop up.
+fn encode(unknown_states: &[StrBytes], listed: &[ListedTransaction]) -> BytesMut {
+    let (mut body, throttle_ms) = (BytesMut::new(), 0);
+    let mut out = Writer::new(&mut body, true);
+    out.i32(throttle_ms);
+    out.i16(ErrorCode::None.code());
+    out.long_length(unknown_states.len());
+    for state in unknown_states {
+        out.string(state);
+    }
+    out.long_length(listed.len());
+    for it in listed {
+        out.string(&it.transactional_id);
+        out.i64(it.producer_id.0);
+        out.string(it.state.name());
+        out.tag_count(0);
+    }
+    out.tag_count(0);
+    body
 }

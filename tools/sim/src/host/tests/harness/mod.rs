@@ -286,6 +286,7 @@ impl Sim {
             broker: own.broker.clone(),
             static_broker: Arc::clone(&own.static_broker),
             topics: own.topics.clone(),
+            mirror_versions: own.mirror_versions.clone(),
             voters: Arc::clone(&own.voters),
             is_current: false,
             authorizer: own.authorizer.clone(),
