@@ -168,6 +168,16 @@ impl<T: Transport> KafkaClient<T> {
         })
     }
 
+    /// The leader of a partition, if it is in memory. Unlike [`Self::topic`], this does not copy all partitions.
+    pub fn known_leader(&self, name: &TopicName, index: PartitionIndex) -> Option<NodeId> {
+        self.routes
+            .borrow()
+            .topics
+            .get(name)?
+            .partition(index)?
+            .leader
+    }
+
     /// The brokers that are live now.
     pub async fn nodes(&self) -> Result<Vec<NodeId>, T::Error> {
         match self.transport.local_metadata() {
@@ -235,6 +245,7 @@ impl<T: Transport> KafkaClient<T> {
     async fn leader(&self, name: &TopicName, index: PartitionIndex) -> Result<NodeId, T::Error> {
         let leader = match self.transport.local_metadata() {
             Some(local) => local.leader(name, index),
+            None if let Some(leader) = self.known_leader(name, index) => Some(leader),
             None => {
                 let topic = self.topic(name, IfMissing::Fail).await?;
                 topic.ok().and_then(|it| it.partition(index)?.leader)

@@ -165,11 +165,19 @@ impl Client {
         }
     }
 
+    /// See [`KafkaClient::known_leader`].
+    pub fn known_leader(&self, name: &TopicName, index: PartitionIndex) -> Option<NodeId> {
+        self.0.known_leader(name, index)
+    }
+
     /// The leader of a partition; waits for an election to end, and for brokers that were there before.
     ///
     /// # Errors
     /// Those of [`Self::topic`], and [`ClientError::Refused`] without a leader in time.
     pub fn leader(&mut self, name: &TopicName, index: PartitionIndex) -> ClientResult<NodeId> {
+        if let Some(leader) = self.known_leader(name, index) {
+            return Ok(leader);
+        }
         let mut retry = Retry::within(self.timeout());
         loop {
             let topic = match self.topic(name, IfMissing::Fail) {

@@ -35,7 +35,8 @@ pub use chronik_client_core::calls::{
     self, EARLIEST, IfMissing, LATEST, Partition, Topic, aborted_in, wire_group, wire_name,
 };
 pub use chronik_client_core::{
-    Answer, BrokerAddress, BrokerError, Call, ErrorClass, Target, is_transient, is_unknown_topic,
+    Answer, BrokerAddress, BrokerError, BrokerVersions, Call, ErrorClass, Target, is_transient,
+    is_unknown_topic,
 };
 pub use chronik_model::batch::Aborted;
 pub use chronik_protocol::api::{Api, Versions};

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client_core::Target;
-use chronik_client_core::calls::{self, IfMissing, Partition, ReadLimit};
+use chronik_client_core::calls::{
+    self, ByPartition, IfMissing, Partition, PartitionName, ReadLimit,
+};
+use chronik_client_core::{Call, Target};
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName};
 
 use crate::args::Isolation;
@@ -41,6 +43,19 @@ impl LogMark {
         }
     }
 
+    /// The call for partitions of one leader.
+    pub fn call(
+        self,
+        partitions: impl Iterator<Item = PartitionName>,
+    ) -> impl Call<Answer = ByPartition<Offset>> {
+        let limit = match self.isolation {
+            Isolation::ReadCommitted => ReadLimit::LastStable,
+            Isolation::ReadUncommitted => ReadLimit::HighWatermark,
+        };
+        let asked = Vec::from_iter(partitions.map(|it| (it, LeaderEpoch::NONE)));
+        calls::list_offsets(&asked, self.timestamp, limit)
+    }
+
     /// Asks one leader, once.
     ///
     /// # Errors
@@ -52,13 +67,8 @@ impl LogMark {
         topic: &TopicName,
         indexes: &[PartitionIndex],
     ) -> ClientResult<ListedOffsets> {
-        let limit = match self.isolation {
-            Isolation::ReadCommitted => ReadLimit::LastStable,
-            Isolation::ReadUncommitted => ReadLimit::HighWatermark,
-        };
-        let asked = (indexes.iter()).map(|index| ((topic.clone(), *index), LeaderEpoch::NONE));
-        let call = calls::list_offsets(&Vec::from_iter(asked), self.timestamp, limit);
-        let told = client.call(leader, &call)?.into_iter();
+        let asked = indexes.iter().map(|index| (topic.clone(), *index));
+        let told = client.call(leader, &self.call(asked))?.into_iter();
         Ok(told.map(|((_, index), offset)| (index, offset)).collect())
     }
 }

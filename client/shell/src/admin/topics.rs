@@ -16,7 +16,7 @@ use super::{Outcomes, outcome};
 use crate::args::KeyValue;
 use crate::client::Client;
 use crate::error::{ClientError, ClientResult, OrRefused};
-use crate::offsets::list_offset;
+use crate::offsets::{KnownOffsets, list_offset};
 
 /// What a new topic is like.
 #[derive(Debug, Clone, Args)]
@@ -147,12 +147,17 @@ pub fn logs(client: &mut Client, topic: &Topic) -> ClientResult<Vec<Log>> {
     for leader in leaders {
         sizes.extend(sizes_at(topic, leader, client)?);
     }
+    let mut known = KnownOffsets::default();
+    let mut offset = |index, time| match known.get(client, (&topic.name, index), time) {
+        Some(offset) => Ok(offset),
+        None => list_offset(client, &topic.name, index, time),
+    };
     let mut logs = Vec::with_capacity(topic.partitions.len());
     for partition in &topic.partitions {
         let mut log = Log::default();
         if let Some(leader) = partition.leader {
-            log.start = Some(list_offset(client, &topic.name, partition.index, EARLIEST)?.0);
-            log.end = Some(list_offset(client, &topic.name, partition.index, LATEST)?.0);
+            log.start = Some(offset(partition.index, EARLIEST)?.0);
+            log.end = Some(offset(partition.index, LATEST)?.0);
             log.bytes = sizes.get(&(leader, partition.index)).copied();
         }
         logs.push(log);

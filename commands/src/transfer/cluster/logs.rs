@@ -49,9 +49,7 @@ impl Cluster {
         let mut retry = self.retry();
         let mut current = topics.to_vec();
         loop {
-            for (topic, found) in current.iter().zip(&mut found) {
-                self.ask_offsets(topic, mark, found);
-            }
+            self.ask_offsets(&current, mark, &mut found);
             if found.iter().flatten().all(Result::is_ok) || !is_patient || !retry.again() {
                 return found;
             }
@@ -65,35 +63,34 @@ impl Cluster {
     }
 
     /// Asks once for the offsets that are not known yet.
-    fn ask_offsets(&mut self, topic: &Topic, mark: LogMark, found: &mut [Result<i64, String>]) {
-        let mut by_leader: BTreeMap<NodeId, Vec<PartitionIndex>> = BTreeMap::new();
-        for (partition, _) in topic
-            .partitions
-            .iter()
-            .zip(&*found)
-            .filter(|it| it.1.is_err())
-        {
-            if let Some(leader) = partition.leader {
-                by_leader.entry(leader).or_default().push(partition.index);
+    fn ask_offsets(
+        &mut self,
+        topics: &[Topic],
+        mark: LogMark,
+        found: &mut [Vec<Result<i64, String>>],
+    ) {
+        let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+        for (topic, found) in topics.iter().zip(found) {
+            for (partition, place) in topic.partitions.iter().zip(found) {
+                if let Some(leader) = partition.leader.filter(|_| place.is_err()) {
+                    let name = (topic.name.clone(), partition.index);
+                    by_leader.entry(leader).or_default().push((name, place));
+                }
             }
         }
-        let mut note = |index: i32, result| {
-            if let Some(found) = usize::try_from(index).ok().and_then(|it| found.get_mut(it)) {
-                *found = result;
-            }
-        };
-        for (leader, indexes) in &by_leader {
-            for indexes in indexes.chunks(PARTITIONS_AT_ONCE) {
-                let leader = Target::Broker(*leader);
-                let told = mark.ask(&mut self.client, leader, &topic.name, indexes);
-                if let Err(why) = told.as_ref().map_err(ToString::to_string) {
-                    indexes.iter().for_each(|it| note(it.0, Err(why.clone())));
-                }
-                for (index, offset) in told.into_iter().flatten() {
-                    let offset = offset.and_then(|it| (it.0 >= 0).then_some(it.0).ok_or(0));
-                    let refused = |code| ClientError::refused("read its offsets", code, None);
-                    note(index.0, offset.map_err(|code| refused(code).to_string()));
-                }
+        let refused = |code| ClientError::refused("read its offsets", code, None).to_string();
+        let chunks = (by_leader.iter_mut())
+            .flat_map(|(leader, all)| all.chunks_mut(PARTITIONS_AT_ONCE).map(|it| (*leader, it)));
+        for (leader, asked) in chunks {
+            let names = asked.iter().map(|it| it.0.clone());
+            let told = self.client.call(Target::Broker(leader), &mark.call(names));
+            for (name, place) in asked {
+                **place = match told.as_ref().map(|it| it.get(name)) {
+                    Ok(Some(Ok(offset))) if offset.0 >= 0 => Ok(offset.0),
+                    Ok(Some(answer)) => Err(refused(answer.err().unwrap_or(0))),
+                    Ok(None) => continue,
+                    Err(error) => Err(error.to_string()),
+                };
             }
         }
     }
@@ -226,6 +223,9 @@ impl Cluster {
     }
 
     pub(super) fn leader(&mut self, (topic, index): Named<'_>) -> ClientResult<Target> {
+        if let Some(leader) = self.client.known_leader(topic, PartitionIndex(index)) {
+            return Ok(Target::Broker(leader));
+        }
         let known = self.client.topic(topic, IfMissing::Fail)?;
         let partition = known.partition(PartitionIndex(index));
         let leader = partition.and_then(|it| it.leader).map(Target::Broker);
