@@ -18,12 +18,12 @@ VALIDATED = "confluent.value.schema.validation=true"
 
 
 class Lister(Relay):
-    """The source's advertised address. Its answers to ListTransactions have the list that `ids` gives."""
+    """The source's advertised address. Its lists of all transactional ids are what `ids` gives."""
 
     ids: Callable[[], bytes]
 
     def change(self, request: bytes, answer: bytes) -> bytes:
-        if request[4:6] != LIST_TRANSACTIONS:
+        if request[4:6] != LIST_TRANSACTIONS or b"Ongoing" in request:
             return answer
         body = answer[4:LIST_AT] + self.ids() + b"\0"
         return len(body).to_bytes(4) + body

@@ -1,7 +1,7 @@
 """The transactional ids that Flink's exactly-once sink leaves behind: one for each checkpoint of each subtask.
 
-16 subtasks with a checkpoint every 10 s have 970,000 ids when the first one expires. Pipelined requests make them in
-under a minute, on Chronik or Kafka.
+16 subtasks with a checkpoint every 10 s have 970,000 ids when the first one expires. Pipelined requests make them
+quickly, on Chronik or Kafka.
 """
 
 import struct
@@ -17,7 +17,7 @@ from support.clusters import METADATA
 from support.codes import MOVING, final_code
 from support.deadline import PATIENCE_S, POLL_INTERVAL_S, Deadline
 
-INIT_PRODUCER_ID, ADD_PARTITIONS_TO_TXN, END_TXN = 22, 24, 26
+INIT_PRODUCER_ID, ADD_PARTITIONS_TO_TXN, END_TXN, LIST_TRANSACTIONS = 22, 24, 26, 66
 CONCURRENT_TRANSACTIONS = 51
 STATE_TOPIC = "__transaction_state"
 SUBTASKS = 16
@@ -54,6 +54,31 @@ def create(
                 _commit(pipeline, dict(zip(some, made, strict=True)), topic, partitions)
             producers += made
     return producers
+
+
+def commit_again(bootstrap: str, ids: Sequence[str], producers: Sequence[tuple[int, int]]) -> None:
+    """What a job does with the transactions of its savepoint when it resumes. Each must succeed."""
+    with Pipeline(bootstrap) as pipeline:
+        pipeline.find_coordinators(key_type=1)
+        ends = zip(ids, producers, strict=True)
+        pipeline.ask([_to_coordinator(pipeline, END_TXN, one, PRODUCER.pack(*own) + b"\1") for one, own in ends], _code)
+
+
+def listed(bootstrap: str) -> set[str]:
+    """The ids on all the brokers that `bootstrap` names. Each must be shorter than 127 bytes."""
+    found: set[str] = set()
+    for host, port in (one.rsplit(":", 1) for one in bootstrap.split(",")):
+        with wire.Connection(int(port), PATIENCE_S, host) as connection:
+            # The headers end with their tagged fields, and there are no filters.
+            answer = connection.call(LIST_TRANSACTIONS, 0, b"\0\1\1\0")[1:]
+        assert _code(answer) == 0
+        # Behind the count, which is a varint, each entry has its id, a producer id, a state and no tagged fields.
+        at = next(at for at in range(7, 12) if answer[at] < 0x80) + 1
+        while at < len(answer) - 1:
+            end = at + answer[at]
+            found.add(answer[at + 1 : end].decode())
+            at = end + 8 + answer[end + 8] + 1
+    return found
 
 
 class Pipeline(ExitStack):

@@ -49,7 +49,17 @@ pub fn list_transactions(
     producers: &[i64],
 ) -> TypedCall<ListTransactionsRequest, Answer<Vec<String>>> {
     let producers = producers.iter().map(|it| (*it).into()).collect();
-    let request = ListTransactionsRequest::default().with_producer_id_filters(producers);
+    list_ids(ListTransactionsRequest::default().with_producer_id_filters(producers))
+}
+
+/// Those whose transaction is open and not decided.
+pub fn list_ongoing_transactions() -> TypedCall<ListTransactionsRequest, Answer<Vec<String>>> {
+    list_ids(ListTransactionsRequest::default().with_state_filters(vec![text("Ongoing")]))
+}
+
+fn list_ids(
+    request: ListTransactionsRequest,
+) -> TypedCall<ListTransactionsRequest, Answer<Vec<String>>> {
     TypedCall::new(request, |response| {
         check(response.error_code, None)?;
         let states = response.transaction_states.iter();

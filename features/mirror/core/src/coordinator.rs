@@ -16,6 +16,7 @@ mod settings;
 mod state;
 mod tails;
 mod topics;
+mod transactions;
 mod watch;
 mod write_back;
 
@@ -51,6 +52,9 @@ struct MirrorCoordinator {
     committed: Rc<RefCell<write_back::Committed>>,
     /// The pass that copies rules keeps this alive.
     rules_turn: Rc<RefCell<Weak<()>>>,
+    /// What the present step waits for. It becomes [`Order::waits_for`] if the step takes long.
+    waits_for: Rc<RefCell<String>>,
+    transactions: Rc<RefCell<transactions::Transactions>>,
 }
 
 /// A document with its version.
@@ -71,6 +75,8 @@ pub(crate) async fn run(handle: Handle, name: String) {
         written: Rc::default(),
         committed: Rc::default(),
         rules_turn: Rc::default(),
+        waits_for: Rc::default(),
+        transactions: Rc::default(),
         handle: handle.clone(),
     };
     let _tasks = [

@@ -1,13 +1,12 @@
-//! The groups and transactional ids of a mirror: what its mirror coordinator reads at the source, and hands to the coordinators here.
+//! The groups of a mirror: what its mirror coordinator reads at the source, and hands to the coordinators here.
 //!
 //! - [`follow`] holds the source's groups, keeps their offsets up to date, and opens a group that has moved.
 //! - [`readers`], [`committed`], [`prepare`] and [`finish`] are steps of a promotion, or of the way back.
 //! - [`list`] is for the status.
 
 mod follower;
-mod here;
-mod producers;
-mod source;
+pub(crate) mod here;
+pub(crate) mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +15,9 @@ use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::own::handover::{CopiedOffset, GroupAction, GroupCopy, Standing, Warrant};
 
 pub use self::follower::follow;
-pub(crate) use self::here::ask;
 pub use self::here::list;
 use crate::document::Document;
-use crate::runtime::{Cluster, Failure, Handle, Target};
+use crate::runtime::{Cluster, Failure, Handle};
 
 /// A mirror with some of its topics, as this node's metadata has it at one moment.
 #[derive(Debug)]
@@ -82,26 +80,17 @@ pub async fn committed(
     Ok(found)
 }
 
-/// Asks for the lists that [`finish`] needs, so that no producer waits for a promotion that can not end. Unless it `is_trial`,
-/// this cluster creates its coordinators of transactions if there are ids to import.
+/// Asks for the lists that [`finish`] needs, so that no producer waits for a promotion that can not end.
 ///
 /// # Errors
 /// One line that says what a cluster did not answer.
-pub async fn prepare(
-    source: &Cluster,
-    here: &Cluster,
-    name: &str,
-    is_trial: bool,
-) -> Result<(), String> {
-    if let Some(id) = producers::first_id(source).await?.filter(|_| !is_trial) {
-        here.locate(&Target::Transaction(id)).await?;
-    }
+pub async fn prepare(source: &Cluster, here: &Cluster, name: &str) -> Result<(), String> {
     source::all_groups(source).await?;
     list(here, name).await?;
     Ok(())
 }
 
-/// Imports the transactional ids, and stores the last offsets of these topics. It opens no group, and may be repeated.
+/// Stores the last offsets of these topics. It opens no group, and may be repeated.
 ///
 /// The topics must be sealed and wholly copied. The entry that sealed them must have given the mirror a new version: then
 /// no copy of [`follow`] can come behind this one.
@@ -118,9 +107,8 @@ pub async fn finish(
     let scope = Scope::of(handle, name, Phase::Sealed);
     let mut scope =
         scope.ok_or_else(|| Failure::Lost(format!("mirror {name} has no sealed topic")))?;
+    let topics = BTreeSet::from_iter(topics);
     scope.topics.retain(|topic, _| topics.contains(topic));
-    producers::import(handle, source, here, &scope).await?;
-
     let held = list(here, name).await?;
     let held = held.into_iter().filter(|it| is_held(it.standing));
     let held: BTreeSet<String> = held.map(|it| it.name).collect();
@@ -140,7 +128,7 @@ pub async fn finish(
             Err(failure) => return Err(failure),
         }
     }
-    let answers = here::store(handle, here, &scope, copies).await;
+    let answers = here::store(here, &scope, copies).await;
     let mut answers = answers.into_values();
     answers.try_for_each(|it| it.map(drop))
 }
@@ -197,9 +185,9 @@ const fn copy(
 }
 
 /// Whether a record can hold this id or metadata.
-const fn fits(text: &str) -> bool {
+pub(crate) const fn fits(text: &str) -> bool {
     text.len() <= i16::MAX as usize
 }
 
 /// Groups or transactional ids in one request.
-const AT_ONCE: usize = 200;
+pub(crate) const AT_ONCE: usize = 200;

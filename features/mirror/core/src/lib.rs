@@ -3,7 +3,7 @@
 //! - [`check`] says what will not work, from what a client has seen of both.
 //! - [`dump`] finds the users of SCRAM in a dump of Kafka's metadata.
 //! - [`document`] is what the metadata holds of a mirror.
-//! - [`groups`] brings groups and transactional ids.
+//! - [`groups`] brings groups, and [`transactions`] transactional ids.
 //! - [`runtime`] is the machine that runs the mirrors of one node, as a Kafka client of both clusters.
 //! - [`verify`] compares a partition with its copy.
 //!
@@ -23,5 +23,6 @@ pub mod own;
 pub mod progress;
 mod reads;
 pub mod runtime;
+pub mod transactions;
 pub mod verify;
 mod work;

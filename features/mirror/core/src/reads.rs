@@ -106,4 +106,4 @@ const SINGLE_FETCH_BYTES: i32 = 2 << 20;
 /// A broker answers without partitions while a quota is used up.
 const THROTTLED_TRIES: usize = 10;
 /// After so many answers without records below the high watermark, compaction has left none there.
-const EMPTY_TRIES: usize = 20;
+pub(crate) const EMPTY_TRIES: usize = 20;

@@ -176,7 +176,11 @@ pub(super) async fn call_leaders<T, C: Call<Answer = ByPartition<T>>>(
     of_leaders(partitions, ask).await
 }
 
-fn explained<T>(answers: ByPartition<T>, what: &str) -> Vec<(PartitionName, Attempt<T>)> {
+/// An error code says "could not `what`" of its partition.
+pub(super) fn explained<T>(
+    answers: ByPartition<T>,
+    what: &str,
+) -> Vec<(PartitionName, Attempt<T>)> {
     let answers = answers.into_iter().map(|((topic, index), answer)| {
         let refused = |code| Failure::refused(code, format!("{what} {topic} [{}]", index.0));
         let answer = answer.map_err(|code| refused(code).into());

@@ -1,6 +1,6 @@
 //! Opens all topics without a word to the source, and reports what that may have cost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client_core::calls::{self, ProducerState};
 use chronik_protocol::own::mirror::{Ends, Field, Phase, TopicChange};
@@ -10,6 +10,7 @@ use super::ends::{self, LocatedPartition};
 use super::state::{Order, State, Step};
 use super::{Attempt, MAX_LINES, MirrorCoordinator, listed, promotion};
 use crate::progress::Progress;
+use crate::runtime::Target;
 
 pub(super) async fn step(mirror: &MirrorCoordinator, order: &Order, skip: i32) -> Attempt {
     let waiting = || mirror.topics(&[Phase::Following, Phase::Orphaned]);
@@ -88,11 +89,16 @@ async fn transactions(
     partitions: &[LocatedPartition],
     ends: &[Ends],
 ) -> Attempt<(Vec<String>, Vec<String>)> {
-    if ends.iter().all(|it| it.open_transactions.is_empty()) {
+    let open = ends.iter().flat_map(|it| &it.open_transactions);
+    let open: BTreeSet<_> = open.map(|it| it.0.0).collect();
+    if open.is_empty() {
         return Ok(Default::default());
     }
     let mut by_producer: BTreeMap<i64, Vec<(&LocatedPartition, ProducerState)>> = BTreeMap::new();
-    for (partition, states) in partitions.iter().zip(producers(mirror, partitions).await?) {
+    for (partition, states) in partitions
+        .iter()
+        .zip(producers(mirror, partitions, &open).await?)
+    {
         for state in states {
             by_producer
                 .entry(state.producer_id.0)
@@ -125,12 +131,29 @@ async fn transactions(
     Ok((torn, whole))
 }
 
+/// What each partition knows of these producers, and of any other with an open transaction.
 async fn producers(
     mirror: &MirrorCoordinator,
     partitions: &[LocatedPartition],
+    ids: &BTreeSet<i64>,
 ) -> Attempt<Vec<Vec<ProducerState>>> {
-    let call = |partitions: &[&LocatedPartition]| {
-        calls::describe_producers(&Vec::from_iter(partitions.iter().map(|it| it.name())))
+    let ask = async |leader: Target, partitions: &[&LocatedPartition]| {
+        let mut found = Vec::new();
+        for some in partitions.chunks(PARTITIONS_AT_ONCE) {
+            let call = calls::describe_producers(&Vec::from_iter(some.iter().map(|it| it.name())));
+            let mut answers = mirror.here.call(&leader, &call).await?;
+            for states in answers.values_mut().flatten() {
+                states.retain(|it| {
+                    ids.contains(&it.producer_id.0) || it.current_txn_start_offset >= 0
+                });
+                states.shrink_to_fit();
+            }
+            found.extend(ends::explained(answers, "read the producers of"));
+        }
+        Ok(found)
     };
-    ends::all(ends::call_leaders(&mirror.here, partitions, "read the producers of", call).await)
+    ends::all(ends::of_leaders(partitions, ask).await)
 }
+
+/// A partition that Flink writes has 100,000 producers or more, which take 4 MB of an answer.
+const PARTITIONS_AT_ONCE: usize = 8;

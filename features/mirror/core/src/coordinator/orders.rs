@@ -1,11 +1,11 @@
 //! Carries out the order in the document, step by step, and undoes it after an abort or its deadline.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_controller::TopicImage;
 use chronik_executor::join_all;
+use chronik_model::ErrorCode;
 use chronik_protocol::own::mirror::{Phase, TopicChange};
 
 use super::Obstacle::{Call, Fatal, Refused, Unmet};
@@ -26,6 +26,9 @@ pub(super) async fn run(mirror: MirrorCoordinator) {
             .handle
             .until_view(|_| is_over(current()).then_some(()))
             .await;
+        if current().is_none_or(|it| it.id != order.id) {
+            mirror.transactions.take();
+        }
         if let Some(outcome) = mirror.stored().document.state.outcome(order.id) {
             let name = order.kind.name();
             match &outcome.failure {
@@ -107,12 +110,18 @@ impl MirrorCoordinator {
 
 /// Takes the order's step until the document has another. [`run`] drops it then.
 async fn take(mirror: &MirrorCoordinator, order: &Order) {
-    let obstacle = RefCell::new(order.waits_for.clone());
+    let obstacle = &mirror.waits_for;
+    obstacle.replace(order.waits_for.clone());
     let is_undoing = order.step == Step::Undoing;
     let attempts = async {
         let tried = mirror.with_retries(Duration::from_secs(u32::MAX.into()), async || {
-            let result = Box::pin(attempt(mirror, order)).await;
-            obstacle.replace(result.err().map(|it| it.to_string()).unwrap_or_default());
+            match Box::pin(attempt(mirror, order)).await {
+                // A new line would give the mirror another version again, and a long attempt would never succeed.
+                Err(Call(it)) if it.code() == Some(ErrorCode::InvalidUpdateVersion) => {}
+                result => drop(
+                    obstacle.replace(result.err().map(|it| it.to_string()).unwrap_or_default()),
+                ),
+            }
             Err::<(), _>(Unmet(String::new()))
         });
         drop(tried.await);
@@ -202,7 +211,7 @@ async fn undo(mirror: &MirrorCoordinator, order: &Order) -> Attempt {
         .await
 }
 
-fn is_at(order: &Order, known: &Order) -> bool {
+pub(super) fn is_at(order: &Order, known: &Order) -> bool {
     (order.id, &order.kind, order.step, order.is_aborted)
         == (known.id, &known.kind, known.step, known.is_aborted)
 }

@@ -2,41 +2,50 @@
 //!
 //! | Step | What must hold before the next |
 //! |---|---|
-//! | Checking | The topics are nearly copied, have their ISR, and no group reads them at the source. |
+//! | Checking | The topics are nearly copied, have their ISR, and no group reads them at the source. Idle transactional ids are here. |
 //! | Fencing | The source's leaders have the fence, its ends stand still without a transaction, and all of it is here. |
 //! | Sealed | Each ISR has exactly the source's log, and groups and transactional ids are here. Else back to Fencing. |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client_core::calls::Topic;
 use chronik_controller::TopicImage;
-use chronik_model::{LeaderEpoch, Offset, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, Offset, mutant};
 use chronik_protocol::own::mirror::{CutoverPoint, Ends, Field, Phase, TopicChange};
 
-use super::Obstacle::{Fatal, Refused, Unmet};
+use super::Obstacle::{Call, Fatal, Refused, Unmet};
 use super::ends::{self, Key, LocatedPartition, Mark};
 use super::fence::{self, Fences};
 use super::state::{Kind, Order, Promotion, State, Step};
 use super::watch::Watch;
-use super::{Attempt, MirrorCoordinator, listed, readiness, reverse, rules, settings, topics};
+use super::{
+    Attempt, MirrorCoordinator, listed, readiness, reverse, rules, settings, topics, transactions,
+};
 use crate::document::matches;
 use crate::groups;
 use crate::progress::{self, Progress};
+use crate::runtime::Failure;
+use crate::transactions::ongoing::ABORTED;
 
 pub(super) async fn step(mirror: &MirrorCoordinator, order: &Order, asked: &Promotion) -> Attempt {
-    match order.step {
-        Step::Checking => match Box::pin(check(mirror, order, asked)).await {
-            Ok((chosen, fences)) => begin(mirror, order, asked, (&chosen, &fences)).await,
-            Err(why) if order.topics.is_empty() => Err(Refused(why.to_string())),
-            Err(why) => Err(why),
-        },
+    let result = match order.step {
+        Step::Checking => return Box::pin(prepare(mirror, order, asked)).await,
         Step::Fencing => Box::pin(drain(mirror, order, asked)).await,
         Step::Sealed | Step::Turning | Step::Undoing => {
             Box::pin(finish(mirror, order, asked)).await
         }
+    };
+    match result {
+        // Producers wait meanwhile, so what no retry can mend ends the promotion.
+        Err(Call(Failure::Refused(ErrorCode::PolicyViolation, why))) => Err(Fatal(why)),
+        Err(Call(failure)) if failure.is_final() => Err(Fatal(failure.to_string())),
+        Err(why @ (Call(_) | Unmet(_))) => {
+            Err(Box::pin(transactions::explain(mirror, order, why)).await)
+        }
+        Ok(()) | Err(Refused(_) | Fatal(_)) => result,
     }
 }
 
@@ -113,6 +122,19 @@ fn chosen(mirror: &MirrorCoordinator, asked: &Promotion) -> Vec<Arc<TopicImage>>
     topics
 }
 
+/// A promotion that is refused imports no transactional id. One that has imported some checks again, as time has passed.
+async fn prepare(mirror: &MirrorCoordinator, order: &Order, asked: &Promotion) -> Attempt {
+    loop {
+        let (chosen, fences) = match Box::pin(check(mirror, order, asked)).await {
+            Err(why) if order.topics.is_empty() => return Err(Refused(why.to_string())),
+            checked => checked?,
+        };
+        if !Box::pin(transactions::prepare(mirror, order, asked.is_dry_run)).await? {
+            return begin(mirror, order, asked, (&chosen, &fences)).await;
+        }
+    }
+}
+
 /// The topics to promote, and the fences that they lack.
 ///
 /// New topics of the source are created first, so that the choice has them. What this node's metadata can refuse comes next, and
@@ -140,11 +162,10 @@ async fn check(
         return Err(Unmet("no topic is left to promote".to_owned()));
     }
     readiness::check(mirror, asked, &chosen)?;
+    let ids: BTreeSet<_> = chosen.iter().map(|it| it.id).collect();
     let new = |phases: &[Phase]| {
         let mut topics = mirror.topics(phases);
-        topics.retain(|it| {
-            chosen.iter().any(|one| one.id == it.id) && !order.topics.contains(it.name.as_str())
-        });
+        topics.retain(|it| ids.contains(&it.id) && !order.topics.contains(it.name.as_str()));
         topics
     };
     let fences = mirror.with_retries(MAX_LAG, async || {
@@ -156,7 +177,8 @@ async fn check(
         let seen = ends::twins(mirror, &following).await?;
         check_readers(mirror, asked, &following).await?;
         settings::follow(mirror).await?;
-        Box::pin(groups::prepare(&mirror.source, &mirror.here, &mirror.name, asked.is_dry_run)).await?;
+        Box::pin(groups::prepare(&mirror.source, &mirror.here, &mirror.name)).await?;
+        transactions::watch(mirror, order, &chosen.iter().map(|it| it.name.to_string()).collect()).await?;
         let (fences, open) = fence::plan(mirror, &seen).await?;
         if !open.is_empty() && !asked.is_cut_off {
             return Err(Unmet(format!(
@@ -169,6 +191,7 @@ async fn check(
         Ok((fences, partitions.iter().map(LocatedPartition::key).zip(ends).collect::<BTreeMap<_, _>>()))
     });
     let (fences, goals) = Box::pin(fences).await?;
+    readiness::check_size(mirror, &chosen, &fences)?;
     let has_caught_up = async || {
         let partitions = LocatedPartition::here(&new(&[Phase::Following]));
         let goals: Vec<_> = partitions
@@ -225,6 +248,7 @@ async fn begin(
         notes.extend(topics::follow(mirror).await?);
     }
     notes.extend(readiness::note(mirror, chosen));
+    notes.extend(transactions::notes(mirror, asked.is_dry_run));
     let mut all = mirror.stored().document.state.idle_fences();
     all.extend(fences.clone());
     let mut lines = fence::lines(&all);
@@ -251,7 +275,8 @@ async fn begin(
         state
             .lifted
             .retain(|topic, _| !order.topics.contains(topic));
-        order.lines.clone_from(&lines);
+        order.lines.retain(|it| it.starts_with(ABORTED));
+        order.lines.extend_from_slice(&lines);
         order.fenced_ms.get_or_insert(now_ms);
         order.step = Step::Fencing;
         Ok(Vec::new())
@@ -329,11 +354,19 @@ async fn finish(mirror: &MirrorCoordinator, order: &Order, asked: &Promotion) ->
     let living = seen.filter(|(_, there)| !topics::is_gone(there));
     let living: Vec<_> = living.map(|it| Arc::clone(it.0)).collect();
     let names: Vec<_> = living.iter().map(|it| it.name.clone()).collect();
-    let finished = groups::finish(&mirror.source, &mirror.here, &mirror.name, &names);
-    match Box::pin(finished).await {
-        Err(failure) if failure.is_final() => return Err(Fatal(failure.to_string())),
-        result => result?,
-    }
+    transactions::finish(
+        mirror,
+        order,
+        &names.iter().map(ToString::to_string).collect(),
+    )
+    .await?;
+    Box::pin(groups::finish(
+        &mirror.source,
+        &mirror.here,
+        &mirror.name,
+        &names,
+    ))
+    .await?;
     let ours = LocatedPartition::here(&topics)
         .iter()
         .map(LocatedPartition::key)
@@ -506,7 +539,7 @@ async fn reached(
 }
 
 /// A mirror that needs longer to reach the source's ends would keep producers waiting for as long.
-const MAX_LAG: Duration = Duration::from_secs(5);
+pub(super) const MAX_LAG: Duration = Duration::from_secs(5);
 /// A request that Kafka took before it saw the fence is appended within this time.
 const STILLNESS: Duration = Duration::from_millis(500);
 /// If the last records take longer, the fence and the source's ends are read anew.

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use chronik_controller::TopicImage;
+use chronik_controller::{ControllerSettings, TopicImage};
 use chronik_messages::ClusterView;
 use chronik_model::config::ValidationLevel;
 use chronik_protocol::own::mirror::Field;
 
 use super::Obstacle::Unmet;
 use super::ends::{self, LocatedPartition};
+use super::fence::Fences;
 use super::state::Promotion;
+use super::watch::Watch;
 use super::{Attempt, MirrorCoordinator, listed};
 use crate::document::is_written_by_brokers;
 use crate::progress::{Progress, State};
@@ -58,6 +60,34 @@ pub(super) fn check(
     )))
 }
 
+/// Refuses a promotion whose last step would not fit the mirror's document, or one entry of the metadata.
+pub(super) fn check_size(
+    mirror: &MirrorCoordinator,
+    topics: &[Arc<TopicImage>],
+    fences: &Fences,
+) -> Attempt {
+    let (mut document, now_ms) = (
+        mirror.stored().document.clone(),
+        mirror.handle.now().wall_ms,
+    );
+    document.state.fences.extend(fences.clone());
+    let opened = topics
+        .iter()
+        .map(|it| (it.name.to_string(), Watch::beginning(now_ms)));
+    document.state.opened.extend(opened);
+    super::put(&document)?;
+    let partitions = topics.iter().flat_map(|it| &it.partitions);
+    let records = partitions.map(|it| RECORD_BYTES + REPLICA_BYTES * it.replicas.len());
+    let bytes = records.sum::<usize>() + RECORD_BYTES * topics.len() + document.encode().len();
+    if bytes > ControllerSettings::default().max_entry_bytes {
+        let size = super::promotion::size(topics);
+        return Err(Unmet(format!(
+            "{size} are too many to open at once. Promote them in parts, with --topic"
+        )));
+    }
+    Ok(())
+}
+
 /// A line for the report, if these topics need schemas and no mirror has brought them.
 pub(super) fn note(mirror: &MirrorCoordinator, topics: &[Arc<TopicImage>]) -> Option<String> {
     let view = mirror.handle.view();
@@ -96,3 +126,7 @@ fn validated<'a>(view: &ClusterView, topics: &'a [Arc<TopicImage>]) -> Vec<&'a s
     });
     validated.map(|it| it.name.as_str()).collect()
 }
+
+/// About what the opening of a topic or a partition takes in the metadata, and what each replica adds.
+const RECORD_BYTES: usize = 80;
+const REPLICA_BYTES: usize = 8;

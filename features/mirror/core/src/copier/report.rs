@@ -32,7 +32,7 @@ pub(super) async fn watch_groups(copier: Rc<Copier>) {
     let (handle, mut unknown_since) = (&copier.handle, None);
     loop {
         handle.sleep(GROUPS_EVERY).await;
-        let listed = groups::ask(
+        let listed = groups::here::ask(
             &copier.here,
             handle.node(),
             &copier.name,

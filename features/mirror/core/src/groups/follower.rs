@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_model::mirror::Phase;
-use chronik_model::{Mono, TopicId, TopicName, mutant};
+use chronik_model::{Mono, PartitionIndex, TopicId, TopicName, mutant};
 use chronik_protocol::own::handover::{CopiedOffset, GroupAction, GroupCopy, Standing};
 
-use super::source::{self, Listed};
+use super::source::{self, Listed, Topics};
 use super::{Ends, Scope, copy, here, is_held};
 use crate::document::Source;
 use crate::runtime::{Cluster, Handle};
@@ -148,11 +148,21 @@ impl Follower {
         let (mut notes, mut copies) = (BTreeMap::new(), Vec::new());
         let at_ms = self.handle.now().wall_ms;
         let read = source::offsets(&self.source, listed, wanted, &scope.names(), true).await;
+        if read.is_empty() {
+            return notes;
+        }
+        let topics = source::topics(&self.source, scope).await;
         for (group, offsets) in read {
             let is_idle = listed.get(&group).is_some_and(|it| !it.has_members);
             let offsets = match offsets {
                 Ok(offsets) if is_idle || offsets.is_empty() || mutant!(BusyGroupOpened) => {
-                    self.has_records_of(scope, &offsets).await.map(|()| offsets)
+                    match &topics {
+                        Ok(topics) => self
+                            .has_records_of(topics, &offsets)
+                            .await
+                            .map(|()| offsets),
+                        Err(why) => Err(why.clone()),
+                    }
                 }
                 Ok(_) => Err("it has members at the source".to_owned()),
                 Err(failure) => Err(failure.to_string()),
@@ -168,13 +178,19 @@ impl Follower {
     }
 
     /// Whether the group's own partitions reach its offsets. An offset may lie beyond the source's end.
-    async fn has_records_of(&self, scope: &Scope, offsets: &[CopiedOffset]) -> Result<(), String> {
+    async fn has_records_of(
+        &self,
+        topics: &Topics,
+        offsets: &[CopiedOffset],
+    ) -> Result<(), String> {
         let own = offsets.iter();
         let own: BTreeMap<_, _> = own
             .map(|it| ((&*it.topic, it.partition), it.offset))
             .collect();
-        let is_own = |topic: &str, index| own.contains_key(&(topic, index));
-        let mut ends = source::ends(&self.source, scope, is_own).await?;
+        let partitions = own
+            .keys()
+            .filter_map(|it| Some((topics.get(it.0)?, PartitionIndex(it.1))));
+        let mut ends = source::ends(&self.source, partitions).await?;
         for ((topic, index), end) in &mut ends {
             *end = (own.get(&(topic.as_str(), index.0))).map_or(*end, |offset| *offset.min(end));
         }
@@ -186,7 +202,7 @@ impl Follower {
         let is_stored = |(group, offsets): (&String, _)| self.stored.get(group) == Some(offsets);
         let mut hindrance = None;
         if !fresh.offsets.iter().all(is_stored) {
-            match source::ends(&self.source, scope, |_, _| true).await {
+            match source::all_ends(&self.source, scope).await {
                 Ok(ends) => fresh.ends = ends,
                 Err(line) => return self.held_back(&fresh, &line),
             }
@@ -260,7 +276,7 @@ impl Follower {
             return Ok(());
         };
         scope.topics.clone_from(&read.topics);
-        let mut answers = here::store(&self.handle, &self.here, &scope, copies.clone()).await;
+        let mut answers = here::store(&self.here, &scope, copies.clone()).await;
         let mut result = Ok(());
         for copy in copies {
             assert!(copy.action != GroupAction::Hold || copy.offsets.is_empty());

@@ -11,7 +11,7 @@ use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::handover::{
     GroupCopy, HandoverEntry, HandoverRequest, HandoverResponse, HandoverStep, ProducerCopy,
-    Standing,
+    Standing, Warrant,
 };
 use chronik_protocol::own::mirror::{self, MirrorRequest, MirrorResponse};
 
@@ -51,12 +51,7 @@ pub(super) async fn list_some(
 }
 
 /// Hands each group to its coordinator, once.
-pub(super) async fn store(
-    handle: &Handle,
-    here: &Cluster,
-    scope: &Scope,
-    mut copies: Vec<GroupCopy>,
-) -> Answers {
+pub(super) async fn store(here: &Cluster, scope: &Scope, mut copies: Vec<GroupCopy>) -> Answers {
     for copy in &mut copies {
         copy.note = copy.note.chars().take(NOTE_CHARS).collect();
     }
@@ -67,21 +62,20 @@ pub(super) async fn store(
         groups,
     };
     let way = (OFFSETS_TOPIC, Target::Group as fn(_) -> _);
-    hand_over(handle, here, &scope.name, way, named.collect(), step).await
+    hand_over(here, &scope.name, way, named.collect(), step).await
 }
 
 /// Hands each transactional id to its coordinator, once.
-pub(super) async fn import(
-    handle: &Handle,
+pub(crate) async fn import(
     here: &Cluster,
-    scope: &Scope,
+    mirror: &str,
+    writer: Warrant,
     copies: Vec<ProducerCopy>,
 ) -> Answers {
     let named = (copies.into_iter()).map(|it| (it.transactional_id.clone(), it));
-    let writer = scope.writer;
     let step = |producers| HandoverStep::Producers { writer, producers };
     let way = (TRANSACTIONS_TOPIC, Target::Transaction as fn(_) -> _);
-    hand_over(handle, here, &scope.name, way, named.collect(), step).await
+    hand_over(here, mirror, way, named.collect(), step).await
 }
 
 /// Whether a refusal is one of those that end by themselves within moments.
@@ -157,13 +151,13 @@ fn may_differ(ends: &mirror::Ends, end: Offset) -> bool {
 
 /// `topic` holds the coordinators, and `target` finds one.
 async fn hand_over<T: Clone>(
-    handle: &Handle,
     here: &Cluster,
     mirror: &str,
     (topic, target): (&str, fn(String) -> Target),
     copies: Vec<(String, T)>,
     step: impl Fn(Vec<T>) -> HandoverStep,
 ) -> Answers {
+    let handle = here.handle();
     if let Some((name, _)) = copies.first()
         && handle.view().image.topic_by_name(topic).is_none()
     {

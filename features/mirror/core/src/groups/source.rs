@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_client_core::calls::{self, GroupOffsets, LATEST, PartitionName, ReadLimit};
+use chronik_client_core::calls::{self, GroupOffsets, LATEST, PartitionName, ReadLimit, Topic};
 use chronik_executor::join_all;
 use chronik_messages::OFFSETS_TOPIC;
-use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicId, TopicName};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::own::handover::CopiedOffset;
 
 use super::{AT_ONCE, Ends, Scope, fits};
@@ -20,6 +20,9 @@ pub(super) struct ListedGroup {
     pub(super) has_members: bool,
     is_share: bool,
 }
+
+/// By name.
+pub(super) type Topics = BTreeMap<TopicName, Topic>;
 
 /// By group id, its offsets in order.
 type Fetched = BTreeMap<String, Result<Vec<CopiedOffset>, Failure>>;
@@ -52,7 +55,7 @@ pub(super) async fn all_groups(source: &Cluster) -> Result<Listed, Failure> {
 
 /// A broker lists what it coordinates, and says nothing of what has no coordinator at the moment. So a list counts only if
 /// each partition of the coordinators' topic had one leader before and after. Who may not see that topic can not tell.
-pub(super) async fn whole<T>(
+pub(crate) async fn whole<T>(
     source: &Cluster,
     topic: &str,
     list: impl Future<Output = Result<T, Failure>>,
@@ -137,30 +140,40 @@ pub(super) async fn sharers(
     Ok(found)
 }
 
-/// The high watermarks of the chosen partitions.
+/// The topics of the scope, by name.
 ///
-/// It fails if any topic of the scope is gone. The source has then dropped its offsets, and we must not follow it in that.
-pub(super) async fn ends(
-    source: &Cluster,
-    scope: &Scope,
-    is_chosen: impl Fn(&str, i32) -> bool,
-) -> Result<Ends, String> {
+/// It fails if any is gone. The source has then dropped its offsets, and we must not follow it in that.
+pub(super) async fn topics(source: &Cluster, scope: &Scope) -> Result<Topics, String> {
     let names: Vec<TopicName> = scope.topics.keys().cloned().collect();
-    let seen = source.topics(Some(&names)).await;
-    let seen = seen.map_err(|it| it.to_string())?.into_iter();
-    let seen: BTreeMap<_, _> = seen.map(|it| (it.name.clone(), it)).collect();
-    let mut by_leader = BTreeMap::<NodeId, Vec<_>>::new();
-    for (name, id) in &scope.topics {
-        let topic = seen.get(name).filter(|it| it.error_code == 0);
+    let seen = source.topics(Some(&names)).await?.into_iter();
+    let mut seen: Topics = seen.map(|it| (it.name.clone(), it)).collect();
+    let found = scope.topics.iter().map(|(name, id)| {
+        let topic = seen.remove(name).filter(|it| it.error_code == 0);
         let topic = topic.filter(|it| it.id == *id || [it.id, *id].contains(&TopicId::ZERO));
         let topic = topic.ok_or_else(|| format!("the source does not show the topic {name}"))?;
-        for led in (topic.partitions.iter()).filter(|it| is_chosen(name.as_str(), it.index.0)) {
-            let (leader, index) = (led.leader, led.index);
-            let leader = leader
-                .ok_or_else(|| format!("{name} [{}] has no leader at the source", index.0))?;
-            let asked = by_leader.entry(leader).or_default();
-            asked.push(((name.clone(), index), led.leader_epoch));
-        }
+        Ok((name.clone(), topic))
+    });
+    found.collect()
+}
+
+/// The high watermarks of all partitions of the scope.
+pub(super) async fn all_ends(source: &Cluster, scope: &Scope) -> Result<Ends, String> {
+    let topics = topics(source, scope).await?;
+    let all = (topics.values())
+        .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it.index)));
+    ends(source, all).await
+}
+
+/// The high watermarks of those of the partitions that exist.
+pub(super) async fn ends(
+    source: &Cluster,
+    partitions: impl Iterator<Item = (&Topic, PartitionIndex)>,
+) -> Result<Ends, String> {
+    let mut by_leader = BTreeMap::<NodeId, Vec<_>>::new();
+    for (name, led) in partitions.filter_map(|(it, index)| Some((&it.name, it.partition(index)?))) {
+        let lacks = || format!("{name} [{}] has no leader at the source", led.index.0);
+        let asked = by_leader.entry(led.leader.ok_or_else(lacks)?).or_default();
+        asked.push(((name.clone(), led.index), led.leader_epoch));
     }
     let calls = (by_leader.into_iter()).map(|(leader, topics)| ends_at(source, leader, topics));
     let mut ends = Ends::new();
@@ -170,7 +183,8 @@ pub(super) async fn ends(
     Ok(ends)
 }
 
-async fn ends_at(
+/// The high watermarks of partitions of one leader, which must have these epochs.
+pub(crate) async fn ends_at(
     source: &Cluster,
     leader: NodeId,
     asked: Vec<(PartitionName, LeaderEpoch)>,
