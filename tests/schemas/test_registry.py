@@ -21,6 +21,7 @@ from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, server_binary
 from support.metrics import scrape
 from support.proc import memory_mib
+from support.producing import write_records
 from support.serving import BrokerFactory
 
 pytestmark = pytest.mark.chronik_only
@@ -215,6 +216,19 @@ def test_a_backup_brings_the_registry_along_and_a_restore_without_it_warns(start
     for registry, is_warned in ((other, True), (source, False)):
         done = attempt("restore", tmp_path, "--topic", "orders", "--as", "again", brokers=registry.broker.bootstrap)
         assert done.returncode == 0 and ("schema registry" in done.stdout + done.stderr) == is_warned, done
+
+
+def test_a_restore_warns_of_schemas_that_neither_the_snapshot_nor_the_cluster_has(start: Start, tmp_path: Path):
+    source, empty = start(), start()
+    framed = b"\0" + source.register("orders-value", fixed(1)).to_bytes(4) + b"x"
+    for topic, value in (("orders", framed), ("plain", b"text")):
+        create_topic(source.broker.bootstrap, topic, 1)
+        write_records(source.broker.bootstrap, topic, [{"value": value}])
+    assert attempt("create", tmp_path, "--topic", "orders,plain", brokers=source.broker.bootstrap).returncode == 0
+
+    for registry, topic, is_warned in ((empty, "orders", True), (empty, "plain", False), (source, "orders", False)):
+        done = attempt("restore", tmp_path, "--topic", topic, "--as", f"{topic}-2", brokers=registry.broker.bootstrap)
+        assert done.returncode == 0 and ("the schema ids 1," in done.stdout) == is_warned, done
 
 
 def test_a_backup_knows_the_registry_under_another_name(start: Start, tmp_path: Path):

@@ -11,6 +11,7 @@ use super::{seen, source_failure};
 use crate::error::CommandError;
 use crate::transfer::cluster::{Cluster, Owner};
 use crate::transfer::selection::Selection;
+use crate::transfer::work::Work;
 
 /// An offset, or why it is not known.
 type Mark = Result<i64, String>;
@@ -47,13 +48,19 @@ pub(super) fn read(
     }
     listed.retain(|it| moves(it.name.as_str()));
     let extents = extents(cluster, &listed);
-    let topics = listed.iter().zip(extents);
-    let mut topics: Vec<_> = topics
-        .map(|(it, extents)| topic(cluster, it, extents))
-        .collect();
-    for (topic, listed) in topics.iter_mut().zip(&listed).filter(|_| !is_by_backup) {
-        try_mirror(cluster, &listed.name, topic);
-    }
+    let jobs: Vec<_> = listed.iter().zip(extents).collect();
+    let others = cluster.others().map_err(source_failure)?;
+    let topics = Work::new(("checked", "topics"), None).run(
+        &jobs,
+        others,
+        |cluster, (listed, extents)| {
+            let mut topic = topic(cluster, listed, extents.clone());
+            if !is_by_backup {
+                try_mirror(cluster, &listed.name, &mut topic);
+            }
+            Ok(topic)
+        },
+    )?;
     Ok(Source {
         groups: groups(cluster, &topics),
         topics,
@@ -63,11 +70,7 @@ pub(super) fn read(
         defaults: seen(cluster.settings(Owner::AllBrokers)).map(|it| it.0),
         users: seen(cluster.users()),
         rules: rules(cluster),
-        transactional_ids: if is_by_backup {
-            Ok(())
-        } else {
-            seen(cluster.try_transactional_ids())
-        },
+        transactional_ids: seen(cluster.try_transactional_ids()),
         tokens: cluster.tokens(),
     })
 }
@@ -151,12 +154,15 @@ fn try_mirror(cluster: &mut Cluster, name: &TopicName, topic: &mut Topic) {
 
 fn groups(cluster: &mut Cluster, topics: &[Topic]) -> Seen<Vec<Group>> {
     // Only this list fails if a coordinator is missing.
-    seen(cluster.groups())?;
+    let listed = seen(cluster.all_groups())?;
+    let mut known = cluster.committed_at_once(&listed);
     let moved: BTreeSet<_> = topics.iter().map(|it| &it.name).collect();
     let groups = seen(cluster.group_kinds())?
         .into_iter()
         .map(|(name, kind)| {
-            let offsets = seen(cluster.committed(&name));
+            let offsets = known
+                .remove(&name)
+                .map_or_else(|| seen(cluster.committed(&name)), Ok);
             Group {
                 has_offsets: offsets.map(|all| all.iter().any(|it| moved.contains(&it.topic))),
                 name,

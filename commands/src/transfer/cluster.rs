@@ -9,6 +9,7 @@ mod rules;
 mod settings;
 mod shares;
 mod survey;
+mod transactional_ids;
 mod transactions;
 
 use std::collections::BTreeMap;

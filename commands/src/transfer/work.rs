@@ -120,10 +120,11 @@ impl Work {
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
             }
             if system::now() >= tell_at {
-                let ((verb, items), bytes, count) = (self.words, size(self.bytes()), done.len());
-                crate::tell(&format_args!(
-                    "{bytes} {verb}, {count} of {total} {items} done"
-                ));
+                let ((verb, items), count) = (self.words, done.len());
+                crate::tell(&match self.bytes() {
+                    0 => format!("{count} of {total} {items} {verb}"),
+                    bytes => format!("{} {verb}, {count} of {total} {items} done", size(bytes)),
+                });
                 tell_at = system::now() + PROGRESS_EVERY;
             }
         }

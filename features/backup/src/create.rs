@@ -1,6 +1,6 @@
-//! `backup create`: group offsets first, then the ends of the partitions, then their records, and the snapshot last.
+//! `backup create`: group offsets and transactional ids first, then the ends of the partitions, then their records, and the snapshot last.
 //!
-//! In that order every committed offset lies within the records, and a run that is interrupted leaves no snapshot.
+//! In that order every committed offset and transaction lies within the records, and a run that is interrupted leaves no snapshot.
 
 mod copy;
 mod groups;
@@ -14,15 +14,17 @@ use chronik_cli::CommandError;
 use chronik_cli::report::{Report, count, size};
 use chronik_cli::transfer::cluster::{Cluster, Owner};
 use chronik_cli::transfer::work::Work;
-use chronik_client::{EARLIEST, LATEST, LogMark, now_ms};
+use chronik_client::{ClientResult, EARLIEST, LATEST, LogMark, now_ms};
 use chronik_mirror::coordinator::INHERITED_KEYS;
 use chronik_model::{TopicId, calendar};
+use chronik_protocol::own::handover::ProducerCopy;
 use chronik_protocol::own::registry::DEFAULT_TOPIC;
 use serde_json::json;
 
 use crate::args::CreateArgs;
 use crate::backup::Backup;
 use crate::snapshot::{Partition, Snapshot, Topic};
+use crate::transactional_ids;
 use copy::{Copier, Job};
 use groups::Groups;
 
@@ -38,6 +40,7 @@ pub(crate) fn run(
     let groups = Groups::read(cluster, args.allow_missing, &mut notes)?;
     let registry_topic = cluster.registry_topic();
     let (found, unselected) = select(args, cluster, &registry_topic, &mut notes)?;
+    let ids = cluster.transactional_ids();
     let time_ms = now_ms();
     // Asked first, so that only an open transaction makes a high watermark lie behind a stable end.
     let high_watermarks = cluster.offsets(&found, LogMark::uncommitted(LATEST), false);
@@ -85,6 +88,7 @@ pub(crate) fn run(
         copier.copy(cluster, job)
     })?;
     check_same_topics(cluster, &found)?;
+    add_ids(&mut snapshot, ids, previous.as_ref(), &copier)?;
 
     let partitions = snapshot.topics.iter_mut().flat_map(|it| &mut it.partitions);
     for (place, copied) in partitions.zip(copied) {
@@ -92,15 +96,41 @@ pub(crate) fn run(
         notes.extend(copied.notes);
     }
     snapshot.format = snapshot.needed_format();
+    note_held_back(&mut snapshot, high_watermarks);
+    groups.add_to(&mut snapshot);
+    backup.publish(&snapshot)?;
+    Ok(report(&snapshot, notes, began))
+}
+
+/// Stores the transactional ids. A cluster that does not tell them still gets a backup of its records.
+fn add_ids(
+    snapshot: &mut Snapshot,
+    ids: ClientResult<Vec<ProducerCopy>>,
+    previous: Option<&Snapshot>,
+    copier: &Copier<'_>,
+) -> Result<(), CommandError> {
+    let previous = previous.filter(|_| !copier.args.full).into_iter();
+    let reusable = (previous.flat_map(|it| &it.transactional_ids))
+        .filter(|it| copier.stored.get(&it.key_of_ids()) == Some(&it.bytes));
+    match ids {
+        Ok(ids) => {
+            snapshot.transactional_ids =
+                transactional_ids::write(copier.backup, ids, snapshot.number, reusable)?
+        }
+        Err(why) => snapshot
+            .rules_missing
+            .push(format!("the snapshot has no transactional ids: {why}")),
+    }
+    Ok(())
+}
+
+fn note_held_back(snapshot: &mut Snapshot, high_watermarks: Vec<Vec<Result<i64, String>>>) {
     for (topic, marks) in snapshot.topics.iter_mut().zip(high_watermarks) {
         for (partition, mark) in topic.partitions.iter_mut().zip(marks) {
             let behind = mark.ok().filter(|_| partition.missing.is_none());
             partition.held_back = behind.map_or(0, |it| it - partition.end).max(0);
         }
     }
-    groups.add_to(&mut snapshot);
-    backup.publish(&snapshot)?;
-    Ok(report(&snapshot, notes, began))
 }
 
 /// Adds ACLs and quotas. A user who may read records but not these still gets a backup.
@@ -262,6 +292,7 @@ fn report(snapshot: &Snapshot, mut notes: Vec<String>, began: Instant) -> Report
             "snapshot": snapshot.number, "time": time, "topics": snapshot.topics.len(), "partitions": partitions,
             "groups": snapshot.group_count(), "bytes": snapshot.bytes(), "new_bytes": new_bytes, "seconds": seconds,
             "acls": snapshot.acls.len(), "quotas": snapshot.quotas.iter().map(|it| it.values.len()).sum::<usize>(),
+            "transactional_ids": snapshot.transactional_ids.iter().map(|it| it.records).sum::<u64>(),
             "complete": snapshot.missing().is_empty(),
             "held_back_offsets": snapshot.partitions().map(|it| it.held_back).sum::<i64>(),
         }),

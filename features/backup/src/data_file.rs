@@ -76,11 +76,17 @@ impl DataFile {
 
     /// Its key in the store, in the directory of its partition.
     pub(crate) fn key(&self, directory: &str) -> String {
+        format!("{directory}/{}.log", self.stem())
+    }
+
+    /// The key of a file with transactional ids. To a version that does not know these it is a foreign file, which `prune` spares.
+    pub(crate) fn key_of_ids(&self) -> String {
+        format!("data/__transaction_state/{}.ids", self.stem())
+    }
+
+    fn stem(&self) -> String {
         let (first, end, snapshot) = (self.first, self.end, self.snapshot);
-        format!(
-            "{directory}/{first:020}.{end:020}.{snapshot}.{:.16}.log",
-            self.sha256
-        )
+        format!("{first:020}.{end:020}.{snapshot}.{:.16}", self.sha256)
     }
 
     pub(crate) fn is_possible(&self) -> bool {
@@ -96,7 +102,7 @@ pub(crate) fn snapshot_of(key: &str) -> Option<u64> {
     let name = key.rsplit('/').next()?;
     let is_offset = |text: &str| text.len() == 20 && text.parse::<u64>().is_ok();
     match name.split('.').collect::<Vec<_>>()[..] {
-        [first, end, snapshot, _, "log", ..] if is_offset(first) && is_offset(end) => {
+        [first, end, snapshot, _, "log" | "ids", ..] if is_offset(first) && is_offset(end) => {
             snapshot.parse().ok()
         }
         _ => None,

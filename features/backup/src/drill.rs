@@ -18,8 +18,8 @@ use serde_json::json;
 use crate::args::{DrillArgs, RestoreOptions};
 use crate::backup::Backup;
 use crate::elsewhere::Elsewhere;
-use crate::restore;
 use crate::snapshot::{Partition, Topic};
+use crate::{restore, transactional_ids};
 
 /// Starts a broker in an empty directory. It must delete and compact nothing.
 pub type StartThrowaway = fn(&Path) -> io::Result<Throwaway>;
@@ -82,6 +82,10 @@ pub(crate) fn run(
     let elsewhere = Elsewhere::find(backup, &snapshot, &args.topics).map_err(faulty)?;
     let source = (backup, &snapshot, &elsewhere);
     let mut report = restore::run(&options, source, &mut cluster).map_err(faulty)?;
+    // A restore goes on without a damaged one.
+    for file in &snapshot.transactional_ids {
+        transactional_ids::read(backup, file).map_err(faulty)?;
+    }
 
     let topics = snapshot
         .topics

@@ -17,6 +17,7 @@ mod inspect;
 mod prune;
 mod restore;
 mod snapshot;
+mod transactional_ids;
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `backup restore`: checks everything, creates the topics closed, commits the group offsets, fills the logs, and opens
+//! `backup restore`: checks everything, brings the transactional ids, creates the topics closed, commits the group offsets, fills the logs, and opens
 //! the topics.
 //!
 //! The offsets come before the records, so a consumer that connects meanwhile finds its place and waits there.
@@ -23,6 +23,7 @@ use crate::args::RestoreOptions;
 use crate::backup::Backup;
 use crate::elsewhere::Elsewhere;
 use crate::snapshot::{Group, Snapshot};
+use crate::transactional_ids;
 use fill::Filling;
 use plan::Plan;
 
@@ -36,6 +37,11 @@ pub(crate) fn run(
     let mut notes = plan.notes.clone();
     notes.extend(snapshot.held_back());
     notes.extend(schemas::note(&plan, backup, cluster));
+    // The records matter more, so they come back in any case.
+    let ids = restore_ids(&plan, backup, cluster).unwrap_or_else(|why| {
+        notes.push(format!("Flink jobs can not resume, as transactional ids are missing: {why}. Repair that, and run the restore again"));
+        0
+    });
     let work = Work::new(("restored", "partitions"), options.rate);
     carry_out(&plan, backup, cluster, &work, &mut notes).map_err(|cause| {
         CommandError::Unfinished {
@@ -66,11 +72,33 @@ pub(crate) fn run(
         figures: json!({
             "snapshot": snapshot.number, "time": time, "topics": plan.topics.len(), "partitions": partitions().count(),
             "bytes": bytes, "sent_bytes": work.bytes(), "groups": groups, "group_offsets": offsets,
-            "seconds": seconds,
+            "transactional_ids": ids, "seconds": seconds,
         }),
         notes,
         fault: None,
     })
+}
+
+/// Returns how many ids the cluster has taken. A copy under another name needs none, nor does a cluster that has lost only some topics.
+fn restore_ids(
+    plan: &Plan<'_>,
+    backup: &Backup,
+    cluster: &mut Cluster,
+) -> Result<usize, CommandError> {
+    let (snapshot, files) = (plan.snapshot, &plan.snapshot.transactional_ids);
+    if files.is_empty()
+        || plan.options.rename.is_some()
+        || (cluster.introduce()?.0 == snapshot.cluster_id
+            && !plan.topics.is_empty()
+            && !plan.is_alone(cluster)?)
+    {
+        return Ok(0);
+    }
+    let work = Work::new(("restored", "files of transactional ids"), None);
+    let taken = work.run(files, cluster.others()?, |cluster, file| {
+        Ok(cluster.restore_transactional_ids(&transactional_ids::read(backup, file)?)?)
+    })?;
+    Ok(taken.into_iter().sum())
 }
 
 fn carry_out(
@@ -89,11 +117,16 @@ fn carry_out(
     }
     notes.extend(settings::restore_defaults(plan, cluster)?);
     notes.extend(schemas::leave_gap(plan, backup, cluster)?);
+    let others = cluster.others()?;
+    let begun =
+        Work::new(("created", "topics"), None).run(&plan.topics, &others, |cluster, topic| {
+            let gone = || CommandError::Failed(format!("topic {} was deleted", topic.name));
+            let topic_id = cluster.begin(&topic.begin)?.ok_or_else(gone)?.id;
+            Ok((topic_id, settings::settle(plan, topic, cluster)?))
+        })?;
     let (mut ids, mut fillings) = (Vec::new(), Vec::new());
-    for topic in &plan.topics {
-        let gone = || CommandError::Failed(format!("topic {} was deleted", topic.name));
-        let topic_id = cluster.begin(&topic.begin)?.ok_or_else(gone)?.id;
-        notes.extend(settings::settle(plan, topic, cluster)?);
+    for (topic, (topic_id, of_settings)) in plan.topics.iter().zip(begun) {
+        notes.extend(of_settings);
         ids.push(topic_id);
         fillings.extend(topic.source.indexed().map(|(index, source)| Filling {
             name: &topic.name,
@@ -106,13 +139,11 @@ fn carry_out(
         }));
     }
     notes.extend(groups::restore_settings(plan, cluster));
-    for group in &plan.groups {
-        commit(group, cluster)?;
-    }
+    Work::new(("restored", "groups"), None)
+        .run(&plan.groups, &others, |cluster, it| commit(it, cluster))?;
     for group in &plan.share_groups {
         groups::restore(group, cluster)?;
     }
-    let others = cluster.others()?;
     // The second pass checks every end, and mends a log that has lost records while the others were filled.
     for _pass in 0..2 {
         work.run(&fillings, &others, |cluster, it| {

@@ -46,7 +46,7 @@ pub(crate) struct Snapshot {
     /// By entity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) quotas: Vec<Quota>,
-    /// Why ACLs or quotas are absent, one line each.
+    /// Why ACLs, quotas or transactional ids are absent, one line each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) rules_missing: Vec<String>,
     /// The cluster's `registry.topic`, unless that is `_schemas`.
@@ -58,6 +58,9 @@ pub(crate) struct Snapshot {
     /// What was set on groups of any type, by their names.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) group_settings: BTreeMap<String, Settings>,
+    /// See [`crate::transactional_ids`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) transactional_ids: Vec<DataFile>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,6 +149,9 @@ impl Snapshot {
             ));
         }
         let snapshot: Self = serde_json::from_slice(body).map_err(unreadable)?;
+        if !snapshot.transactional_ids.iter().all(DataFile::is_possible) {
+            return Err("is no snapshot: a file of transactional ids is impossible".to_owned());
+        }
         match snapshot.topics.iter().find(|topic| !topic.is_possible()) {
             Some(topic) => Err(format!(
                 "is no snapshot: topic {:?} is impossible",
@@ -157,7 +163,11 @@ impl Snapshot {
 
     /// Every data file with its key in the store.
     pub(crate) fn files(&self) -> impl Iterator<Item = (String, &DataFile)> {
-        self.topics.iter().flat_map(Topic::files)
+        let of_ids = self
+            .transactional_ids
+            .iter()
+            .map(|it| (it.key_of_ids(), it));
+        self.topics.iter().flat_map(Topic::files).chain(of_ids)
     }
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &Partition> {

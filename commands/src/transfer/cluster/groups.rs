@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 
 use chronik_client::{
-    ClientError, ClientResult, OrRefused, Target, call_coordinator, calls, check,
+    BrokerVersions, ClientError, ClientResult, OrRefused, Target, call_coordinator, calls, check,
 };
 use chronik_model::batch::partition_for_group;
-use chronik_model::{ErrorCode, PartitionIndex};
+use chronik_model::{ErrorCode, NodeId, PartitionIndex};
 
 use super::{Cluster, OFFSETS_TOPIC};
 use crate::transfer::state::CommittedOffset;
 
 /// Most offsets of one commit, which becomes one batch.
 const OFFSETS_AT_ONCE: usize = 200;
+/// Most groups of one OffsetFetch.
+const GROUPS_AT_ONCE: usize = 100;
 
 /// A group as brokers list it.
 #[derive(Debug, Clone, Copy)]
@@ -21,6 +23,8 @@ pub struct Listed {
     pub has_members: bool,
     /// Whether it is a share group.
     pub is_share: bool,
+    /// The broker that has listed it.
+    pub coordinator: NodeId,
 }
 
 impl Cluster {
@@ -53,7 +57,7 @@ impl Cluster {
     pub fn some_groups(&mut self) -> BTreeMap<String, Listed> {
         let mut groups = BTreeMap::new();
         for node in self.client.nodes().unwrap_or_default() {
-            groups.extend(self.groups_of(Target::Broker(node)).unwrap_or_default());
+            groups.extend(self.groups_of(node).unwrap_or_default());
         }
         groups
     }
@@ -85,17 +89,20 @@ impl Cluster {
     fn listed_groups(&mut self) -> ClientResult<BTreeMap<String, Listed>> {
         let mut groups = BTreeMap::new();
         for node in self.client.nodes()? {
-            groups.extend(self.groups_of(Target::Broker(node))?);
+            groups.extend(self.groups_of(node)?);
         }
         Ok(groups)
     }
 
-    fn groups_of(&mut self, broker: Target) -> ClientResult<Vec<(String, Listed)>> {
-        let answer = self.client.call(broker, &calls::list_groups(&[]))?;
+    fn groups_of(&mut self, coordinator: NodeId) -> ClientResult<Vec<(String, Listed)>> {
+        let answer = self
+            .client
+            .call(Target::Broker(coordinator), &calls::list_groups(&[]))?;
         let groups = answer.or_refused("list the groups")?.into_iter().map(|it| {
             let listed = Listed {
                 has_members: it.has_members(),
                 is_share: it.kind.eq_ignore_ascii_case("share"),
+                coordinator,
             };
             (it.id, listed)
         });
@@ -114,6 +121,34 @@ impl Cluster {
             }
             answer.committed().or_refused(what)
         })
+    }
+
+    /// [`Self::committed`] for many groups, with few requests and no second attempt. A group without an answer is left out.
+    pub fn committed_at_once(
+        &mut self,
+        groups: &BTreeMap<String, Listed>,
+    ) -> BTreeMap<String, Vec<CommittedOffset>> {
+        let (mut by_node, mut found) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+        for (name, group) in groups.iter().filter(|it| !it.1.is_share) {
+            by_node
+                .entry(Target::Broker(group.coordinator))
+                .or_default()
+                .push(name.clone());
+        }
+        for (node, names) in by_node {
+            let Ok(Ok(versions)) = self.client.call(node.clone(), &BrokerVersions::ask()) else {
+                continue;
+            };
+            let chunks = names.chunks(GROUPS_AT_ONCE);
+            let calls = chunks.flat_map(|it| calls::fetch_offsets_of_groups(&versions, it, false));
+            let answers = calls.map_while(|it| self.client.call(node.clone(), &it).ok());
+            found.extend(
+                answers
+                    .flatten()
+                    .filter_map(|(name, it)| Some((name, it.committed().ok()?))),
+            );
+        }
+        found
     }
 
     /// Commits for a group without members. The offsets have no leader epoch: it would be another cluster's.

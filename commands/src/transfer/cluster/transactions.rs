@@ -1,7 +1,7 @@
 //! Open transactions, as their partitions and their coordinators know them (KIP-664).
 
 use chronik_client::calls::{self, ProducerState};
-use chronik_client::{ClientError, ClientResult, OrRefused, Target, check};
+use chronik_client::{ClientResult, OrRefused, Target, check};
 use chronik_mirror::check::OpenTransaction;
 use chronik_model::PartitionIndex;
 
@@ -33,20 +33,6 @@ impl Cluster {
                 is_coordinated: coordinated.contains(&it.producer_id.0),
             });
             Ok(open.collect())
-        })
-    }
-
-    /// Asks each broker for all its transactional ids, as a promotion does. That needs none from a broker that is too old.
-    pub(crate) fn try_transactional_ids(&mut self) -> ClientResult<()> {
-        let request = calls::list_transactions(&[]);
-        self.with_retries(None, |it| {
-            let mut nodes = it.client.nodes()?.into_iter();
-            nodes.try_for_each(
-                |node| match it.client.call(Target::Broker(node), &request) {
-                    Err(ClientError::Unsupported { .. }) => Ok(()),
-                    listed => listed?.or_refused("list the transactional ids").map(drop),
-                },
-            )
         })
     }
 

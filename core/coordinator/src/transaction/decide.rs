@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use chronik_model::{ErrorCode, ProducerEpoch, ProducerId, mutant};
 
+use super::import::RESTORED_TIMEOUT_MS;
 use super::request::{AddPartitions, EndTxn, InitProducer, Joining};
 use super::response::TxnResponse;
 use super::state::{LAST_EPOCH, Producer, RAISING, Transaction, TxnState};
@@ -86,6 +87,7 @@ impl Decider<'_> {
         stored: Option<&Transaction>,
         request: &AddPartitions,
     ) -> Result<Decision, Hindrance> {
+        let stored = stored.filter(|it| it.timeout_ms != RESTORED_TIMEOUT_MS);
         let stored = stored.ok_or(NOT_ITS_ID)?;
         check_owner(stored.owner(), request.producer)?;
         if stored.state.is_finishing() {

@@ -1,4 +1,7 @@
 //! Transactional ids that a mirror brings from its source, so that their producers go on and fenced ones stay fenced.
+//!
+//! A restore brings them too, so that a sink such as Flink's can repeat its last commit. But their producers must begin anew: the
+//! backup may lack the first half of a transaction that one of them is in.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,13 +14,16 @@ use super::state::{Producer, RAISING, Transaction, TxnState};
 use crate::topics::Topics;
 use crate::warrant::Warrant;
 
+/// The timeout of a restored id. It opens no transaction until InitProducerId sets another.
+pub(super) const RESTORED_TIMEOUT_MS: i32 = 0;
+
 /// A transactional id as another cluster has it, between two transactions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportProducer {
     /// Whose.
     pub transactional_id: Arc<str>,
-    /// Who asks.
-    pub warrant: Warrant,
+    /// The mirror that asks; `None` for a restore.
+    pub warrant: Option<Warrant>,
     /// Who has it.
     pub producer: Producer,
     /// How long each of its transactions may be open.
@@ -35,7 +41,7 @@ impl ImportProducer {
         stored: Option<&Transaction>,
         topics: &dyn Topics,
     ) -> Option<TxnResponse> {
-        if let Err(error) = self.warrant.check(topics) {
+        if let Some(Err(error)) = self.warrant.as_ref().map(|it| it.check(topics)) {
             return Some(TxnResponse::Refused(error));
         }
         let Producer { id, epoch } = self.producer;
@@ -64,7 +70,7 @@ impl ImportProducer {
                 .then(|| ProducerEpoch(epoch.0 - 1)),
             previous_id: None,
             next_id: None,
-            timeout_ms: self.timeout_ms,
+            timeout_ms: (self.warrant.as_ref()).map_or(RESTORED_TIMEOUT_MS, |_| self.timeout_ms),
             partitions: BTreeSet::new(),
             started_ms: self.committed.map_or(-1, |_| self.started_ms),
             updated_ms: now_ms,
@@ -79,8 +85,11 @@ impl ImportProducer {
         let is_later = if stored.producer.id == self.producer.id {
             stored.producer.epoch < self.producer.epoch
         } else {
-            self.warrant.replaces && stored.updated_ms < self.started_ms
+            self.warrant.as_ref().is_some_and(|it| it.replaces)
+                && stored.updated_ms < self.started_ms
         };
-        !stored.state.is_open() && (stored.is_imported || is_later)
+        // A backup may be older than what a mirror has brought.
+        let is_as_new = self.warrant.is_some() || stored.timeout_ms == RESTORED_TIMEOUT_MS;
+        !stored.state.is_open() && ((stored.is_imported && is_as_new) || is_later)
     }
 }

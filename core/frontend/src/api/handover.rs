@@ -2,6 +2,7 @@
 //!
 //! - Each group and each id has its own answer: NOT_COORDINATOR where another broker has it.
 //! - Offsets of topics and partitions that this broker does not know are left out.
+//! - Ids without a mirror's name come from a restore, from level 2 on.
 //! - A list is refused while a coordinator of this broker loads, as ListGroups is.
 
 use std::collections::BTreeSet;
@@ -13,9 +14,9 @@ use chronik_coordinator::{
     MirrorGroup, MirrorStage, MirroredGroup, Producer, TxnRequest, TxnResponse,
 };
 use chronik_messages::PartitionAnswer;
-use chronik_model::ErrorCode;
 use chronik_model::codec::field::Field;
 use chronik_model::rights::Operation::{Alter, Describe};
+use chronik_model::{ErrorCode, Form};
 use chronik_protocol::messages::GroupId;
 use chronik_protocol::own::handover::{
     CopiedOffset, GroupAction, GroupCopy, HandoverEntry, HandoverRequest, HandoverResponse,
@@ -58,8 +59,14 @@ pub(super) fn handle(
             let topics = Arc::new(topics.into_iter().collect());
             copy_groups(context, reply, &warrant(writer), &topics, groups)
         }
+        HandoverStep::Producers { producers, .. } if mirror.is_empty() => {
+            if context.view.image.level() < Form::Field("restored id").level() {
+                return refuse(reply, ErrorCode::UnsupportedVersion).map(Outcome::Reply);
+            }
+            import(context, reply, None, producers)
+        }
         HandoverStep::Producers { writer, producers } => {
-            import(context, reply, &warrant(writer), producers)
+            import(context, reply, Some(&warrant(writer)), producers)
         }
     }
 }
@@ -121,13 +128,13 @@ fn copy_groups(
 fn import(
     context: &Context<'_>,
     reply: ReplyTo,
-    warrant: &coordinator::Warrant,
+    warrant: Option<&coordinator::Warrant>,
     copies: Vec<ProducerCopy>,
 ) -> Result<Outcome, HandlerError> {
     let questions = copies.iter().map(|copy| {
         Ok(TxnRequest::Import(ImportProducer {
             transactional_id: copy.transactional_id.as_str().into(),
-            warrant: warrant.clone(),
+            warrant: warrant.cloned(),
             producer: Producer {
                 id: copy.producer_id,
                 epoch: copy.epoch,

@@ -61,6 +61,7 @@ impl Form<'_> {
             Self::Key("sasl.oauthbearer.allow.unverified.issuer" | "streams.assignor.name") => Some(Level::TWO),
             Self::Key("streams.rack.aware.assignment.tags") => Some(Level::TWO),
             Self::Field("tiered mirror") => Some(Level::TWO),
+            Self::Field("restored id") => Some(Level::TWO),
             Self::Field("lag") => Some(Level::TWO),
             Self::Key("chronik.registry.id.floor" | "chronik.registry.topic.delete.enable") => Some(Level::TWO),
             Self::Field("longest transaction") => Some(Level::TWO),

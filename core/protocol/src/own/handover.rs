@@ -9,7 +9,7 @@ use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, fields};
 /// One step for one mirror. Each may be repeated without harm.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HandoverRequest {
-    /// The mirror's name.
+    /// The mirror's name. A restore sends [`HandoverStep::Producers`] without one, and its warrant is not looked at.
     pub mirror: String,
     /// What is to be done.
     pub step: HandoverStep,
@@ -88,7 +88,7 @@ pub struct CopiedOffset {
     pub metadata: String,
 }
 
-/// A transactional id of the source.
+/// A transactional id of the source. Backups store its bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerCopy {
     /// The id.

@@ -35,9 +35,12 @@ impl Groups {
             }
             Err(error) => return Err(without_snapshot(&error)),
         };
+        let mut known = cluster.committed_at_once(&listed);
         for (name, group) in listed {
             if !group.is_share {
-                let offsets = cluster.committed(&name)?;
+                let offsets = known
+                    .remove(&name)
+                    .map_or_else(|| cluster.committed(&name), Ok)?;
                 all.consumers.push(Group { name, offsets });
                 continue;
             }

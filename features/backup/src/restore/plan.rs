@@ -1,6 +1,6 @@
 //! What a restore will do. Whatever speaks against it is found here, before anything is changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_cli::CommandError::{self, Usage};
 use chronik_cli::report::count;
@@ -79,9 +79,8 @@ impl<'a> Plan<'a> {
 
     /// Whether the cluster has no topics but those of this restore.
     pub(super) fn is_alone(&self, cluster: &mut Cluster) -> Result<bool, CommandError> {
-        let is_ours = |it: &chronik_client::Topic| {
-            it.internal || self.topics.iter().any(|ours| ours.name == it.name)
-        };
+        let ours: BTreeSet<_> = self.topics.iter().map(|it| &it.name).collect();
+        let is_ours = |it: &chronik_client::Topic| it.internal || ours.contains(&it.name);
         Ok(cluster.topics()?.iter().all(is_ours))
     }
 

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use chronik_cli::CommandError;
 use chronik_cli::transfer::cluster::Cluster;
 use chronik_cli::transfer::schema_ids::{self, present};
+use chronik_model::batch::{batches, records};
+use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::schema_ids::{FLOOR_KEY, floor_of};
 use chronik_model::{Offset, TopicName};
 use chronik_protocol::own::registry::DEFAULT_TOPIC;
@@ -17,9 +19,11 @@ use crate::snapshot::Topic;
 /// Ids that a note names.
 const MAX_NAMED: usize = 5;
 
-/// What to know about schemas, if the snapshot has a registry that this restore does not make that of the cluster.
+/// What to know about schemas, if the old cluster had a registry that this restore does not bring.
 pub(super) fn note(plan: &Plan<'_>, backup: &Backup, cluster: &mut Cluster) -> Option<String> {
-    let source = registry_of(plan)?;
+    let Some(source) = registry_of(plan) else {
+        return note_without_registry(plan, backup, cluster);
+    };
     let theirs = source.name.as_str();
     let ours = TopicName::new(&cluster.registry_topic()).ok()?;
     let is_registry = |it: &Planned<'_>| it.source.name == theirs && it.name == ours;
@@ -58,6 +62,57 @@ pub(super) fn leave_gap(
     Ok(note.filter(|_| source.is_some()))
 }
 
+/// The snapshot has left the registry out, so only the records tell which schemas they need.
+fn note_without_registry(
+    plan: &Plan<'_>,
+    backup: &Backup,
+    cluster: &mut Cluster,
+) -> Option<String> {
+    let theirs = plan
+        .snapshot
+        .registry_topic
+        .as_deref()
+        .unwrap_or(DEFAULT_TOPIC);
+    plan.snapshot.unselected.iter().find(|it| *it == theirs)?;
+    let present =
+        present(&TopicName::new(&cluster.registry_topic()).ok()?, cluster).unwrap_or_default();
+    let (topic, missing) = plan.topics.iter().find_map(|topic| {
+        let mut ids = sampled_ids(topic.source, backup)?;
+        ids.retain(|id| present.with_id(*id).next().is_none());
+        (!ids.is_empty()).then_some((&topic.name, ids))
+    })?;
+    Some(format!(
+        "records of {topic} seem to have the schema ids {}, which the schema registry of this cluster lacks. The snapshot leaves out {theirs}: restore it from another one, or import the schemas",
+        named(&missing)
+    ))
+}
+
+/// The ids in front of the keys and values of a topic's newest batch, in one partition.
+fn sampled_ids(topic: &Topic, backup: &Backup) -> Option<BTreeSet<i32>> {
+    let (key, file) = topic.files().filter(|it| it.1.records > 0).last()?;
+    let (bytes, mut scratch) = (backup.read(&key, file).ok()?, Decompressor::default());
+    let batches = batches(&bytes).flatten();
+    let batch = batches
+        .filter(|it| !it.header().is_control() && it.header().record_count() > 0)
+        .last()?;
+    let all = records(
+        &batch,
+        &mut scratch,
+        DecompressLimits::of_topic(bytes.len()),
+    )
+    .ok()?;
+    let fields = all.map_while(Result::ok).flat_map(|it| [it.key, it.value]);
+    let ids =
+        fields.filter_map(|it| Some(i32::from_be_bytes(*it?.strip_prefix(&[0])?.first_chunk()?)));
+    Some(ids.filter(|id| *id > 0).collect())
+}
+
+fn named(ids: &BTreeSet<i32>) -> String {
+    let mut named: Vec<_> = ids.iter().take(MAX_NAMED).map(i32::to_string).collect();
+    named.extend((ids.len() > MAX_NAMED).then(|| format!("and {} more", ids.len() - MAX_NAMED)));
+    named.join(", ")
+}
+
 fn registry_of<'a>(plan: &Plan<'a>) -> Option<&'a Topic> {
     let snapshot = plan.snapshot;
     let name = snapshot.registry_topic.as_deref().unwrap_or(DEFAULT_TOPIC);
@@ -80,9 +135,7 @@ fn difference(stored: &Image, present: &Image, remedy: &str) -> Option<String> {
         false => (other, "has other schemas than the snapshot under the ids"),
         true => (missing, "lacks the snapshot's schemas with the ids"),
     };
-    let mut named: Vec<_> = ids.iter().take(MAX_NAMED).map(i32::to_string).collect();
-    named.extend((ids.len() > MAX_NAMED).then(|| format!("and {} more", ids.len() - MAX_NAMED)));
-    let named = named.join(", ");
+    let named = named(&ids);
     (!ids.is_empty()).then(|| format!(
         "the schema registry of this cluster {what} {named}. Restored records that name them can not be read rightly: {remedy}, or import the schemas into a context"
     ))

@@ -37,11 +37,11 @@ impl Topics for Mirroring {
 fn copy(producer: Producer, committed: Option<bool>) -> ImportProducer {
     ImportProducer {
         transactional_id: ID.into(),
-        warrant: Warrant {
+        warrant: Some(Warrant {
             mirror: "old".into(),
             version: VERSION,
             replaces: false,
-        },
+        }),
         producer,
         timeout_ms: TIMEOUT_MS,
         committed,
@@ -107,11 +107,31 @@ fn an_import_replaces_an_earlier_one_until_a_producer_uses_the_id() {
 }
 
 #[test]
+fn a_restored_id_confirms_its_commit_and_opens_no_transaction_until_it_begins_anew() {
+    let restored = |epoch| ImportProducer {
+        warrant: None,
+        ..copy(producer(9, epoch), Some(COMMIT))
+    };
+    let (mut bench, old, new) = (Bench::new(), producer(9, 4), producer(9, 5));
+    assert!(bench.imports(restored(6)));
+    assert!(bench.imports(restored(4)));
+    assert_eq!(bench.end(1, old, COMMIT), Ok(old));
+    assert_eq!(bench.add(old, &[0]), ErrorCode::InvalidProducerIdMapping);
+    assert_eq!(bench.init(None), Ok(new));
+    assert!(!bench.imports(restored(4)));
+    assert_eq!(bench.add(new, &[0]), ErrorCode::None);
+
+    let mut mirrored = Bench::new();
+    assert!(mirrored.imports(copy(new, None)));
+    assert!(!mirrored.imports(restored(4)));
+}
+
+#[test]
 fn the_way_back_replaces_an_id_that_was_used_later_on_the_other_side() {
     let mut bench = Bench::new();
     bench.init(None).unwrap();
     let mut back = copy(producer(900, 1), Some(COMMIT));
-    back.warrant.replaces = true;
+    back.warrant.as_mut().unwrap().replaces = true;
     let started_ms = bench.now.wall_ms - 1;
     assert!(!bench.imports(ImportProducer {
         started_ms,
@@ -124,7 +144,7 @@ fn the_way_back_replaces_an_id_that_was_used_later_on_the_other_side() {
 fn a_late_import_a_bad_one_and_a_producer_id_of_this_cluster_store_nothing() {
     let mut bench = Bench::new();
     let mut late = copy(producer(9, 0), None);
-    late.warrant.version -= 1;
+    late.warrant.as_mut().unwrap().version -= 1;
     let refused = TxnResponse::Refused;
     assert_eq!(bench.import(late), refused(ErrorCode::InvalidUpdateVersion));
     for bad in [producer(-1, 0), producer(9, -1)] {

@@ -59,6 +59,22 @@ pub(super) fn transactions(survey: &Survey, found: &mut Findings) -> String {
     let oldest_ms = survey
         .now_ms
         .saturating_sub(timeout_ms.unwrap_or(MAX_TIMEOUT_MS));
+    let lacks = "a Flink job with an exactly-once sink can not resume from its savepoint here";
+    match &survey.source.transactional_ids {
+        Ok(false) => {
+            found.warning(
+                &format!("the source is too old to list its transactional ids, so {lacks}"),
+                "Upgrade it to Kafka 3.0 or later. Other producers only need a restart.",
+            );
+        }
+        Err(Unseen::Failed(why)) if survey.is_by_backup => {
+            found.warning(
+                &format!("the source does not list its transactional ids ({why}), so {lacks}"),
+                "Bring all its brokers back, and check again.",
+            );
+        }
+        Ok(true) | Err(_) => {}
+    }
     let mut open = 0;
     for (topic, partition) in survey.source.partitions() {
         let seen = found.seen(

@@ -54,8 +54,8 @@ pub struct Source {
     pub users: Seen<BTreeSet<User>>,
     /// Its ACLs and quotas.
     pub rules: Seen<Rules>,
-    /// Whether its brokers list their transactional ids, which only a mirror asks for.
-    pub transactional_ids: Seen<()>,
+    /// Whether its brokers list their transactional ids. Those before Kafka 3.0 do not.
+    pub transactional_ids: Seen<bool>,
     /// How many delegation tokens the client is shown.
     pub tokens: usize,
 }

@@ -68,7 +68,7 @@ fn sound() -> Survey {
             groups: Ok(vec![group("billing", "classic", Ok(true))]),
             users: Ok(BTreeSet::new()),
             rules: Ok(Rules::default()),
-            transactional_ids: Ok(()),
+            transactional_ids: Ok(true),
             tokens: 0,
         },
         target: Target {
