@@ -72,9 +72,9 @@ def toml_lines(values: dict[str, str]) -> list[str]:
     return [f"{json.dumps(key) if '.' in key else key} = {json.dumps(str(value))}" for key, value in values.items()]
 
 
-def make_nodes(root: Path, properties: dict[str, str] | None = None) -> list[Node]:
-    """Three nodes that know each other, with empty data directories, not started."""
-    nodes = [Node(root / str(node_id), node_id, properties) for node_id in (1, 2, 3)]
+def make_nodes(root: Path, properties: dict[str, str] | None = None, count: int = 3) -> list[Node]:
+    """Nodes that know each other, with empty data directories, not started."""
+    nodes = [Node(root / str(node_id), node_id, properties) for node_id in range(1, count + 1)]
     for node in nodes:
         node.peers = {other.node_id: dict(other.addresses) for other in nodes}
     return nodes

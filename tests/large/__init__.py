@@ -1,0 +1,1 @@
+"""A large and old cluster."""

@@ -1,0 +1,102 @@
+"""Steps on a cluster, each with its time, the nodes' memory, and the longest wait of a producer."""
+
+import json
+import re
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from large.filling import Content
+from support import raw
+from support.clusters import Cluster
+from support.commands import output_of
+from support.flink_ids import Pipeline
+from support.proc import memory_mib
+
+PROBE = "probe"
+PROBE_PAUSE_S = 0.5
+STEP_TIMEOUT_S = 1_800
+WITHIN = f"{STEP_TIMEOUT_S}s"
+
+
+class Cost(NamedTuple):
+    seconds: float
+    # The peak of the node that has held most during the step.
+    memory_mib: float
+    # The longest wait for an acknowledgement.
+    wait_s: float
+
+    def __str__(self) -> str:
+        return f"{self.seconds:.2f} s, {self.memory_mib:.0f} MiB, a producer waited {self.wait_s:.2f} s"
+
+
+class Probe:
+    """Until it is closed, writes a record to each partition of its topic after each pause. That is little load."""
+
+    def __init__(self, bootstrap: str, partitions: int):
+        self._longest_s, self._writing, self._closed = 0.0, threading.Lock(), threading.Event()
+        self._running = ThreadPoolExecutor(1).submit(self._write, bootstrap, partitions)
+
+    def close(self) -> None:
+        self._closed.set()
+        self._running.result()
+
+    def take_wait(self) -> float:
+        """The longest wait in seconds since the last call, with the one that is under way."""
+        with self._writing:
+            assert not self._running.done(), self._running.exception()
+            longest_s, self._longest_s = self._longest_s, 0.0
+        return longest_s
+
+    def _write(self, bootstrap: str, partitions: int) -> None:
+        requests = [(PROBE, it, raw.produce_request(PROBE, it, raw.record_batch(b"x"))) for it in range(partitions)]
+        with Pipeline(bootstrap) as pipeline:
+            while not self._closed.wait(PROBE_PAUSE_S):
+                with self._writing:
+                    began = time.monotonic()
+                    pipeline.ask(requests, raw.produce_error)
+                    self._longest_s = max(self._longest_s, time.monotonic() - began)
+
+
+@dataclass
+class Large:
+    """A filled cluster with a running producer."""
+
+    cluster: Cluster
+    content: Content
+    probe: Probe
+    costs: dict[str, Cost] = field(default_factory=dict)
+
+    @contextmanager
+    def step(self, name: str, other: Cluster | None = None) -> Iterator[None]:
+        """Measures the block. The memory of the `other` cluster counts too."""
+        nodes = self.cluster.running() + (other.running() if other else [])
+        for node in nodes:
+            # This resets the peak.
+            Path(f"/proc/{node.pid}/clear_refs").write_text("5")
+        self.probe.take_wait()
+        began = time.monotonic()
+        yield
+        seconds = time.monotonic() - began
+        while name in self.costs:
+            name += " again"
+        self.costs[name] = Cost(seconds, max(memory_mib(it.pid) for it in nodes), self.probe.take_wait())
+        print(f"{self.content.scale:g} {name}: {self.costs[name]}")
+
+    def run(self, line: str, *more: object, on: Cluster | None = None, **options: Any) -> str:
+        """A command that must succeed, as a step. `line` names it, so it has only words that never vary."""
+        with self.step(f"{line} (second cluster)" if on else line, on):
+            return output_of((on or self.cluster).bootstrap, *line.split(), *more, timeout_s=STEP_TIMEOUT_S, **options)
+
+    def json(self, line: str, *more: object, on: Cluster | None = None) -> Any:
+        return json.loads(self.run(line, *more, "--output", "json", on=on))
+
+
+def pause_ms(report: str) -> int:
+    """For how long a promotion has fenced the producers."""
+    return int(re.findall(r"(\d+) ms after the fence", report)[0])

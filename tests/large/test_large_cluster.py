@@ -1,0 +1,215 @@
+"""Seven nodes with 30,000 partitions, 5,000 groups, a million transactional ids and 10,000 schemas.
+
+Commands, the console, scrapes, a backup and a mirror give whole answers, and hold no producer up. All of it runs at a
+tenth first, and time and memory may grow no faster than the counts. The tests of one size share their cluster, and
+the promotion comes last because it fences the topics. With `-s`, each step prints its costs at once.
+"""
+
+import re
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from confluent_kafka.admin import NewTopic
+
+from console.consoles import Api
+from large.filling import SCALE, TOPIC_PARTITIONS, WIDE, Content, fill, schema
+from large.measuring import PROBE, WITHIN, Cost, Large, Probe, pause_ms
+from support import flink_ids
+from support.clusters import Cluster
+from support.nodes import make_nodes
+from support.serving import adopt_all, scratch
+from support.web import get_page
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
+
+NODES = 7
+FIRST = "events-0000"
+LONGEST_WAIT_S = 1.0
+# Ten times the counts may take twice ten times as long, and this much more, as short steps are mostly noise.
+NOISE_S = 3.0
+# By scale and step.
+COSTS: dict[float, dict[str, Cost]] = {}
+
+
+def start(request: pytest.FixtureRequest, scale: float) -> Cluster:
+    """The nodes are killed at the end: a stop would sync every segment."""
+    properties = {
+        # The journal's size bounds an entry of the metadata, such as the one that opens all topics.
+        "chronik.journal.bytes": str((32 if scale < 0.5 else 64) << 20),
+        # Up to 14 nodes share the cores and the disk of one machine, so a busy one makes the others look sick.
+        "chronik.slow.node.detection.enable": "false",
+        "broker.session.timeout.ms": "60000",
+    }
+    return Cluster(adopt_all(request, make_nodes(scratch(request), properties, NODES))).start()
+
+
+@pytest.fixture(scope="class", params=[SCALE / 10, SCALE], ids=["tenth", "whole"])
+def large(request: pytest.FixtureRequest) -> Iterator[Large]:
+    cluster, content = start(request, request.param), Content(request.param)
+    cluster.create(NewTopic(PROBE, NODES, 3))
+    fill(cluster, content)
+    with closing(Probe(cluster.bootstrap, NODES)) as probe:
+        yield Large(cluster, content, probe, COSTS.setdefault(content.scale, {}))
+
+
+@pytest.fixture
+def second(request: pytest.FixtureRequest, large: Large) -> Cluster:
+    """An empty cluster of as many nodes."""
+    return start(request, large.content.scale)
+
+
+def column(rows: list[dict[str, Any]], name: str) -> set[str]:
+    return {row[name] for row in rows}
+
+
+def assert_has_content(large: Large, on: Cluster | None = None) -> None:
+    content, wide = large.content, large.content.topics[WIDE]
+    topics = {it["topic"]: it["partitions"] for it in large.json("topic list", on=on)}
+    assert content.topics.items() <= topics.items()
+    assert column(large.json("group list", on=on), "group") == set(content.groups)
+    assert column(large.json("schema list", on=on), "subject") >= set(content.subjects)
+    assert large.json(f"group describe {WIDE}", on=on)[0]["lag"] == wide
+    assert large.run(f"consume {WIDE} --from-beginning --exit-at-end", on=on).count("needle") == wide
+    with large.step("ListTransactions", on):
+        assert flink_ids.listed((on or large.cluster).bootstrap) == set(content.ids)
+
+
+class TestEachSize:
+    def test_commands_that_read(self, large: Large):
+        content, wide = large.content, large.content.topics[WIDE]
+        large.run("cluster status --healed --wait", WITHIN)
+        assert_has_content(large)
+        described = large.json("topic describe", *content.topics)
+        assert sum(it["end"] for topic in described for it in topic["partitions"]) == content.partitions
+        assert sum(it["lag"] for it in large.json("group describe", *content.groups)) == content.offsets
+        assert len(large.json(f"group reset-offsets {WIDE} --all-topics --to-latest")) == wide
+        assert large.run(f"search {WIDE} needle --count", wide).count("needle") == wide
+        assert set(re.findall(r"subject-\d+", large.run("schema export"))) == set(content.subjects)
+        assert len(large.json("cluster status")["nodes"]) == NODES
+        for line in ("doctor", "cluster upgrade", "cluster balance --dry-run", "cluster remove 7 --dry-run"):
+            large.run(line)
+
+    def test_commands_that_change(self, large: Large, tmp_path: Path):
+        (file := tmp_path / "new.avsc").write_text(schema("new"))
+        large.run("schema create new-value", file)
+        large.run("schema check new-value", file)
+        large.run("user create ann", input="a long password\n")
+        for line in (
+            "topic create new --partitions 10",
+            "produce new value",
+            "group reset-offsets new --topic new --to-earliest --execute",
+            "group delete new",
+            f"config set --topic {WIDE} retention.ms=-1",
+            f"config get --topic {WIDE}",
+            # This one changes the settings of every partition.
+            "config set --broker-default log.retention.ms=864000000",
+            "config delete --broker-default log.retention.ms",
+            "config history",
+            "schema get new-value",
+            "schema config new-value --set FULL",
+            "schema delete new-value",
+            "quota set --user ann producer_byte_rate=1000000",
+            "quota list",
+            "quota delete --user ann",
+            "user list",
+            "user delete ann",
+            "topic delete new",
+            "cluster drain 7 --leaders-only",
+            "cluster uncordon 7",
+            "cluster balance",
+        ):
+            large.run(line)
+
+    def test_the_console(self, large: Large):
+        api, content = Api(large.cluster.nodes[0]), large.content
+        subject, wide = content.subjects[-1], content.topics[WIDE]
+        names = {"topic": WIDE, "group": WIDE, "subject": subject, "version": 1, "id": 1}
+
+        def ask(method: str, path: str, body: dict | None = None) -> Any:
+            with large.step(f"{method} {path}"):
+                return api.ask(method, path.format(**names), body)
+
+        def items(path: str) -> list[dict[str, Any]]:
+            found, start = [], 0
+            while start is not None:
+                page = api.get(f"{path}?limit=200&start={start}")
+                found, start = found + page["items"], page.get("next")
+            return found
+
+        paths = {it for it, methods in api.described["paths"].items() if "get" in methods}
+        # The cluster has no authorizer, and no client pushes metrics.
+        for path in sorted(paths - {"/v1/acls", "/v1/clients/{instance}"}):
+            ask("GET", path.removeprefix("/v1/") + "?old=1&new=1" * path.endswith("/diff"))
+        assert column(items("topics"), "topic") >= set(content.topics)
+        assert column(items("groups"), "group") == set(content.groups)
+        assert column(items("subjects"), "subject") == set(content.subjects)
+        assert sum(it["end"] for it in items(f"topics/{WIDE}/partitions")) == api.get(f"groups/{WIDE}")["lag"] == wide
+        assert ask("POST", "groups/{group}/reset?dry_run=true", {"to": "latest"})["records_skipped"] == wide
+        assert "needle" in str(ask("POST", "topics/{topic}/search", {"query": "needle"})["records"])
+        assert ask("POST", "topics/{topic}/tail", {})["after"] == [1] * wide
+        for action in ("check", "versions"):
+            ask("POST", f"subjects/{{subject}}/{action}", {"schema": schema(subject), "type": "AVRO"})
+        ask("POST", "topics", {"topic": "by-console"})
+        ask("POST", "topics/by-console/records", {"value": "x"})
+        ask("POST", "groups/by-console/reset", {"to": "latest", "topic": "by-console"})
+        ask("DELETE", "groups/by-console")
+        ask("DELETE", "topics/by-console")
+
+    def test_scrapes_have_every_partition_and_every_lag(self, large: Large):
+        lag = records = 0
+        for node in large.cluster.nodes:
+            with large.step(f"scrape of node {node.node_id}"):
+                status, page = get_page(node, "/metrics")
+            assert status == 200 and get_page(node, "/readyz")[0] == 200
+            lag += sum(map(int, re.findall(r"\nchronik_group_topic_lag_records\S+ (\d+)", page)))
+            ends = re.findall(rf'\nkafka_topic_partition_current_offset\S+topic="(?:events|{WIDE})\S+ (\d+)', page)
+            records += sum(map(int, ends))
+        assert (lag, records) == (large.content.offsets, large.content.partitions)
+
+    def test_backup_and_restore(self, large: Large, second: Cluster, tmp_path: Path):
+        content, create = large.content, f"backup create --exclude {PROBE}"
+        # One more partition has the schemas.
+        counts = {
+            "partitions": content.partitions + 1,
+            "groups": len(content.groups),
+            "transactional_ids": len(content.ids),
+        }
+        assert (counts | {"complete": True}).items() <= large.json(create, tmp_path).items()
+        assert large.json(create, tmp_path)["new_bytes"] == 0
+        assert large.json("backup prune --keep 0s", tmp_path)["files"] == 0
+        assert len(large.json("backup list", tmp_path)) == 1
+        assert large.json("backup verify", tmp_path)["sound"]
+        assert large.json(f"backup drill --topic {FIRST}", tmp_path)["records"] == TOPIC_PARTITIONS
+        restored = large.json("backup restore", tmp_path, on=second)
+        assert (counts | {"group_offsets": content.offsets}).items() <= restored.items()
+        assert_has_content(large, second)
+
+    def test_mirror_and_promotion(self, large: Large, second: Cluster, record_property):
+        content, source = large.content, ("--from", large.cluster.bootstrap, "--exclude", PROBE)
+        large.run("mirror check", *source, on=second)
+        large.run("mirror create old", *source, on=second)
+        status = large.json("mirror status old --wait", WITHIN, on=second)
+        assert column(status["topics"], "topic") >= set(content.topics)
+        assert large.json("mirror verify old", on=second)["records"] >= content.partitions + len(content.subjects)
+        large.run("mirror promote old --all --dry-run", on=second)
+        for topics in (f"--topic {FIRST}", "--all"):
+            report = large.run(f"mirror promote old {topics}", "--within", WITHIN, on=second)
+            record_property(f"{content.scale:g} promote {topics}", f"{pause_ms(report)} ms fenced")
+        assert_has_content(large, second)
+
+    def test_no_producer_was_held_up(self, large: Large):
+        assert {name: str(it) for name, it in large.costs.items() if it.wait_s > LONGEST_WAIT_S} == {}
+
+
+def test_time_and_memory_grow_no_faster_than_the_counts(record_property):
+    tenth, whole = COSTS[SCALE / 10], COSTS[SCALE]
+    too_fast = {}
+    for name in (it for it in whole if it in tenth):
+        small, big = tenth[name], whole[name]
+        record_property(name, line := f"{big}; at a tenth {small}")
+        if big.seconds > 20 * small.seconds + NOISE_S or big.memory_mib > 10 * small.memory_mib:
+            too_fast[name] = line
+    assert too_fast == {}
