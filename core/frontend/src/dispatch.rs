@@ -298,6 +298,8 @@ impl Frontend {
                 &mut request,
             );
         }
+        let client = self.connections.client(ticket.connection);
+        self.topic_audit.asked(ticket, client, &request);
         let asker = Asker::Request(ticket);
         let ask = QuorumInput::Request { asker, request };
         out.push(FrontendOutput::Quorum(ask));

@@ -31,6 +31,7 @@ mod slots;
 mod step_context;
 mod telemetry;
 mod timers;
+mod topic_audit;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -71,6 +72,7 @@ pub(crate) use slots::Slot;
 pub use telemetry::SharedClients;
 use telemetry::Telemetry;
 use timers::Timers;
+use topic_audit::TopicAudit;
 
 /// The name of the listener through which followers fetch.
 pub const BROKER_LISTENER: &str = "BROKER";
@@ -105,6 +107,7 @@ pub struct Frontend {
     shares: ShareRequests,
     forwarding: Forwarding,
     throttles: Throttles,
+    topic_audit: TopicAudit,
     telemetry: Telemetry,
     logins: Logins,
     scratch: Decompressor,
@@ -151,6 +154,7 @@ impl Frontend {
             forwarding: Forwarding::default(),
             logins: Logins::none(seed),
             scratch: Decompressor::default(),
+            topic_audit: TopicAudit::default(),
             early: VecDeque::new(),
             producer_ids: ProducerIds::default(),
             observations: Vec::new(),
@@ -358,6 +362,7 @@ impl Frontend {
         mut reply: ControllerReply,
         out: &mut Vec<FrontendOutput>,
     ) {
+        self.topic_audit.answered(now, &self.env, ticket, &reply);
         let id = ticket.connection;
         let Some(finish) = self
             .connections

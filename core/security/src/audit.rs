@@ -35,6 +35,12 @@ pub enum AuditKind {
     AclCreated,
     /// An ACL was deleted.
     AclDeleted,
+    /// A topic was created.
+    TopicCreated,
+    /// A topic was deleted.
+    TopicDeleted,
+    /// A topic got more partitions.
+    PartitionsAdded,
     /// A client has logged in.
     LoggedIn,
     /// A login has failed. The principal is the one that the client has claimed.
@@ -67,7 +73,11 @@ impl Bursts {
         let kept = match event.kind {
             AuditKind::Refused | AuditKind::LoginFailed => &mut self.refusals,
             AuditKind::Allowed | AuditKind::LoggedIn => &mut self.allowed,
-            AuditKind::AclCreated | AuditKind::AclDeleted => return true,
+            AuditKind::AclCreated
+            | AuditKind::AclDeleted
+            | AuditKind::TopicCreated
+            | AuditKind::TopicDeleted
+            | AuditKind::PartitionsAdded => return true,
         };
         if let Some(repeats) = kept.get_mut(event) {
             *repeats += 1;

@@ -53,6 +53,9 @@ fn line(event: &AuditEvent, repeats: Option<u64>) {
         AuditKind::Allowed => "allowed",
         AuditKind::AclCreated => "ACL created",
         AuditKind::AclDeleted => "ACL deleted",
+        AuditKind::TopicCreated => "topic created",
+        AuditKind::TopicDeleted => "topic deleted",
+        AuditKind::PartitionsAdded => "partitions added",
         AuditKind::LoggedIn => "logged in",
         AuditKind::LoginFailed => "login failed",
     };

@@ -60,6 +60,10 @@ impl<'a> Context<'a> {
     /// Whether the client may do this. The audit log gets a refusal, and an allowed change.
     pub(crate) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let Some(decision) = self.decide(operation, resource) else {
+            // What deletes data leaves a trace without an authorizer, too.
+            if operation == Delete {
+                self.audit(AuditKind::Allowed, || (subject(operation, resource), None));
+            }
             return true;
         };
         self.audit_decision(operation, resource, decision);
@@ -180,10 +184,13 @@ impl<'a> Context<'a> {
             true => return,
         };
         self.audit(kind, || {
-            let what = format!("{operation:?} on {:?}:{}", resource.kind, resource.name);
-            (what, Some(decision.to_string()))
+            (subject(operation, resource), Some(decision.to_string()))
         });
     }
+}
+
+fn subject(operation: Operation, resource: Resource<'_>) -> String {
+    format!("{operation:?} on {:?}:{}", resource.kind, resource.name)
 }
 
 /// A refusal with Kafka's code, for answers that have room for words. They tell nothing of the ACLs.
