@@ -5,6 +5,7 @@
 
 use std::net::IpAddr;
 
+use chronik_model::TopicName;
 use chronik_security::acl::{CLUSTER_NAME, WILDCARD};
 use clap::Args;
 
@@ -204,6 +205,27 @@ impl Selection {
                 let name = plain(name);
                 return Err(format!("a principal's type is exact: write User:{name}"));
             }
+        }
+        Ok(())
+    }
+
+    /// Refuses a name or prefix that no topic can have. Such an ACL of another client can still be found and deleted.
+    pub(super) fn check_topics(&self) -> Result<(), String> {
+        let is_prefix = |text: &str| matches!(text, "." | "..") || TopicName::new(text).is_ok();
+        for name in self.topic.iter().filter(|it| *it != WILDCARD) {
+            let why = match TopicName::new(name) {
+                Err(why) if self.pattern != Some("prefixed") || !is_prefix(name) => why,
+                Ok(_) | Err(_) => continue,
+            };
+            let remedy = match name.strip_suffix('*').filter(|it| is_prefix(it)) {
+                Some(prefix) => format!(
+                    "for all that begin with {prefix}, write --topic {prefix} --pattern prefixed"
+                ),
+                None => format!(
+                    "{why}. Give one name to each --topic, '*' for all, or a prefix with --pattern prefixed"
+                ),
+            };
+            return Err(format!("no topic can match '{}': {remedy}", plain(name)));
         }
         Ok(())
     }
