@@ -4,7 +4,7 @@ use chronik_client::admin::acls::{self, Acl, Selection};
 use chronik_client::{Client, ClientError, ClientResult};
 use clap::{Args, Subcommand};
 
-use crate::output::Output;
+use crate::output::{Output, UNCHANGED, warn};
 use crate::report::count;
 use crate::table::Table;
 use crate::terminal::Prompt;
@@ -46,7 +46,18 @@ pub(crate) fn run(
     prompt: Option<Prompt<'_>>,
 ) -> ClientResult<Output> {
     let shown = match command {
-        AclCommand::Create(selection) => acls::create(client, selection)?,
+        AclCommand::Create(selection) => {
+            let created = acls::create(client, selection)?;
+            // Unlike a topic, a group or a user may have such a name.
+            let is_odd = |it: &&String| it.ends_with('*') && *it != "*" && *it != "User:*";
+            let names = created.iter().flat_map(|it| [&it.name, &it.principal]);
+            if let Some(name) = names.filter(is_odd).min() {
+                warn(&format!(
+                    "the * in '{name}' is no wildcard. Resources can have a prefix, with --pattern prefixed; principals can not"
+                ));
+            }
+            created
+        }
         AclCommand::List(selection) => {
             let mut selection = selection.clone();
             selection.pattern.get_or_insert("match");
@@ -75,7 +86,7 @@ fn delete(
             .any(|it| spelled_out.binary_search(it).is_err());
     let mut lines = table.lines();
     if args.dry_run || (found.is_empty() && args.if_exists) {
-        lines.push("\nNothing was changed.".to_owned());
+        lines.push(UNCHANGED.to_owned());
         return Ok(Output::new(table.to_json(), lines));
     }
     if asks {

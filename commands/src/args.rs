@@ -1,6 +1,6 @@
 //! The command line, parsed into checked values.
 
-use std::str::FromStr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use chronik_client::admin::configs::ConfigResource;
@@ -15,13 +15,16 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use crate::acl::AclCommand;
 use crate::apply::{ApplyArgs, ExportArgs};
-use crate::cluster::ClusterCommand;
+use crate::cluster::{ClusterCommand, Reassigning};
 use crate::config::{ChangeArgs, RevertArgs};
 use crate::consume::ConsumeArgs;
 use crate::quota::QuotaCommand;
 use crate::schema::{EncodeArgs, SchemaArgs};
 use crate::search::SearchArgs;
+use crate::terminal::Confirmation;
 use crate::time::{parse_datetime, parse_iso_duration};
+use crate::token::TokenCommand;
+use crate::transaction::TransactionCommand;
 use crate::user::UserCommand;
 
 /// Options of every client command.
@@ -32,6 +35,8 @@ pub struct GlobalArgs {
         short = 'X',
         long,
         global = true,
+        visible_alias = "bootstrap-server",
+        aliases = ["bootstrap-servers", "broker-list"],
         env = "CHRONIK_BROKERS",
         default_value = "localhost:9092",
         value_delimiter = ',',
@@ -81,7 +86,7 @@ pub enum OutputFormat {
 /// The client commands, to be flattened into the binary's own subcommands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ClientCommand {
-    /// Create, list, describe and delete topics.
+    /// Create, list, describe, alter and delete topics, and delete their oldest records.
     #[command(subcommand)]
     Topic(TopicCommand),
     /// Write records: one per argument, or one per line of standard input.
@@ -95,12 +100,18 @@ pub enum ClientCommand {
     /// List, describe, move and delete consumer groups, share groups and streams groups.
     #[command(subcommand)]
     Group(GroupCommand),
+    /// List transactions and producers, and end those that hang.
+    #[command(subcommand, alias = "txn")]
+    Transaction(TransactionCommand),
     /// Read and change the configuration of topics and brokers.
     #[command(subcommand)]
     Config(ConfigCommand),
     /// Create, import, list and delete the users of SCRAM, and set their passwords.
     #[command(subcommand)]
     User(UserCommand),
+    /// Create, list, renew and expire delegation tokens.
+    #[command(subcommand)]
+    Token(TokenCommand),
     /// Create, list and delete ACLs: who may do what.
     #[command(subcommand)]
     Acl(AclCommand),
@@ -137,6 +148,49 @@ pub enum TopicCommand {
     },
     /// Delete topics and their records.
     Delete(TopicDeleteArgs),
+    /// Add partitions to topics, or change their replication factor.
+    Alter(TopicAlterArgs),
+    /// Delete the oldest records of partitions, up to an offset or a time.
+    #[command(alias = "trim-prefix")]
+    DeleteRecords(DeleteRecordsArgs),
+}
+
+/// Arguments of `topic alter`.
+#[derive(Debug, Clone, Args)]
+#[command(group = clap::ArgGroup::new("what").required(true))]
+pub struct TopicAlterArgs {
+    /// Topics to change.
+    #[arg(required = true, value_name = "TOPIC", value_parser = parse_topic)]
+    pub topics: Vec<TopicName>,
+    /// The new total of partitions, which can never be lowered. New records of a key may go to another partition.
+    #[arg(short, long, group = "what", value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
+    pub partitions: Option<i32>,
+    /// The new replication factor. The command waits until the new replicas are in sync.
+    #[arg(short, long, alias = "replication-factor", group = "what", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub replicas: Option<u16>,
+    /// Also add partitions to an internal topic. The cluster then no longer finds what it keeps there.
+    #[arg(long)]
+    pub internal: bool,
+    /// How to go about it.
+    #[command(flatten)]
+    pub manner: Reassigning,
+}
+
+/// Arguments of `topic delete-records`.
+#[derive(Debug, Clone, Args)]
+pub struct DeleteRecordsArgs {
+    /// Topics, or some of their partitions (orders:0,2).
+    #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
+    pub topics: Vec<TopicSelection>,
+    /// The first record that stays: an offset, a time (2026-03-01T12:30:00, -7d), -5 to keep five, or `latest` to delete all.
+    #[arg(long, alias = "offset", allow_hyphen_values = true)]
+    pub before: ResetTo,
+    /// Also delete records of an internal topic, if the broker allows it.
+    #[arg(long)]
+    pub internal: bool,
+    /// Whether to do it.
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 /// Arguments of `topic create`.
@@ -162,6 +216,9 @@ pub struct TopicDeleteArgs {
     /// Succeed when a topic is not there.
     #[arg(long)]
     pub if_exists: bool,
+    /// Change nothing: count the records, and those that groups have not read.
+    #[arg(long)]
+    pub dry_run: bool,
     /// Also delete internal topics, whose names begin with two underscores. Groups or transactions are lost with them.
     #[arg(long)]
     pub internal: bool,
@@ -182,6 +239,9 @@ pub struct ProduceArgs {
     /// Key of every record.
     #[arg(short, long, conflicts_with = "key_separator")]
     pub key: Option<String>,
+    /// Write an empty value as null, which deletes its key from a compacted topic: -Z -k tea ''.
+    #[arg(short = 'Z', long)]
+    pub tombstone: bool,
     /// Partition to write to; without it the key's hash decides, and keyless records take turns.
     #[arg(short, long, value_parser = parse_partition)]
     pub partition: Option<PartitionIndex>,
@@ -208,36 +268,12 @@ pub enum RecordFormat {
     /// `topic [partition] offset N  timestamp  key -> value`.
     #[default]
     Simple,
+    /// The same, and then each header as `name=value`.
+    Headers,
     /// The bytes of the value and a line feed.
     Value,
     /// One JSON object per line.
     Json,
-}
-
-/// Where `consume` starts in each partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StartOffset {
-    /// The log start offset.
-    Earliest,
-    /// The high watermark: only records written from now on.
-    Latest,
-    /// This offset.
-    At(Offset),
-}
-
-impl FromStr for StartOffset {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "earliest" | "beginning" => Ok(Self::Earliest),
-            "latest" | "end" => Ok(Self::Latest),
-            number => match number.parse() {
-                Ok(offset) if offset >= 0 => Ok(Self::At(Offset(offset))),
-                Ok(_) | Err(_) => Err("expected a number from 0, earliest or latest".to_owned()),
-            },
-        }
-    }
 }
 
 /// What to do with groups.
@@ -267,7 +303,26 @@ pub enum GroupCommand {
         /// Groups to delete.
         #[arg(required = true, value_name = "GROUP")]
         groups: Vec<String>,
+        /// Change nothing: check that they are there, and have no members.
+        #[arg(long)]
+        dry_run: bool,
     },
+    /// Delete the offsets of a group in topics that it no longer reads.
+    #[command(alias = "offset-delete")]
+    DeleteOffsets(DeleteOffsetsArgs),
+}
+
+/// Arguments of `group delete-offsets`.
+#[derive(Debug, Clone, Args)]
+pub struct DeleteOffsetsArgs {
+    /// The group.
+    pub group: String,
+    /// A topic, all of it or some partitions (orders:0,2), repeatable.
+    #[arg(long = "topic", required = true, value_name = "TOPIC[:PARTITIONS]")]
+    pub topics: Vec<TopicSelection>,
+    /// Whether to do it.
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 /// Arguments of `group redrive`.
@@ -335,6 +390,15 @@ pub struct GroupResetArgs {
         value_parser = parse_iso_duration
     )]
     pub by_duration: Option<i64>,
+    /// To all offsets of this other group. That also saves them under a new name.
+    #[arg(long, groups = ["what", "where"], value_name = "GROUP")]
+    pub to_group: Option<String>,
+    /// To the offsets in a file, whose lines are TOPIC,PARTITION,OFFSET.
+    #[arg(long, alias = "to-file", groups = ["what", "where"], value_name = "FILE")]
+    pub from_file: Option<PathBuf>,
+    /// Change nothing, as without --execute.
+    #[arg(long, conflicts_with = "execute")]
+    pub dry_run: bool,
     /// If the group is not there, create it as a share group.
     #[arg(long)]
     pub share: bool,
@@ -381,6 +445,8 @@ pub enum ConfigCommand {
         #[arg(long)]
         changed: bool,
     },
+    /// List the groups and the subscriptions to client metrics that have settings.
+    List,
     /// Set values; other keys stay as they are.
     Set {
         /// Whose configuration.
@@ -426,6 +492,9 @@ pub struct ResourceArgs {
     /// One broker.
     #[arg(long, value_name = "ID", value_parser = parse_node)]
     pub broker: Option<NodeId>,
+    /// The log levels of one broker, such as root=DEBUG. They last until it restarts.
+    #[arg(long, value_name = "ID", value_parser = parse_node)]
+    pub broker_logger: Option<NodeId>,
     /// A consumer, share or streams group, which need not exist yet.
     #[arg(long, value_name = "GROUP")]
     pub group: Option<String>,
@@ -441,13 +510,16 @@ impl ResourceArgs {
     /// The resource that was named.
     #[must_use]
     pub fn resource(&self) -> ConfigResource {
-        match (&self.topic, self.broker, &self.group) {
-            (Some(topic), ..) => ConfigResource::Topic(topic.clone()),
-            (None, Some(node), _) => ConfigResource::Broker(node),
-            (None, None, Some(group)) => ConfigResource::Group(group.clone()),
-            (None, None, None) => (self.client_metrics.clone())
-                .map_or(ConfigResource::BrokerDefault, ConfigResource::Subscription),
-        }
+        (self.topic.clone().map(ConfigResource::Topic))
+            .or_else(|| self.broker.map(ConfigResource::Broker))
+            .or_else(|| self.broker_logger.map(ConfigResource::BrokerLogger))
+            .or_else(|| self.group.clone().map(ConfigResource::Group))
+            .or_else(|| {
+                self.client_metrics
+                    .clone()
+                    .map(ConfigResource::Subscription)
+            })
+            .unwrap_or(ConfigResource::BrokerDefault)
     }
 }
 

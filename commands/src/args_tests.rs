@@ -5,7 +5,7 @@ use clap::Parser;
 
 use super::{
     Acks, BrokerAddress, ClientCommand, CompressionArg, ConfigCommand, ConfigResource, GlobalArgs,
-    GroupCommand, KeyValue, OutputFormat, ResetTo, StartOffset, TopicCommand, parse_duration,
+    GroupCommand, KeyValue, OutputFormat, ResetTo, TopicCommand, parse_duration,
 };
 
 /// A binary as the server's: global options and the client's subcommands.
@@ -55,6 +55,12 @@ fn wrong_lines_are_refused() {
     check("consume t -n 0");
     check("consume t --offset middle");
     check("consume t --from-beginning --offset 5");
+    check("consume t --offset -e");
+    check("topic alter t");
+    check("topic alter t -p 3 -r 3");
+    check("cluster reassign --to 1");
+    check("cluster elect --accept-data-loss");
+    check("group reset-offsets g --to-group h --to-latest");
     check("config get");
     check("config get --topic t --broker 1");
     check("config set --topic t");
@@ -114,17 +120,24 @@ fn produce_takes_values_or_lines() {
 
 #[test]
 fn consume_starts_where_it_is_told() {
-    let check = |line: &str, expected: StartOffset| {
+    let check = |line: &str, expected: ResetTo| {
         let ClientCommand::Consume(args) = parse(line).unwrap().command else {
             panic!("{line}")
         };
         assert_eq!(args.start(), expected, "{line}");
     };
-    check("consume t", StartOffset::Latest);
-    check("consume t --offset latest", StartOffset::Latest);
-    check("consume t --from-beginning", StartOffset::Earliest);
-    check("consume t --offset earliest", StartOffset::Earliest);
-    check("consume t --offset 42", StartOffset::At(Offset(42)));
+    check("consume t", ResetTo::Latest);
+    check("consume t --offset latest", ResetTo::Latest);
+    check("consume t --from-beginning", ResetTo::Earliest);
+    check("consume t --offset earliest", ResetTo::Earliest);
+    check("consume t --offset 42", ResetTo::Offset(Offset(42)));
+    check("consume t --offset -5", ResetTo::BeforeEnd(5));
+    check("consume t --offset -2d", ResetTo::Age(172_800_000));
+    check("consume t --offset @7", ResetTo::Time(7));
+    check(
+        "consume t --offset 1970-01-01T00:00:01",
+        ResetTo::Time(1_000),
+    );
 }
 
 #[test]

@@ -5,11 +5,15 @@ mod status;
 mod turn;
 mod upgrade;
 
-use chronik_client::{Client, ClientResult};
-use clap::Subcommand;
+use chronik_client::admin::features;
+use chronik_client::{Client, ClientResult, KeyValue};
+use clap::{Args, Subcommand};
 
 use crate::args::GlobalArgs;
-use crate::output::Output;
+use crate::output::{Output, UNCHANGED};
+use crate::table::Table;
+
+pub(crate) use placement::{Reassigning, set_replication_factor};
 
 /// What to do with a cluster.
 #[derive(Debug, Clone, Subcommand)]
@@ -20,9 +24,25 @@ pub enum ClusterCommand {
     WaitTurn(turn::TurnArgs),
     /// Show how far an upgrade has come, or finish it.
     Upgrade(upgrade::UpgradeArgs),
+    /// List the feature versions, or set one of Kafka's.
+    Features(FeaturesArgs),
     /// Moves replicas and leaders between nodes.
     #[command(flatten)]
     Placement(placement::PlacementCommand),
+}
+
+/// Arguments of `cluster features`.
+#[derive(Debug, Clone, Args)]
+pub struct FeaturesArgs {
+    /// A new version, such as transaction.version=2.
+    #[arg(value_name = "FEATURE=VERSION")]
+    new: Option<KeyValue>,
+    /// Allow a lower version.
+    #[arg(long, requires = "new")]
+    downgrade: bool,
+    /// Check the new version, and change nothing.
+    #[arg(long, requires = "new")]
+    dry_run: bool,
 }
 
 pub(crate) fn run(
@@ -33,6 +53,13 @@ pub(crate) fn run(
     match command {
         ClusterCommand::Placement(command) => placement::run(command, client, globals),
         ClusterCommand::Upgrade(args) => upgrade::run(*args, client),
+        ClusterCommand::Features(args) => {
+            let shown = match &args.new {
+                Some(new) => vec![features::set(client, new, args.downgrade, args.dry_run)?],
+                None => features::list(client)?,
+            };
+            Ok(Output::from(Table::of(&shown)).note_if(args.dry_run, UNCHANGED))
+        }
         ClusterCommand::WaitTurn(args) => turn::run(*args, globals, client.login()),
         ClusterCommand::Status(args) => status::run(args, globals, client.login()),
     }

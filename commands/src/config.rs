@@ -1,4 +1,4 @@
-//! `config get|set|delete|history|revert`.
+//! `config get|list|set|delete|history|revert`.
 
 use chronik_client::admin::configs::{self, Alteration, ConfigResource};
 use chronik_client::admin::own_topics;
@@ -59,14 +59,21 @@ pub(crate) fn run(
             entries.retain(|entry| !changed || entry.is_changed());
             Ok(Table::of(&entries).into())
         }
+        ConfigCommand::List => {
+            let all = configs::resources(client)?;
+            let table = Table::new(&all).column("type", |it| it.0);
+            Ok(table.column("name", |it| &it.1).into())
+        }
         ConfigCommand::Set {
             resource,
             entries,
             manner,
         } => {
-            let values = entries
-                .iter()
-                .map(|it| (it.key.clone(), Some(it.value.clone())));
+            // Brokers take levels only in capitals, and --log-level has them in small letters.
+            let values = entries.iter().map(|it| match resource.broker_logger {
+                Some(_) => (it.key.clone(), Some(it.value.to_uppercase())),
+                None => (it.key.clone(), Some(it.value.clone())),
+            });
             alter(
                 &alteration(resource, values.collect()),
                 *manner,

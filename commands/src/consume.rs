@@ -6,24 +6,59 @@ mod share;
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use chronik_client::admin::groups::{ResetTo, TopicSelection};
 use chronik_client::{
     Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, LATEST, Member, Reader, Retry,
-    Standing, Target, is_transient, list_offset_as, no_such_partition,
+    Standing, Target, is_transient, list_offset_as, now_ms,
 };
 use chronik_model::batch::{Aborted, BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
+use chronik_runtime::signals::{self, StopSignal};
 
-use crate::args::{GlobalArgs, OutputFormat, RecordFormat, StartOffset};
+use crate::args::{GlobalArgs, OutputFormat, RecordFormat};
+use crate::output::{tell, warn};
 use crate::record_format::write_record;
 use decoding::Decoding;
 
 pub use args::{Acknowledge, ConsumeArgs};
 
+/// The signal that has asked a member of a group to stop.
+static SIGNAL: OnceLock<StopSignal> = OnceLock::new();
+
 /// Runs `consume` until its count, its end or its timeout is reached; for ever without any of them.
 pub(crate) fn run(
+    args: &ConsumeArgs,
+    client: &mut Client,
+    globals: &GlobalArgs,
+    out: &mut dyn Write,
+) -> ClientResult<()> {
+    // A member commits and leaves first. A second signal, or a full pipe or silent broker, ends it without that.
+    let patience = client.timeout();
+    let stop = move |signal: StopSignal| {
+        SIGNAL.get_or_init(|| signal);
+        std::thread::spawn(move || {
+            std::thread::sleep(patience);
+            signal.end_process()
+        });
+    };
+    if args.group.is_some() && signals::on_stop(stop).is_err() {
+        warn("signals can not be caught, so Ctrl-C will not leave the group");
+    }
+    let consumed = consume(args, client, globals, out);
+    let Some(signal) = SIGNAL.get() else {
+        return consumed;
+    };
+    if let Some(error) = consumed.err().filter(|it| !it.is_broken_pipe()) {
+        tell(&error);
+    }
+    signal.end_process()
+}
+
+fn consume(
     args: &ConsumeArgs,
     client: &mut Client,
     globals: &GlobalArgs,
@@ -202,42 +237,21 @@ impl Consumer<'_> {
     }
 
     fn find_positions(&mut self) -> ClientResult<()> {
-        let topic = self.client.topic(&self.args.topic, IfMissing::Fail)?;
-        let all: Vec<_> = topic
-            .partitions
-            .iter()
-            .map(|partition| partition.index)
-            .collect();
-        for wanted in &self.args.partition {
-            if !all.contains(wanted) {
-                return Err(no_such_partition(&topic, *wanted));
-            }
-        }
-        let wanted = if self.args.partition.is_empty() {
-            &all
-        } else {
-            &self.args.partition
-        };
-        for index in wanted {
-            self.start_at(*index, None)?;
-        }
-        Ok(())
+        let (topic, partitions) = (self.args.topic.clone(), self.args.partition.clone());
+        let wanted = TopicSelection::resolve(self.client, &[TopicSelection { topic, partitions }])?;
+        wanted.iter().try_for_each(|it| self.start_at(it.1, None))
     }
 
     /// Starts a partition where its group left off, or else where the arguments say.
     fn start_at(&mut self, index: PartitionIndex, committed: Option<Offset>) -> ClientResult<()> {
-        let end = match self.args.exit_at_end {
-            true => Some(self.list_offset(index, LATEST)?),
-            false => None,
-        };
-        let next = match (committed, self.args.start()) {
-            (Some(offset), _) | (None, StartOffset::At(offset)) => offset,
-            (None, StartOffset::Earliest) => self.list_offset(index, EARLIEST)?,
-            (None, StartOffset::Latest) => self.list_offset(index, LATEST)?,
-        };
+        let args = self.args;
+        let mut find = |to: ResetTo| to.resolve(now_ms(), None, |at| self.list_offset(index, at));
+        let end = args.has_end().then(|| find(ResetTo::Latest)).transpose()?;
+        let until = args.until.map(&mut find).transpose()?;
+        let next = committed.map_or_else(|| find(args.start()), Ok)?;
         let position = Position {
             next,
-            end,
+            end: end.into_iter().chain(until).min(),
             // A group's offset was reached by reading, once.
             started: committed.is_some(),
             committed: committed.unwrap_or(NOTHING_COMMITTED),
@@ -249,7 +263,7 @@ impl Consumer<'_> {
     fn read(&mut self, idle_limit: Option<Duration>) -> ClientResult<()> {
         let mut last_record = Instant::now();
         loop {
-            if self.is_done() || self.at_end() {
+            if is_done(self.args, self.printed) || self.at_end() {
                 return Ok(());
             }
             let idle = last_record.elapsed();
@@ -273,7 +287,7 @@ impl Consumer<'_> {
     /// Whether reading ends at the ends, and is there.
     fn at_end(&self) -> bool {
         let mut positions = self.positions.values();
-        self.args.exit_at_end && positions.all(Position::is_at_end)
+        self.args.has_end() && positions.all(Position::is_at_end)
     }
 
     /// Asks every leader once; whether records came.
@@ -375,7 +389,7 @@ impl Consumer<'_> {
         for record in records(batch, &mut self.scratch, DECOMPRESS_LIMITS).map_err(unreadable)? {
             let record = record.map_err(unreadable)?;
             let at_end = position.end.is_some_and(|end| record.offset >= end);
-            if at_end || self.args.count.is_some_and(|count| self.printed >= count) {
+            if at_end || is_done(self.args, self.printed) {
                 // A group goes on with the first record that was not printed.
                 return Ok(record.offset);
             }
@@ -442,14 +456,15 @@ impl Consumer<'_> {
         retry.or_insert_with(|| Retry::within(timeout)).again()
     }
 
-    fn is_done(&self) -> bool {
-        self.args.count.is_some_and(|count| self.printed >= count)
-    }
-
     /// Whether what else was fetched is not to be printed: there is enough, or it may be another member's now.
     fn is_interrupted(&self) -> bool {
-        self.is_done() || self.member.as_ref().is_some_and(Member::has_to_rejoin)
+        is_done(self.args, self.printed) || self.member.as_ref().is_some_and(Member::has_to_rejoin)
     }
+}
+
+/// Whether nothing more is to be printed.
+fn is_done(args: &ConsumeArgs, printed: u64) -> bool {
+    SIGNAL.get().is_some() || args.count.is_some_and(|count| printed >= count)
 }
 
 /// Running out of time is a failure only for those who wanted a number of records.
@@ -458,9 +473,9 @@ fn ended_idle(args: &ConsumeArgs, printed: u64, limit: Duration) -> ClientResult
         return Ok(());
     };
     let (topic, seconds) = (&args.topic, limit.as_secs_f64());
-    let next = match args.start() {
-        StartOffset::Latest if !args.share => ". Older records need --from-beginning",
-        StartOffset::Latest | StartOffset::Earliest | StartOffset::At(_) => "",
+    let next = match args.start() == ResetTo::Latest && !args.share {
+        true => ". Older records need --from-beginning",
+        false => "",
     };
     let why = format!("{printed} arrived, and none for {seconds} s");
     Err(ClientError::cannot(format!("read {count} records from {topic}"), why).advising(next))

@@ -1,17 +1,30 @@
-//! `group list|describe|reset-offsets|redrive|delete`.
+//! `group list|describe|reset-offsets|redrive|delete|delete-offsets`.
 
-use chronik_client::admin::groups::{self, Group, Position, Redrive};
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use chronik_client::admin::groups::{self, Group, Move, Position, Redrive};
+use chronik_client::calls::CommittedOffset;
 use chronik_client::{Client, ClientError, ClientResult, plain};
 use serde_json::json;
 
-use crate::args::{GroupCommand, RedriveArgs};
-use crate::output::{Output, of_outcomes, warn};
+use crate::args::{GroupCommand, GroupResetArgs, RedriveArgs};
+use crate::output::{Output, of_outcomes, unless_dry, warn};
 use crate::table::Table;
+use crate::terminal::Prompt;
+use crate::text;
 
+/// A file of offsets is smaller.
+const MAX_FILE_BYTES: u64 = 64 << 20;
 const DRY_RUN: &str = "\nNothing was changed. Add --execute to do it.";
 
 /// Runs a `group` command.
-pub(crate) fn run(command: &GroupCommand, client: &mut Client) -> ClientResult<Output> {
+pub(crate) fn run(
+    command: &GroupCommand,
+    client: &mut Client,
+    prompt: Option<Prompt<'_>>,
+) -> ClientResult<Output> {
     match command {
         GroupCommand::List { state } => Ok(Table::of(&groups::list(client, state)?).into()),
         GroupCommand::Describe { groups, records } => {
@@ -24,19 +37,48 @@ pub(crate) fn run(command: &GroupCommand, client: &mut Client) -> ClientResult<O
             Ok(Output::list(described.collect()))
         }
         GroupCommand::ResetOffsets(args) => {
-            let reset = if args.share {
-                groups::reset_shared
-            } else {
-                groups::reset
-            };
-            let moves = reset(client, &args.group, &args.topics, args.to(), args.execute)?;
+            let moves = reset(args, client)?;
             Ok(Output::from(Table::of(&moves)).note_if(!args.execute, DRY_RUN))
         }
         GroupCommand::Redrive(args) => redrive(args, client),
-        GroupCommand::Delete { groups } => {
-            of_outcomes("group", "deleted", groups::delete(client, groups)?, None)
+        GroupCommand::Delete { groups, dry_run } => {
+            let check = |it: &String| (it.clone(), groups::check_deletion(client, it));
+            let outcomes = match dry_run {
+                true => groups.iter().map(check).collect(),
+                false => groups::delete(client, groups)?,
+            };
+            of_outcomes("group", unless_dry(*dry_run, "deleted"), outcomes, None)
+        }
+        GroupCommand::DeleteOffsets(args) => {
+            let found = groups::offsets(client, &args.group, &args.topics)?;
+            let table = Table::new(&found).fields(&["topic", "partition", "offset"]);
+            let delete = || groups::delete_offsets(client, &args.group, &found);
+            let warning = "These offsets will be deleted.";
+            args.confirmation.run(prompt, table.into(), warning, delete)
         }
     }
+}
+
+fn reset(args: &GroupResetArgs, client: &mut Client) -> ClientResult<Vec<Move>> {
+    let (group, topics, execute) = (&args.group, &args.topics, args.execute);
+    let offsets = match (&args.to_group, &args.from_file) {
+        (Some(other), _) => groups::offsets(client, other, &[])?,
+        (_, Some(path)) => read_offsets(path)
+            .map_err(|why| ClientError::Usage(format!("{}: {why}", path.display())))?,
+        _ if args.share => return groups::reset_shared(client, group, topics, args.to(), execute),
+        _ => return groups::reset(client, group, topics, args.to(), execute),
+    };
+    groups::reset_each(client, group, &offsets, args.share, execute)
+}
+
+fn read_offsets(path: &Path) -> Result<Vec<CommittedOffset>, String> {
+    let (file, mut bytes) = (File::open(path).and_then(text::unmarked), Vec::new());
+    let read = file.and_then(|it| it.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
+    if read.map_err(|it| it.to_string())? as u64 == MAX_FILE_BYTES {
+        return Err("it is too large for a list of offsets".to_owned());
+    }
+    let text = text::checked(&bytes).map_err(|(line, why)| format!("line {line}: {why}"))?;
+    groups::parse_offsets(text)
 }
 
 /// A time for people.

@@ -25,14 +25,16 @@ mod terminal;
 mod text;
 mod tiers;
 mod time;
+mod token;
 mod topic;
+mod transaction;
 pub mod transfer;
 mod user;
 
 pub use args::{
     ClientCommand, ConfigCommand, GlobalArgs, GroupCommand, GroupResetArgs, OutputFormat,
-    ProduceArgs, RecordFormat, RedriveArgs, ResourceArgs, StartOffset, TopicCommand,
-    TopicCreateArgs, TopicDeleteArgs,
+    ProduceArgs, RecordFormat, RedriveArgs, ResourceArgs, TopicCommand, TopicCreateArgs,
+    TopicDeleteArgs,
 };
 pub use cluster::ClusterCommand;
 pub use config::{ChangeArgs, RevertArgs};

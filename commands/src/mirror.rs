@@ -17,7 +17,7 @@ use chronik_mirror::check::{Finding, Level, Seen, Survey, Unseen, examine};
 use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};
 
-use crate::args::{GlobalArgs, OutputFormat};
+use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Usage};
 use crate::error::CommandResult;
 use crate::output::Output;
@@ -65,18 +65,11 @@ pub struct CheckArgs {
     /// Check a move by backup and restore, and not one by a mirror.
     #[arg(long)]
     backup: bool,
-    /// The same as --output json.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Runs a command. The status is 0 if there are warnings at most, 1 if a cluster can not be reached, 2 if the arguments do
 /// not fit the clusters, and 3 if there is a problem.
 pub fn run(command: &MirrorCommand, globals: &GlobalArgs) -> ExitCode {
-    let format = match matches!(command, MirrorCommand::Check(args) if args.json) {
-        true => OutputFormat::Json,
-        false => globals.output,
-    };
     let result = match command {
         MirrorCommand::Check(args) => check(args, globals),
         MirrorCommand::Create(args) => manage::create(args, globals),
@@ -90,7 +83,7 @@ pub fn run(command: &MirrorCommand, globals: &GlobalArgs) -> ExitCode {
         MirrorCommand::Unfence(args) => orders::unfence(args, globals),
         MirrorCommand::Delete(args) => manage::delete(args, globals),
     };
-    crate::finish(result, format)
+    crate::finish(result, globals.output)
 }
 
 fn check(args: &CheckArgs, globals: &GlobalArgs) -> CommandResult {

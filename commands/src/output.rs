@@ -11,6 +11,9 @@ use serde_json::{Value, json};
 use crate::args::OutputFormat;
 use crate::table::Table;
 
+/// The last line of a dry run.
+pub(crate) const UNCHANGED: &str = "\nNothing was changed.";
+
 /// The result of a command, for programs and for people.
 #[derive(Debug)]
 #[must_use]
@@ -52,6 +55,16 @@ impl<E: From<io::Error>> Output<E> {
         self
     }
 
+    /// A plan, with a last line that says whether it was carried out.
+    pub(crate) fn ended(self, dry_run: bool) -> Self {
+        self.note_if(true, if dry_run { UNCHANGED } else { "\nDone." })
+    }
+
+    /// The text, which is then not written again.
+    pub(crate) fn take_lines(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.lines)
+    }
+
     /// The command ends with this failure, once its result is written.
     pub(crate) fn failing(self, failure: Option<E>) -> Self {
         Self { failure, ..self }
@@ -79,6 +92,11 @@ impl<T, E: From<io::Error>> From<Table<'_, T>> for Output<E> {
     fn from(table: Table<'_, T>) -> Self {
         Self::new(table.to_json(), table.lines())
     }
+}
+
+/// The result of a row, if the command may be a dry run.
+pub(crate) const fn unless_dry(dry_run: bool, done: &str) -> &str {
+    if dry_run { "dry run" } else { done }
 }
 
 /// The things in the column `what` that are `done`. It fails with the first failure, naming how many there were. A

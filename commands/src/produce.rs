@@ -3,10 +3,11 @@
 use std::io::{BufRead, BufReader, Read, Write};
 
 use bytes::Bytes;
-use chronik_client::{Client, ClientError, ClientResult, NewRecord, WriteOptions, Writer, Written};
+use chronik_client::{Client, ClientError, ClientResult, WriteOptions, Writer, Written};
 use serde_json::json;
 
 use crate::args::{GlobalArgs, OutputFormat, ProduceArgs};
+use crate::output::tell;
 use crate::schema::Encoder;
 use crate::text;
 
@@ -29,20 +30,44 @@ pub(crate) fn run(
         headers: args.headers.clone(),
         partition: args.partition,
     };
+    let is_new = client.lacks_topic(&args.topic)?;
     let mut producer = Producer {
         writer: Writer::new(client, &args.topic, options)?,
         format: globals.output,
         verbose: args.verbose,
         out: Some(out),
     };
-    match feed(args, &source, input, &mut producer) {
+    if is_new {
+        tell(&format_args!("created topic {}", args.topic));
+    }
+    let written = match feed(args, &source, input, &mut producer) {
         // What stands before the faulty line is sent, so that its number says where to go on.
         Err(error @ (ClientError::Usage(_) | ClientError::Input(_))) => {
             producer.flush().and(Err(error))
         }
         Err(error) => Err(error),
         Ok(()) => producer.flush(),
+    };
+    let lines = (producer.writer.unconfirmed()).filter(|_| args.values.is_empty());
+    written.map_err(|error| with_lines(error, lines))
+}
+
+/// Says where to go on after a batch has failed.
+fn with_lines(mut error: ClientError, unconfirmed: Option<(u64, u64)>) -> ClientError {
+    let place = match unconfirmed {
+        None => return error,
+        Some((first, last)) if first == last => format!("That is line {first}"),
+        Some((first, last)) => {
+            format!("That is among the lines {first} to {last}, of which some may be written")
+        }
+    };
+    let note = format!("{place}; all earlier lines were written, and no later ones");
+    if let ClientError::Refused { next, .. } = &mut error {
+        *next = format!("{next}. {note}").into();
+    } else {
+        return ClientError::cannot("write all lines", format_args!("{error}. {note}"));
     }
+    error
 }
 
 fn feed(
@@ -53,7 +78,7 @@ fn feed(
 ) -> ClientResult<()> {
     for value in &args.values {
         let bytes = Bytes::copy_from_slice(value.as_bytes());
-        producer.add(&source.record(bytes, || format!("value '{value}'"))?)?;
+        producer.add(0, &source.record(bytes, || format!("value '{value}'"))?)?;
     }
     if !args.values.is_empty() {
         return Ok(());
@@ -73,13 +98,25 @@ fn feed(
         let Some(line) = read_line(&mut input, number)? else {
             break;
         };
-        if source.value_encoder.is_some() && line.trim_ascii().is_empty() {
+        let is_tombstone = args.tombstone && args.key.is_some();
+        if source.value_encoder.is_some() && line.trim_ascii().is_empty() && !is_tombstone {
             continue;
         }
-        producer.add(&source.record(line, || format!("line {number}"))?)?;
+        // A line that the broker may find too large goes alone, so that the error can name it.
+        let goes_alone = line.len() > LARGE_LINE_BYTES;
+        if goes_alone {
+            producer.flush()?;
+        }
+        producer.add(number, &source.record(line, || format!("line {number}"))?)?;
+        if goes_alone {
+            producer.flush()?;
+        }
     }
     Ok(())
 }
+
+/// A key and a value.
+type Record = (Option<Bytes>, Option<Bytes>);
 
 /// Splits lines into keys and values, and encodes those that have a schema.
 #[derive(Debug)]
@@ -88,6 +125,7 @@ struct RecordSource {
     key: Option<Bytes>,
     key_encoder: Option<Encoder>,
     value_encoder: Option<Encoder>,
+    empty_is_null: bool,
 }
 
 impl RecordSource {
@@ -98,12 +136,13 @@ impl RecordSource {
             key: args.key.as_ref().map(bytes),
             key_encoder,
             value_encoder,
+            empty_is_null: args.tombstone,
         }
     }
 
     /// `place` names the line for the person who has to mend it.
-    fn record(&self, line: Bytes, place: impl Fn() -> String) -> ClientResult<NewRecord> {
-        let NewRecord { key, value } = self.split(line, &place)?;
+    fn record(&self, line: Bytes, place: impl Fn() -> String) -> ClientResult<Record> {
+        let (key, value) = self.split(line, &place)?;
         let encoded = |encoder: &Option<Encoder>, text: Bytes, part: &str| {
             match encoder {
             Some(encoder) => encoder.encode(&text).map_err(|why| {
@@ -114,18 +153,18 @@ impl RecordSource {
         }
         };
         let key = key.map(|it| encoded(&self.key_encoder, it, "the key of "));
-        Ok(NewRecord {
-            key: key.transpose()?,
-            value: encoded(&self.value_encoder, value, "")?,
-        })
+        let value = Some(value).filter(|it| !(self.empty_is_null && matches!(&**it, b"" | b"\r")));
+        let value = value.map(|it| encoded(&self.value_encoder, it, ""));
+        Ok((key.transpose()?, value.transpose()?))
     }
 
-    fn split(&self, line: Bytes, place: impl Fn() -> String) -> ClientResult<NewRecord> {
+    fn split(
+        &self,
+        line: Bytes,
+        place: impl Fn() -> String,
+    ) -> ClientResult<(Option<Bytes>, Bytes)> {
         let Some(separator) = &self.separator else {
-            return Ok(NewRecord {
-                key: self.key.clone(),
-                value: line,
-            });
+            return Ok((self.key.clone(), line));
         };
         let found = line
             .windows(separator.len())
@@ -136,11 +175,7 @@ impl RecordSource {
                 "{place} has no key separator '{separator}'; only earlier records were written"
             )));
         };
-        let key = Some(line.slice(..at));
-        Ok(NewRecord {
-            key,
-            value: line.slice(at + separator.len()..),
-        })
+        Ok((Some(line.slice(..at)), line.slice(at + separator.len()..)))
     }
 }
 
@@ -154,8 +189,8 @@ struct Producer<'a> {
 }
 
 impl Producer<'_> {
-    fn add(&mut self, record: &NewRecord) -> ClientResult<()> {
-        let written = self.writer.add(record)?;
+    fn add(&mut self, number: u64, (key, value): &Record) -> ClientResult<()> {
+        let written = (self.writer).add_numbered(number, key.as_deref(), value.as_deref())?;
         written.map_or(Ok(()), |it| self.report(&it))
     }
 
@@ -220,6 +255,8 @@ fn read_line(input: &mut impl BufRead, number: u64) -> ClientResult<Option<Bytes
     Ok(Some(Bytes::from(line)))
 }
 
+/// Such a line fills a batch anyway.
+const LARGE_LINE_BYTES: usize = 128 << 10;
 const INPUT_BUFFER_BYTES: usize = 1 << 20;
 /// Protects this process; the broker's limit is usually far lower.
 const MAX_LINE_BYTES: u64 = 64 << 20;

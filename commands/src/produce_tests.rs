@@ -24,11 +24,11 @@ fn lines_become_keys_and_values() {
         let record = source(options).record(Bytes::from_static(line.as_bytes()), String::new);
         let record = record.unwrap();
         assert_eq!(
-            record.key.as_deref(),
+            record.0.as_deref(),
             key.map(str::as_bytes),
             "{options} {line}"
         );
-        assert_eq!(record.value, value.as_bytes(), "{options} {line}");
+        assert_eq!(record.1.unwrap(), value.as_bytes(), "{options} {line}");
     };
     check("", "a:b", None, "a:b");
     check("-K :", "a:b:c", Some("a"), "b:c");

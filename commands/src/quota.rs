@@ -6,7 +6,7 @@ use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};
 
 use crate::args::parse_non_empty;
-use crate::output::Output;
+use crate::output::{Output, UNCHANGED};
 use crate::table::Table;
 
 /// What to do with quotas.
@@ -35,6 +35,9 @@ pub enum QuotaCommand {
         /// Succeed when none of them is set.
         #[arg(long)]
         if_exists: bool,
+        /// Change nothing: show what would be removed.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -90,7 +93,8 @@ pub(crate) fn run(command: &QuotaCommand, client: &mut Client) -> ClientResult<O
             entity,
             keys,
             if_exists,
-        } => match quotas::delete(client, &entity.entity(), keys) {
+            dry_run,
+        } => match quotas::delete_or_check(client, &entity.entity(), keys, *dry_run) {
             Err(error) if *if_exists && error.code() == Some(ErrorCode::ResourceNotFound) => {
                 Vec::new()
             }
@@ -101,5 +105,9 @@ pub(crate) fn run(command: &QuotaCommand, client: &mut Client) -> ClientResult<O
         .column("entity", |it| it.entity.to_string())
         .fields(&["key", "value"]);
     let has_deleted = matches!(command, QuotaCommand::Delete { .. }) && !shown.is_empty();
-    Ok(Output::new(&shown, table.lines()).note_if(has_deleted, "\nThese quotas were deleted."))
+    let note = match matches!(command, QuotaCommand::Delete { dry_run: true, .. }) {
+        true => UNCHANGED,
+        false => "\nThese quotas were deleted.",
+    };
+    Ok(Output::new(&shown, table.lines()).note_if(has_deleted, note))
 }

@@ -28,14 +28,20 @@ pub(crate) fn write_record(
         value.as_deref().map(str::as_bytes).or(record.value),
     );
     match format {
-        RecordFormat::Simple => {
+        RecordFormat::Simple | RecordFormat::Headers => {
             let (partition, offset) = (partition.0, record.offset);
             let time = calendar::format(record.timestamp);
+            // A dead letter has nothing but headers.
+            let shows_headers = format == RecordFormat::Headers || key.or(value).is_none();
             let (key, value) = (text(key), text(value));
-            writeln!(
+            write!(
                 out,
                 "{topic} [{partition}] offset {offset}  {time}  {key} -> {value}"
-            )
+            )?;
+            for header in record.headers.filter(|_| shows_headers) {
+                write!(out, "  {}={}", text(Some(header.key)), text(header.value))?;
+            }
+            out.write_all(b"\n")
         }
         RecordFormat::Value => {
             out.write_all(value.unwrap_or_default())?;
@@ -119,6 +125,7 @@ mod tests {
         };
         check(None, Some(b"hi"), "null -> hi");
         check(Some(b"k"), None, "k -> null");
+        check(None, None, "null -> null  h=\u{fffd}");
         check(Some(b""), Some(b"a\nb\x1b"), " -> a\\nb\\u{1b}");
     }
 

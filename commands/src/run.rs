@@ -9,8 +9,8 @@ use crate::args::{ClientCommand, GlobalArgs};
 use crate::output::Output;
 use crate::terminal::Prompt;
 use crate::{
-    acl, apply, cluster, config, consume, doctor, group, produce, quota, schema, search, topic,
-    user,
+    acl, apply, cluster, config, consume, doctor, group, produce, quota, schema, search, token,
+    topic, transaction, user,
 };
 
 /// Runs a command against the cluster of `globals`: results go to `stdout`, one line about a
@@ -48,7 +48,11 @@ fn execute(command: &ClientCommand, globals: &GlobalArgs, out: &mut dyn Write) -
     let (client, format) = (&mut client, globals.output);
     let streamed = |()| Output::streamed();
     let output = match command {
-        ClientCommand::Topic(command) => topic::run(command, client),
+        ClientCommand::Topic(command) => topic::run(command, client, Prompt::new(format, out)),
+        ClientCommand::Transaction(command) => {
+            transaction::run(command, client, Prompt::new(format, out))
+        }
+        ClientCommand::Token(command) => token::run(command, client, Prompt::new(format, out)),
         ClientCommand::Config(command) => config::run(command, client, Prompt::new(format, out)),
         ClientCommand::User(command) => user::run(command, client),
         ClientCommand::Acl(command) => acl::run(command, client, Prompt::new(format, out)),
@@ -57,7 +61,7 @@ fn execute(command: &ClientCommand, globals: &GlobalArgs, out: &mut dyn Write) -
         ClientCommand::Export(args) => apply::export(args, client),
         ClientCommand::Cluster(command) => cluster::run(command, client, globals),
         ClientCommand::Doctor => Ok(doctor::run(globals, client.login())),
-        ClientCommand::Group(command) => group::run(command, client),
+        ClientCommand::Group(command) => group::run(command, client, Prompt::new(format, out)),
         ClientCommand::Produce(args) => {
             produce::run(args, client, io::stdin().lock(), globals, out).map(streamed)
         }

@@ -8,6 +8,7 @@ use chronik_client::{ClientError, ClientResult};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::args::OutputFormat;
+use crate::output::Output;
 
 /// Longer than any answer.
 const MAX_ANSWER_BYTES: u64 = 256;
@@ -51,6 +52,39 @@ impl<'a> Prompt<'a> {
             "y" | "yes" => Ok(()),
             _ => Err(ClientError::No("nothing was changed".to_owned())),
         }
+    }
+}
+
+/// The options of a change that can not be undone.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub struct Confirmation {
+    /// Change nothing: show what would be done.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask first. Scripts are never asked.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Confirmation {
+    /// Shows the plan, and carries it out unless this is a dry run or a person declines after the `warning`.
+    ///
+    /// # Errors
+    /// Those of [`Prompt::ask`] and of `act`.
+    pub(crate) fn run(
+        self,
+        prompt: Option<Prompt<'_>>,
+        mut plan: Output,
+        warning: &str,
+        act: impl FnOnce() -> ClientResult<()>,
+    ) -> ClientResult<Output> {
+        if self.dry_run {
+            return Ok(plan.ended(true));
+        }
+        if let Some(prompt) = prompt.filter(|_| !self.yes) {
+            prompt.ask(&plan.take_lines(), &format!("\n{warning}"))?;
+        }
+        act().map(|()| plan.ended(false))
     }
 }
 

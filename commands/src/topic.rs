@@ -1,22 +1,29 @@
-//! `topic create|list|describe|delete`.
+//! `topic create|list|describe|alter|delete|delete-records`.
 
 use std::collections::BTreeMap;
 
 use chronik_client::admin::configs::{self, ConfigEntry, ConfigResource};
 use chronik_client::admin::own_topics;
 use chronik_client::admin::partitions::PartitionSummary;
+use chronik_client::admin::records::{self, Deletion};
 use chronik_client::admin::topics::{self, Log};
 use chronik_client::{Client, ClientResult, IfMissing, Topic, plain};
 use chronik_model::{ErrorCode, TopicName};
 use chronik_protocol::own::registry::DEFAULT_TOPIC;
 use serde_json::json;
 
-use crate::args::TopicCommand;
-use crate::output::{Output, of_outcomes};
+use crate::args::{DeleteRecordsArgs, TopicAlterArgs, TopicCommand, TopicDeleteArgs};
+use crate::cluster::set_replication_factor;
+use crate::output::{Output, of_outcomes, unless_dry};
 use crate::table::Table;
+use crate::terminal::Prompt;
 
 /// Runs a `topic` command.
-pub(crate) fn run(command: &TopicCommand, client: &mut Client) -> ClientResult<Output> {
+pub(crate) fn run(
+    command: &TopicCommand,
+    client: &mut Client,
+    prompt: Option<Prompt<'_>>,
+) -> ClientResult<Output> {
     match command {
         TopicCommand::Create(args) => {
             let outcomes = topics::create(client, &args.topics, &args.new)?;
@@ -30,22 +37,56 @@ pub(crate) fn run(command: &TopicCommand, client: &mut Client) -> ClientResult<O
         }
         TopicCommand::List { internal } => list(*internal, client),
         TopicCommand::Describe { topics } => describe(topics, client),
-        TopicCommand::Delete(args) => {
-            if !args.internal {
-                args.topics
-                    .iter()
-                    .try_for_each(own_topics::check_deletion)?;
-            }
-            let outcomes = topics::delete(client, &args.topics)?;
-            let excuse = (ErrorCode::UnknownTopicOrPartition, "was not there");
-            of_outcomes(
-                "topic",
-                "deleted",
-                outcomes,
-                args.if_exists.then_some(excuse),
-            )
-        }
+        TopicCommand::Delete(args) => delete(args, client),
+        TopicCommand::Alter(args) => alter(args, client),
+        TopicCommand::DeleteRecords(args) => delete_records(args, client, prompt),
     }
+}
+
+fn delete(args: &TopicDeleteArgs, client: &mut Client) -> ClientResult<Output> {
+    if !args.internal {
+        (args.topics.iter()).try_for_each(own_topics::check_deletion)?;
+    }
+    let excuse = (args.if_exists).then_some((ErrorCode::UnknownTopicOrPartition, "was not there"));
+    if args.dry_run {
+        let (outcomes, deletion) = topics::plan_deletion(client, &args.topics)?;
+        let output = of_outcomes("topic", "dry run", outcomes, excuse)?;
+        return Ok(output.note_if(true, &deletion.summary()));
+    }
+    let outcomes = topics::delete(client, &args.topics)?;
+    of_outcomes("topic", "deleted", outcomes, excuse)
+}
+
+fn alter(args: &TopicAlterArgs, client: &mut Client) -> ClientResult<Output> {
+    if let Some(factor) = args.replicas {
+        return set_replication_factor(client, &args.topics, factor.into(), args.manner);
+    }
+    let count = args.partitions.expect("one of the two is required");
+    if !args.internal {
+        args.topics.iter().try_for_each(own_topics::check_change)?;
+    }
+    let (dry_run, done) = (args.manner.pace.dry_run, format!("{count} partitions"));
+    let outcomes = topics::add_partitions(client, &args.topics, count, dry_run)?;
+    of_outcomes("topic", unless_dry(dry_run, &done), outcomes, None)
+}
+
+fn delete_records(
+    args: &DeleteRecordsArgs,
+    client: &mut Client,
+    prompt: Option<Prompt<'_>>,
+) -> ClientResult<Output> {
+    for selected in &args.topics {
+        if !args.internal {
+            own_topics::check_change(&selected.topic)?;
+        }
+        records::check_policy(client, &selected.topic)?;
+    }
+    let deletion = Deletion::plan(client, &args.topics, args.before)?;
+    let table =
+        Table::new(&deletion.partitions).fields(&["topic", "partition", "start", "new_start"]);
+    let plan = Output::new(&deletion, table.lines()).note_if(true, &deletion.summary());
+    let warning = "Deleted records do not come back.";
+    (args.confirmation).run(prompt, plan, warning, || deletion.execute(client))
 }
 
 fn list(internal: bool, client: &mut Client) -> ClientResult<Output> {

@@ -10,7 +10,7 @@ use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};
 
 use crate::args::parse_non_empty;
-use crate::output::{Output, of_outcomes};
+use crate::output::{Output, of_outcomes, unless_dry};
 use crate::table::Table;
 use crate::terminal;
 
@@ -40,6 +40,9 @@ pub enum UserCommand {
         /// Succeed when a user is not there.
         #[arg(long)]
         if_exists: bool,
+        /// Change nothing: check that they are there.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -75,12 +78,16 @@ pub(crate) fn run(command: &UserCommand, client: &mut Client) -> ClientResult<Ou
         }
         UserCommand::Import(args) => return import::run(args, client),
         UserCommand::List => return Ok(Table::of(&users::list(client)?).into()),
-        UserCommand::Delete { users, if_exists } => {
+        UserCommand::Delete {
+            users,
+            if_exists,
+            dry_run,
+        } => {
             let outcomes = users
                 .iter()
-                .map(|it| (it.clone(), users::delete(client, it)));
+                .map(|it| (it.clone(), users::delete_or_check(client, it, *dry_run)));
             let excuse = if_exists.then_some((ErrorCode::ResourceNotFound, "was not there"));
-            ("deleted", outcomes.collect(), excuse)
+            (unless_dry(*dry_run, "deleted"), outcomes.collect(), excuse)
         }
     };
     of_outcomes("user", done, outcomes, excuse)

@@ -16,6 +16,7 @@ from live_config.lab import EFFECT_S, HOUR_MS, Lab, config, paused, run
 from support import kafka_tools
 from support.batches import now_ms
 from support.clusters import Cluster
+from support.commands import json_of
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import ChronikBroker, server_binary
 from support.serving import new_cluster, scratch, serve
@@ -117,6 +118,19 @@ def test_a_dry_run_speaks_to_people(lab: Lab):
     ]:
         refused = dry_run(*words)
         assert refused.returncode == 1 and why in refused.stderr, refused
+
+
+def test_a_dry_run_names_the_groups_that_have_not_read_what_goes(lab: Lab):
+    topic, at = lab.topic(SEGMENTS), lab.node.bootstrap
+    fill(lab, topic)
+    change = ["config", "set", "--topic", topic, f"retention.ms={HOUR_MS}", "--dry-run"]
+    deleted = json_of(at, *change)["effect"]["deleted_records"]
+    for group, offset, *more in [("slow", 1), ("quick", deleted), ("queue", 0, "--share")]:
+        json_of(at, "group", "reset-offsets", group, "--topic", topic, "--to-offset", offset, *more, "--execute")
+    forecast = json_of(at, *change)
+    groups = [{"group": "queue", "records": deleted}, {"group": "slow", "records": deleted - 1}]
+    assert forecast["unread"] == {"groups": groups, "incomplete": None}
+    assert f"  group slow has not read {deleted - 1} of these records" in forecast["lines"]
 
 
 def test_a_key_that_only_the_start_reads_is_refused(lab: Lab):

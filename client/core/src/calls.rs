@@ -10,6 +10,7 @@ mod logs;
 mod metadata;
 mod quotas;
 mod shares;
+mod tokens;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ pub use self::logs::*;
 pub use self::metadata::*;
 pub use self::quotas::*;
 pub use self::shares::*;
+pub use self::tokens::*;
 pub use self::transactions::*;
 
 /// A partition by the name of its topic.

@@ -265,7 +265,7 @@ impl<T: Transport> KafkaClient<T> {
         let found = self.ask_any(&calls::find_coordinator(kind, key)).await?;
         let (node, address) = found.map_err(|it| RouteError::NoCoordinator(key.to_owned(), it))?;
         let routes = &mut *self.routes.borrow_mut();
-        Arc::make_mut(&mut routes.brokers).extend(address.map(|it| (node, it)));
+        Arc::make_mut(&mut routes.brokers).insert(node, address);
         remember(&mut routes.coordinators, target.clone(), node);
         Ok(node)
     }

@@ -3,11 +3,15 @@
 pub mod acls;
 pub mod clients;
 pub mod configs;
+pub mod features;
 pub mod groups;
 pub mod own_topics;
 pub mod partitions;
 pub mod quotas;
+pub mod records;
+pub mod tokens;
 pub mod topics;
+pub mod transactions;
 pub mod users;
 pub mod words;
 

@@ -139,6 +139,18 @@ pub fn parse_offset(text: &str) -> Result<Offset, String> {
 /// # Errors
 /// What was expected.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    let duration = Duration::from_millis(parse_period_ms(text)?.unsigned_abs());
+    if duration.is_zero() || duration > MAX_DURATION {
+        return Err("expected 1ms to 24h".to_owned());
+    }
+    Ok(duration)
+}
+
+/// The same in ms, of any length, and also in days (`d`).
+///
+/// # Errors
+/// What was expected.
+pub fn parse_period_ms(text: &str) -> Result<i64, String> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
     let unit_ms = match unit {
@@ -146,16 +158,13 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         "" | "s" => 1_000,
         "m" => 60_000,
         "h" => 3_600_000,
+        "d" => 86_400_000,
         _ => return Err("expected a number and a unit: 500ms, 10s, 2m, 1h".to_owned()),
     };
-    let number: u64 = number
+    let number: i64 = number
         .parse()
         .map_err(|error| format!("no whole number: {error}"))?;
-    let duration = Duration::from_millis(number.saturating_mul(unit_ms));
-    if duration.is_zero() || duration > MAX_DURATION {
-        return Err("expected 1ms to 24h".to_owned());
-    }
-    Ok(duration)
+    Ok(number.saturating_mul(unit_ms))
 }
 
 /// Bytes per second, with K, M or G for powers of 1,024.

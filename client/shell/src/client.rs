@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_client_core::calls::{IfMissing, Topic};
+use chronik_client_core::calls::{ByPartition, IfMissing, PartitionName, Topic};
 use chronik_client_core::{
-    BrokerAddress, Call, KafkaClient, RouteError, Target, is_transient, is_unknown_topic,
+    BrokerAddress, BrokerError, Call, KafkaClient, RouteError, Target, is_transient,
+    is_unknown_topic,
 };
 use chronik_executor::block_on;
 use chronik_model::{NodeId, PartitionIndex, TopicName};
@@ -117,8 +118,12 @@ impl Client {
     pub fn status(&mut self) -> ClientResult<Option<ClusterStatus>> {
         self.on_connection(&Target::Any, |connection| {
             let address = connection.address().clone();
-            crate::status::ask_status(connection, &address, self.timeout())
-        })
+            match crate::status::ask_status(connection, &address, self.timeout()) {
+                // A refusal leaves the connection as good as it was.
+                Err(refusal @ ClientError::Refused { .. }) => Ok(Err(refusal)),
+                status => status.map(Ok),
+            }
+        })?
     }
 
     /// Every topic of the cluster.
@@ -168,6 +173,14 @@ impl Client {
     /// See [`KafkaClient::known_leader`].
     pub fn known_leader(&self, name: &TopicName, index: PartitionIndex) -> Option<NodeId> {
         self.0.known_leader(name, index)
+    }
+
+    /// Whether the cluster says that a topic is not there. It does not wait for a new one.
+    ///
+    /// # Errors
+    /// Those of [`Self::call`].
+    pub fn lacks_topic(&mut self, name: &TopicName) -> ClientResult<bool> {
+        Ok(block_on(self.0.topic(name, IfMissing::Fail))?.is_err_and(is_unknown_topic))
     }
 
     /// The leader of a partition; waits for an election to end, and for brokers that were there before.
@@ -222,6 +235,41 @@ impl Client {
             let leader = self.leader(name, index)?;
             Ok(ask(self, Target::Broker(leader)))
         })?
+    }
+
+    /// Sends each leader one call about its partitions, and all of them again while the error `may_pass`. A refusal says
+    /// "cannot `what` TOPIC \[INDEX\]".
+    pub(crate) fn ask_leaders<T, C: Call<Answer = ByPartition<T>>>(
+        &mut self,
+        partitions: &[PartitionName],
+        what: &str,
+        may_pass: fn(&ClientError) -> bool,
+        call: impl Fn(&[PartitionName]) -> C,
+    ) -> ClientResult<BTreeMap<PartitionName, T>> {
+        Retry::within(self.timeout()).run(may_pass, |is_repeat| {
+            for (topic, _) in partitions.iter().filter(|_| is_repeat) {
+                self.forget_topic(topic);
+            }
+            let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for name in partitions {
+                let leader = self.leader(&name.0, name.1)?;
+                by_leader.entry(leader).or_default().push(name.clone());
+            }
+            let mut answers = BTreeMap::new();
+            for (leader, names) in by_leader {
+                answers.extend(self.call(Target::Broker(leader), &call(&names))?);
+            }
+            let checked = partitions.iter().map(|name @ (topic, index)| {
+                let refused = |code| {
+                    ClientError::refused(format!("{what} {topic} [{}]", index.0), code, None)
+                };
+                let answer = answers
+                    .remove(name)
+                    .unwrap_or(Err(BrokerError::LEFT_OUT.code));
+                Ok((name.clone(), answer.map_err(refused)?))
+            });
+            checked.collect()
+        })
     }
 
     /// Makes the next look at this topic ask the cluster: its leaders have moved.

@@ -227,6 +227,11 @@ impl ClientError {
         (self.code()).is_some_and(|it| ErrorClass::of(it.code()) != ErrorClass::Final)
     }
 
+    /// Whether a request that does no harm twice is worth repeating.
+    pub(crate) fn may_pass(&self) -> bool {
+        self.is_retriable() || matches!(self, Self::Connect { .. } | Self::Lost { .. })
+    }
+
     /// Whether nothing was sent, so that the same request may be sent again without harm.
     #[must_use]
     pub const fn nothing_was_sent(&self) -> bool {
@@ -363,6 +368,26 @@ const ADVICE: &[(ErrorCode, &str)] = &[
     (
         ErrorCode::NonEmptyGroup,
         ". Stop its consumers first; see them with: group describe",
+    ),
+    (
+        ErrorCode::GroupSubscribedToTopic,
+        ". Stop its consumers first; see them with: group describe",
+    ),
+    (
+        ErrorCode::TransactionalIdNotFound,
+        ". See the ids that are there with: transaction list",
+    ),
+    (
+        ErrorCode::TransactionalIdAuthorizationFailed,
+        ". Ask for an ACL on this transactional id",
+    ),
+    (
+        ErrorCode::DelegationTokenAuthDisabled,
+        ". Set delegation.token.secret.key on the brokers",
+    ),
+    (
+        ErrorCode::DelegationTokenRequestNotAllowed,
+        ". Authenticate with a certificate, or with credentials that are no token",
     ),
     (
         ErrorCode::TopicAuthorizationFailed,

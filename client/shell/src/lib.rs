@@ -29,7 +29,7 @@ mod writer;
 
 pub use args::{
     Acks, CompressionArg, Isolation, KeyValue, parse_duration, parse_node, parse_offset,
-    parse_partition, parse_rate, parse_topic,
+    parse_partition, parse_period_ms, parse_rate, parse_topic,
 };
 pub use chronik_client_core::calls::{
     self, EARLIEST, IfMissing, LATEST, Partition, Topic, aborted_in, wire_group, wire_name,

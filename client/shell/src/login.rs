@@ -36,6 +36,7 @@ pub struct LoginArgs {
     #[arg(
         long,
         global = true,
+        aliases = ["consumer.config", "producer.config"],
         env = "CHRONIK_COMMAND_CONFIG",
         value_name = "FILE"
     )]

@@ -139,6 +139,17 @@ pub fn offsets_at_once(
 pub(crate) struct KnownOffsets(BTreeMap<(TopicName, i64), BTreeMap<PartitionIndex, Offset>>);
 
 impl KnownOffsets {
+    /// The same as [`list_offset`].
+    pub(crate) fn require(
+        &mut self,
+        client: &mut Client,
+        (name, index): (&TopicName, PartitionIndex),
+        timestamp: i64,
+    ) -> ClientResult<Offset> {
+        let found = self.get(client, (name, index), timestamp);
+        found.map_or_else(|| list_offset(client, name, index, timestamp), Ok)
+    }
+
     /// `None` where [`list_offset`] has to find out what is wrong.
     pub(crate) fn get(
         &mut self,

@@ -23,6 +23,10 @@ pub struct Writer<'a> {
     options: WriteOptions,
     partitioner: Partitioner,
     pending: BTreeMap<PartitionIndex, BatchBuilder>,
+    /// The caller's number of the record that is being added.
+    number: u64,
+    /// That of the first record of each batch that waits or has failed.
+    first_numbers: BTreeMap<PartitionIndex, u64>,
     client: &'a mut Client,
 }
 
@@ -84,6 +88,8 @@ impl<'a> Writer<'a> {
             options,
             partitioner: Partitioner::new(count, seed),
             pending: BTreeMap::new(),
+            number: 0,
+            first_numbers: BTreeMap::new(),
             client,
         })
     }
@@ -94,6 +100,23 @@ impl<'a> Writer<'a> {
     /// As [`Self::send_next`].
     pub fn add(&mut self, record: &NewRecord) -> ClientResult<Option<Written>> {
         self.add_parts(record.key.as_deref(), Some(&record.value), &[])
+    }
+
+    /// The same for a record that may lack a value, and has a number such as that of its line. The numbers must rise.
+    pub fn add_numbered(
+        &mut self,
+        number: u64,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+    ) -> ClientResult<Option<Written>> {
+        self.number = number;
+        self.add_parts(key, value, &[])
+    }
+
+    /// The numbers of the first record that is not known to be written, and of the last that was added.
+    #[must_use]
+    pub fn unconfirmed(&self) -> Option<(u64, u64)> {
+        Some((*self.first_numbers.values().min()?, self.number))
     }
 
     /// The same for a record that may lack a value, or has headers of its own.
@@ -112,6 +135,7 @@ impl<'a> Writer<'a> {
             }
             partition = self.partition_of(key);
         }
+        self.first_numbers.entry(partition).or_insert(self.number);
         let spec = BatchSpec {
             codec: codec(self.options.compression),
             ..BatchSpec::default()
@@ -171,6 +195,7 @@ impl<'a> Writer<'a> {
         };
         let may_pass = ClientError::nothing_was_sent;
         written.base_offset = self.client.ask_leader(topic, index, may_pass, write)?;
+        self.first_numbers.remove(&index);
         Ok(written)
     }
 }

@@ -6,6 +6,7 @@
 mod admin;
 mod args;
 mod layout;
+mod partitions;
 mod plan;
 mod progress;
 #[cfg(test)]
@@ -29,6 +30,8 @@ use plan::{Evacuation, Moves};
 use progress::Progress;
 
 pub(super) use args::PlacementCommand;
+pub(crate) use args::Reassigning;
+pub(crate) use partitions::set_replication_factor;
 
 /// Leaders change in this many steps at most, so that clients do not lose all their leaders at once.
 const ELECTION_STEPS: usize = 20;
@@ -39,14 +42,13 @@ pub(super) fn run(
     client: &mut Client,
     globals: &GlobalArgs,
 ) -> ClientResult<Output> {
-    let mut work = Work {
-        admin: Admin::connect(client)?,
-        progress: Progress::default(),
-        patience: globals.timeout,
-    };
+    let mut work = Work::new(client, globals.timeout)?;
     match command {
         PlacementCommand::Add { nodes, pace } => work.add(&nodes.ids, *pace),
         PlacementCommand::Balance { pace } => work.balance(*pace),
+        PlacementCommand::Partitions(args) => work.partitions(args),
+        PlacementCommand::Reassign(args) => work.reassign(args),
+        PlacementCommand::Elect(args) => work.elect(args),
         PlacementCommand::Cordon { nodes } => work.cordon(&nodes.ids, true),
         PlacementCommand::Uncordon { nodes } => work.cordon(&nodes.ids, false),
         PlacementCommand::Drain { nodes, leaders_only: true, pace, .. } => work.demote(&nodes.ids, *pace),
@@ -59,7 +61,7 @@ pub(super) fn run(
     }
 }
 
-/// One command. Each ends with the table of the nodes, or after a dry run with that of the moves.
+/// One command. One about nodes ends with their table, or after a dry run with that of the moves.
 struct Work<'a> {
     admin: Admin<'a>,
     progress: Progress,
@@ -67,7 +69,15 @@ struct Work<'a> {
     patience: Option<Duration>,
 }
 
-impl Work<'_> {
+impl<'a> Work<'a> {
+    fn new(client: &'a mut Client, patience: Option<Duration>) -> ClientResult<Self> {
+        Ok(Self {
+            admin: Admin::connect(client)?,
+            progress: Progress::default(),
+            patience,
+        })
+    }
+
     fn cordon(&mut self, nodes: &[NodeId], is_cordoned: bool) -> ClientResult<Output> {
         self.admin.layout()?.check_members(nodes)?;
         self.admin.set_cordon(nodes, is_cordoned)?;
@@ -366,8 +376,11 @@ fn cannot_empty(nodes: &[NodeId], why: String, next: &'static str) -> ClientErro
     ClientError::cannot(format!("move the replicas off {}", name_nodes(nodes)), why).advising(next)
 }
 
+fn ids(nodes: &[NodeId]) -> Vec<i32> {
+    nodes.iter().map(|node| node.0).collect()
+}
+
 fn preview(layout: &Layout, moves: &Moves) -> Output {
-    let ids = |nodes: &[NodeId]| Vec::from_iter(nodes.iter().map(|node| node.0));
     Table::new(&Vec::from_iter(moves))
         .column("topic", |(place, _)| &place.topic)
         .column("partition", |(place, _)| place.index)

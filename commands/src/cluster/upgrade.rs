@@ -91,7 +91,8 @@ fn survey(client: &mut Client) -> ClientResult<(NodeId, ClusterStatus, u8)> {
 
 /// Asks again while the controller changes: a raise may be repeated.
 fn raise(client: &mut Client, node: NodeId, level: Level, dry_run: bool) -> ClientResult<()> {
-    let call = calls::raise_feature_level(level, dry_run, client.broker_timeout_ms());
+    let timeout_ms = client.broker_timeout_ms();
+    let call = calls::update_feature(Level::FEATURE, level.0.into(), false, dry_run, timeout_ms);
     Retry::within(client.timeout()).run(ClientError::is_transient, |_| {
         let answer = client.call(Target::Broker(node), &call)?;
         answer.or_refused("finish the upgrade")

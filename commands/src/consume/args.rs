@@ -1,11 +1,12 @@
 //! The options of `consume`.
 
+use chronik_client::admin::groups::ResetTo;
 use chronik_client::{Isolation, parse_partition, parse_topic};
 use chronik_model::{PartitionIndex, TopicName};
 use chronik_registry_client::Decode;
 use clap::{Args, ValueEnum};
 
-use crate::args::{RecordFormat, StartOffset, parse_non_empty};
+use crate::args::{RecordFormat, parse_non_empty};
 use crate::schema::RegistryArgs;
 
 /// Arguments of `consume`.
@@ -25,7 +26,7 @@ pub struct ConsumeArgs {
     #[arg(short, long, conflicts_with = "partition", value_parser = parse_non_empty)]
     pub group: Option<String>,
     /// The group is a share group: each record goes to one member, and is acknowledged once it is printed.
-    #[arg(long, requires = "group", conflicts_with_all = ["exit_at_end", "isolation_level"])]
+    #[arg(long, requires = "group", conflicts_with_all = ["exit_at_end", "until", "isolation_level"])]
     pub share: bool,
     /// How a share group is told of the records that were printed.
     #[arg(
@@ -36,11 +37,15 @@ pub struct ConsumeArgs {
         value_name = "HOW"
     )]
     pub acknowledge: Acknowledge,
-    /// Where to start: an offset, `earliest` or `latest`; in a group, where it has committed nothing.
-    #[arg(long, default_value = "latest")]
-    pub offset: StartOffset,
+    /// Where to start in each partition: an offset, `earliest`, `latest`, -5 for the last five, or a time (-30m, -7d,
+    /// 2026-03-01T12:30:00 in UTC, @MILLISECONDS). A group starts there only where it has committed nothing.
+    #[arg(long, default_value = "latest", allow_hyphen_values = true)]
+    pub offset: ResetTo,
+    /// End before this offset or time, or where the partitions end now. Without --offset, start at the oldest record.
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
+    pub until: Option<ResetTo>,
     /// End after this many records.
-    #[arg(short = 'n', long, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(short = 'n', long, alias = "max-messages", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
     /// End where the partitions end at the start of this command, instead of waiting for more.
     #[arg(short, long)]
@@ -72,11 +77,16 @@ pub enum Acknowledge {
 }
 
 impl ConsumeArgs {
+    /// Whether reading ends by itself, and does not wait for more.
+    pub(super) const fn has_end(&self) -> bool {
+        self.exit_at_end || self.until.is_some()
+    }
+
     /// Where reading starts.
     #[must_use]
-    pub const fn start(&self) -> StartOffset {
-        if self.from_beginning {
-            StartOffset::Earliest
+    pub const fn start(&self) -> ResetTo {
+        if self.from_beginning || (self.until.is_some() && matches!(self.offset, ResetTo::Latest)) {
+            ResetTo::Earliest
         } else {
             self.offset
         }

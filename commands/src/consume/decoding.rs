@@ -34,7 +34,7 @@ impl Decoding {
         let parts: &[Part] = match (format, args.decode) {
             (_, Some(Decode::False)) | (RecordFormat::Value, None) => &[],
             (RecordFormat::Value, Some(_)) => &[Part::Value],
-            (RecordFormat::Simple | RecordFormat::Json, _) => &[Part::Key, Part::Value],
+            _ => &[Part::Key, Part::Value],
         };
         let is_demanded = args.decode.is_some() || args.registry.registry.is_some();
         let (registry, parts) = match (!parts.is_empty()).then(|| args.registry.open(globals)) {

@@ -11,8 +11,8 @@ use chronik_model::{ErrorCode, Offset};
 use chronik_protocol::share::{AcknowledgementBatch, acknowledge};
 
 use super::args::Acknowledge;
-use super::{ConsumeArgs, DECOMPRESS_LIMITS, Decoding, MAX_WAIT, ended_idle, unreadable};
-use crate::args::{RecordFormat, StartOffset};
+use super::{ConsumeArgs, DECOMPRESS_LIMITS, Decoding, MAX_WAIT, ended_idle, is_done, unreadable};
+use crate::args::RecordFormat;
 use crate::output::warn;
 use crate::record_format::write_record;
 
@@ -44,18 +44,11 @@ impl Worker<'_> {
     /// A group that has not begun with the topic begins where the arguments say. Without any, its settings decide.
     fn set_start(&mut self, group: &str) -> ClientResult<()> {
         let topic = &self.args.topic;
-        let to = match self.args.start() {
-            StartOffset::Latest => return Ok(()),
-            StartOffset::Earliest => ResetTo::Earliest,
-            StartOffset::At(offset) => ResetTo::Offset(offset),
-        };
-        if groups::has_started(self.client, group, topic)? {
+        let to = self.args.start();
+        if to == ResetTo::Latest || groups::has_started(self.client, group, topic)? {
             return Ok(());
         }
-        let whole = TopicSelection {
-            topic: topic.clone(),
-            partitions: Vec::new(),
-        };
+        let whole = TopicSelection::whole(topic);
         match groups::reset_shared(self.client, group, &[whole], to, true) {
             // Another member was quicker.
             Err(error)
@@ -71,7 +64,7 @@ impl Worker<'_> {
     fn read(&mut self, member: &mut ShareMember, idle_limit: Option<Duration>) -> ClientResult<()> {
         let (began, mut last_record) = (Instant::now(), Instant::now());
         let mut scratch = Decompressor::new();
-        while self.left() > 0 {
+        while !is_done(self.args, self.printed) {
             let idle = last_record.elapsed();
             if let Some(limit) = idle_limit.filter(|limit| idle >= *limit) {
                 return ended_idle(self.args, self.printed, limit);
@@ -124,7 +117,7 @@ impl Worker<'_> {
                 else {
                     continue;
                 };
-                if self.left() == 0 {
+                if is_done(self.args, self.printed) {
                     return Ok(acknowledgements(
                         lent,
                         &printed,

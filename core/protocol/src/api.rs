@@ -41,6 +41,12 @@ use crate::messages::{
     ReadShareGroupStateSummaryResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
+use crate::messages::{
+    CreateDelegationTokenRequest, CreateDelegationTokenResponse, ExpireDelegationTokenRequest,
+    ExpireDelegationTokenResponse, OffsetDeleteRequest, OffsetDeleteResponse,
+    RenewDelegationTokenRequest, RenewDelegationTokenResponse, WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
+};
 use crate::own::{OwnRequest, OwnResponse};
 use crate::share::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ShareAcknowledgeRequest,
@@ -129,6 +135,7 @@ apis! {
     DeleteGroupsRequest => DeleteGroupsResponse, changes DeleteGroups 0..=2;
     OffsetFetchRequest => OffsetFetchResponse, reads OffsetFetch 1..=7;
     OffsetCommitRequest => OffsetCommitResponse, changes OffsetCommit 2..=8;
+    OffsetDeleteRequest => OffsetDeleteResponse, changes OffsetDelete 0..=0;
     JoinGroupRequest => JoinGroupResponse, reads JoinGroup 1..=7;
     SyncGroupRequest => SyncGroupResponse, reads SyncGroup 0..=5;
     HeartbeatRequest => HeartbeatResponse, reads Heartbeat 0..=4;
@@ -139,6 +146,10 @@ apis! {
     DescribeProducersRequest => DescribeProducersResponse, reads DescribeProducers 0..=0;
     ListTransactionsRequest => ListTransactionsResponse, reads ListTransactions 0..=0;
     DescribeTransactionsRequest => DescribeTransactionsResponse, reads DescribeTransactions 0..=0;
+    WriteTxnMarkersRequest => WriteTxnMarkersResponse, changes WriteTxnMarkers 1..=1;
+    CreateDelegationTokenRequest => CreateDelegationTokenResponse, changes CreateDelegationToken 3..=3;
+    RenewDelegationTokenRequest => RenewDelegationTokenResponse, changes RenewDelegationToken 1..=2;
+    ExpireDelegationTokenRequest => ExpireDelegationTokenResponse, changes ExpireDelegationToken 1..=2;
     DescribeDelegationTokenRequest => DescribeDelegationTokenResponse, reads DescribeDelegationToken 1..=3;
     DescribeAclsRequest => DescribeAclsResponse, reads DescribeAcls 1..=3;
     CreateAclsRequest => CreateAclsResponse, changes CreateAcls 1..=3;

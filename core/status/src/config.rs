@@ -89,6 +89,22 @@ pub struct DryRun {
     /// What would not work after the change, although it is allowed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+    /// The offsets that retention would delete in them. Earlier versions do not tell.
+    #[serde(default)]
+    pub deleted: Vec<DeletedRange>,
+}
+
+/// The offsets that one partition would lose.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedRange {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The log start offset now.
+    pub start: i64,
+    /// The one afterwards.
+    pub new_start: i64,
 }
 
 /// One key of a dry run. Values are those that count, wherever they are set.

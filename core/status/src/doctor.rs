@@ -261,7 +261,7 @@ fn transactions(status: &ClusterStatus) -> Option<Finding> {
             "a transaction hangs in {}, so read_committed consumers stand still there",
             Partitions::of(names)?
         ),
-        "Confirm it with `kafka-transactions.sh find-hanging`. `cluster status` prints the command that aborts it.",
+        "Confirm it with `transaction find-hanging`. `cluster status` prints the command that aborts it.",
     ))
 }
 

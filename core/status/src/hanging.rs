@@ -30,7 +30,7 @@ pub struct Hanging {
     /// The transaction.
     #[serde(flatten)]
     pub transaction: HangingTransaction,
-    /// The command of Kafka's that aborts it.
+    /// The command that aborts it.
     pub abort: String,
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn of(nodes: &[NodeStatus]) -> Vec<Hanging> {
             node: node.id,
             transaction: it.clone(),
             abort: format!(
-                "kafka-transactions.sh --bootstrap-server {address} abort --topic {} --partition {} --start-offset {}",
+                "chronik --brokers {address} transaction abort --topic {} --partition {} --start-offset {}",
                 it.topic, it.partition, it.start_offset
             ),
         }));

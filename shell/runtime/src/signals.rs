@@ -30,6 +30,12 @@ impl StopSignal {
         }
     }
 
+    /// Ends the process as this signal does without a handler. Only then does a shell stop the script that has started it.
+    pub fn end_process(self) -> ! {
+        drop(low_level::emulate_default_handler(self.exit_status() - 128));
+        low_level::exit(self.exit_status())
+    }
+
     const fn of(signal: i32) -> Self {
         if signal == SIGINT {
             Self::Interrupt

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use chronik_backup::BackupCommand;
 use chronik_cli::mirror::MirrorCommand;
 use chronik_cli::remote::RemoteCommand;
-use chronik_cli::{ClientCommand, GlobalArgs};
+use chronik_cli::{ClientCommand, GlobalArgs, OutputFormat};
 use chronik_settings::ServerFlags;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -33,6 +33,9 @@ pub(crate) struct Cli {
     /// Flags of the client commands.
     #[command(flatten, next_help_heading = "Options of client commands")]
     client: GlobalArgs,
+    /// The same as --output json.
+    #[arg(long, global = true, help_heading = "Options of client commands")]
+    json: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -102,7 +105,8 @@ pub(crate) fn parse() -> Invocation {
     if is_bare_cargo_run() {
         return Invocation::Serve(ServerFlags::default());
     }
-    understand(&command().get_matches()).unwrap_or_else(|error| error.exit())
+    let matches = crate::spelling::parse(command(), std::env::args_os().collect());
+    (matches.and_then(|it| understand(&it))).unwrap_or_else(|error| error.exit())
 }
 
 /// Whether `cargo run` has started this process without arguments, which means `standalone`. Started in any other way it
@@ -178,7 +182,10 @@ pub(crate) fn understand(matches: &clap::ArgMatches) -> Result<Invocation, clap:
     ))
 }
 
-fn invocation(cli: Cli) -> Result<Invocation, clap::Error> {
+fn invocation(mut cli: Cli) -> Result<Invocation, clap::Error> {
+    if cli.json {
+        cli.client.output = OutputFormat::Json;
+    }
     match cli.command {
         Command::Standalone(flags) | Command::Start(flags) => {
             let flags = flags.over(cli.server);
@@ -238,7 +245,8 @@ mod tests {
 
     fn parsed(line: &str) -> Result<Invocation, clap::Error> {
         let words = std::iter::once("chronik-server").chain(line.split_whitespace());
-        understand(&command().try_get_matches_from(words)?)
+        let words = words.map(Into::into).collect();
+        understand(&crate::spelling::parse(command(), words)?)
     }
 
     fn flags(line: &str) -> ServerFlags {
@@ -288,6 +296,37 @@ mod tests {
     }
 
     #[test]
+    fn the_spellings_of_other_tools_mean_the_same() {
+        let check = |theirs, ours| {
+            let [theirs, ours] = [theirs, ours].map(|it| format!("{:?}", parsed(it).unwrap()));
+            assert_eq!(theirs, ours);
+        };
+        check("topic list --json", "topic list -o json");
+        check(
+            "--json mirror check --from a",
+            "mirror check --from a -o json",
+        );
+        check("--bootstrap-server a,b doctor", "doctor -X a,b");
+        check("consume --group g --topic t", "consume t -g g");
+        check(
+            "-X topic produce a --topic=t -- --topic",
+            "-X topic produce t a -- --topic",
+        );
+        check(
+            "topic create --topic a --replication-factor 3 --topic b",
+            "topic create a b -r 3",
+        );
+        check(
+            "group delete-offsets --topic t --group g",
+            "group delete-offsets g --topic t",
+        );
+        check(
+            "txn describe --transactional-id a",
+            "transaction describe a",
+        );
+    }
+
+    #[test]
     fn mistakes_are_named() {
         let check = |line: &str, hint: &str| {
             let error = parsed(line).expect_err(line);
@@ -299,6 +338,10 @@ mod tests {
         check("--kafka-port 1 dev", "dev --help");
         check("--data-dir d standalone --ephemeral", "TMPDIR");
         check("dev --ephemeral --data-dir d", "--data-dir");
+        check("consume --topic", "--topic");
+        check("topic delete --topic --internal t", "--topic");
+        check("produce --topic a --topic b", "--topic");
+        check("topic delete --group g", "--group");
         check("standalon", "standalone");
         check("standalone --kafka-port 70000", "70000");
         check("standalone --node-id -1", "-1");

@@ -9,6 +9,7 @@ mod key_tests;
 #[cfg(test)]
 mod manual;
 mod services;
+mod spelling;
 #[cfg(target_env = "gnu")]
 mod static_libc;
 

@@ -13,8 +13,8 @@ use chronik_protocol::messages::elect_leaders_request::TopicPartitions;
 use chronik_protocol::messages::update_features_request::FeatureUpdateKey;
 use chronik_protocol::messages::{
     AlterPartitionReassignmentsRequest, ApiVersionsRequest, BrokerId, DescribeClusterRequest,
-    DescribeDelegationTokenRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
-    ElectLeadersRequest, ListPartitionReassignmentsRequest, THROTTLE_TAG, UnregisterBrokerRequest,
+    DescribeLogDirsRequest, DescribeQuorumRequest, ElectLeadersRequest,
+    ListPartitionReassignmentsRequest, THROTTLE_TAG, UnregisterBrokerRequest,
     UpdateFeaturesRequest,
 };
 
@@ -43,6 +43,17 @@ pub struct Reassignment {
     pub adding: Vec<NodeId>,
     /// Those that go.
     pub removing: Vec<NodeId>,
+}
+
+/// A feature that a broker supports (KIP-584).
+#[derive(Debug)]
+pub struct Feature {
+    /// Such as `transaction.version`.
+    pub name: String,
+    /// The version in effect; 0 if none is finalized.
+    pub version: i16,
+    /// The lowest and the highest version that the broker supports.
+    pub supported: (i16, i16),
 }
 
 /// Kafka's election types.
@@ -132,16 +143,18 @@ pub fn list_reassignments()
     })
 }
 
-/// Begins to move partitions, given by topic and index, to new replicas. Only Chronik takes a `throttle`, in bytes per second.
+/// Begins to move partitions, given by topic and index, to new replicas. An empty list cancels a move. Only Chronik takes a
+/// `throttle`, in bytes per second.
 pub fn reassign(
     moves: &[(&str, i32, &[NodeId])],
     may_change_factor: bool,
     throttle: Option<u64>,
 ) -> TypedCall<AlterPartitionReassignmentsRequest, Answer<BTreeMap<PartitionName, Answer>>> {
     let partitions = moves.iter().map(|(topic, index, replicas)| {
-        let replicas = replicas.iter().map(|it| BrokerId(it.0)).collect();
+        let ids = replicas.iter().map(|it| BrokerId(it.0));
+        let replicas = (!replicas.is_empty()).then(|| ids.collect());
         let partition = ReassignablePartition::default().with_partition_index(*index);
-        (*topic, partition.with_replicas(Some(replicas)))
+        (*topic, partition.with_replicas(replicas))
     });
     let topics = by_topic(partitions, |name, all| {
         ReassignableTopic::default()
@@ -188,26 +201,44 @@ pub fn feature_level() -> TypedCall<ApiVersionsRequest, Option<Level>> {
     })
 }
 
-/// Raises `chronik.version`. With `validate_only` it changes nothing.
-pub fn raise_feature_level(
-    level: Level,
+/// The features of a broker.
+pub fn features() -> TypedCall<ApiVersionsRequest, Vec<Feature>> {
+    let mut call = TypedCall::new(BrokerVersions::ask().request, |response| {
+        let features = response.supported_features.iter().map(|supported| {
+            let mut finalized = response.finalized_features.iter();
+            let finalized = finalized.find(|it| it.name == supported.name);
+            Feature {
+                name: supported.name.to_string(),
+                version: finalized.map_or(0, |it| it.max_version_level),
+                supported: (supported.min_version, supported.max_version),
+            }
+        });
+        features.collect()
+    });
+    // Earlier versions leave out the features that can be at 0.
+    call.versions.max = 4;
+    call
+}
+
+/// Sets the version of a feature. A downgrade is of Kafka's safe type. With `validate_only` it changes nothing.
+pub fn update_feature(
+    name: &str,
+    version: i16,
+    is_downgrade: bool,
     validate_only: bool,
     timeout_ms: i32,
 ) -> TypedCall<UpdateFeaturesRequest, Answer> {
     let update = FeatureUpdateKey::default()
-        .with_feature(Level::FEATURE.into())
-        .with_max_version_level(level.0.into());
+        .with_feature(text(name))
+        .with_max_version_level(version)
+        .with_upgrade_type(if is_downgrade { 2 } else { 1 });
     let request = UpdateFeaturesRequest::default()
         .with_feature_updates(vec![update])
         .with_timeout_ms(timeout_ms)
         .with_validate_only(validate_only);
-    TypedCall::new(request, |it| {
-        check(it.error_code, it.error_message.as_deref())
+    TypedCall::new(request, |response| {
+        check(response.error_code, response.error_message.as_deref())?;
+        let mut results = response.results.iter();
+        results.try_for_each(|it| check(it.error_code, it.error_message.as_deref()))
     })
-}
-
-/// How many delegation tokens the client is shown.
-pub fn count_delegation_tokens() -> TypedCall<DescribeDelegationTokenRequest, usize> {
-    let request = DescribeDelegationTokenRequest::default().with_owners(None);
-    TypedCall::new(request, |it| it.tokens.len())
 }

@@ -22,6 +22,8 @@ pub enum ConfigResource {
     Topic(TopicName),
     /// One broker.
     Broker(NodeId),
+    /// The log levels of one broker, until it restarts (KIP-412).
+    BrokerLogger(NodeId),
     /// A group of the consumer protocol (KIP-848).
     Group(String),
     /// A subscription to client metrics (KIP-714).
@@ -49,6 +51,7 @@ impl ConfigResource {
             Self::Topic(name) => (2, name.to_string(), 1),
             Self::Broker(node) => (4, node.0.to_string(), 2),
             Self::BrokerDefault => (4, String::new(), 3),
+            Self::BrokerLogger(node) => (8, node.0.to_string(), 6),
             Self::Subscription(name) => (16, name.clone(), 7),
             Self::Group(name) => (32, name.clone(), 8),
         }

@@ -4,11 +4,15 @@ use chronik_protocol::api::Versions;
 use chronik_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use chronik_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
 use chronik_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic,
 };
 use chronik_protocol::messages::{
-    DescribeGroupsRequest, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
+    DescribeGroupsRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest,
+    OffsetFetchRequest,
 };
 use serde::{Deserialize, Serialize};
 
@@ -200,5 +204,27 @@ pub fn commit_offsets(
     TypedCall::new(request, |response| {
         let partitions = response.topics.iter().flat_map(|it| &it.partitions);
         Vec::from_iter(partitions.map(|it| it.error_code).filter(|it| *it != 0))
+    })
+}
+
+/// Deletes committed offsets. The answer has the error codes of the group and of the partitions, 0 for none.
+pub fn delete_offsets(
+    group: &str,
+    offsets: &[CommittedOffset],
+) -> TypedCall<OffsetDeleteRequest, Vec<i16>> {
+    let partition = |index| OffsetDeleteRequestPartition::default().with_partition_index(index);
+    let partitions = offsets
+        .iter()
+        .map(|it| (&*it.topic, partition(it.partition)));
+    let topics = by_topic(partitions, |name, all| {
+        OffsetDeleteRequestTopic::default()
+            .with_name(name)
+            .with_partitions(all)
+    });
+    let request = OffsetDeleteRequest::default().with_group_id(wire_group(group));
+    TypedCall::new(request.with_topics(topics), |response| {
+        let partitions = response.topics.iter().flat_map(|it| &it.partitions);
+        let codes = partitions.map(|it| it.error_code);
+        [response.error_code].into_iter().chain(codes).collect()
     })
 }

@@ -280,18 +280,23 @@ pub fn epoch_ends(
     })
 }
 
-/// Raises the log start of a partition.
+/// Raises the log start of each partition to its offset. The leader waits up to `timeout_ms` for its followers.
 pub fn delete_records(
-    (topic, index): &PartitionName,
-    before: Offset,
+    starts: &[(PartitionName, Offset)],
+    timeout_ms: i32,
 ) -> TypedCall<DeleteRecordsRequest, ByPartition<()>> {
-    let partition = DeleteRecordsPartition::default()
-        .with_partition_index(index.0)
-        .with_offset(before.0);
-    let topic = DeleteRecordsTopic::default()
-        .with_name(wire_name(topic))
-        .with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default().with_topics(vec![topic]);
+    let partitions = starts.iter().map(|((topic, index), start)| {
+        let partition = DeleteRecordsPartition::default().with_partition_index(index.0);
+        (topic.as_str(), partition.with_offset(start.0))
+    });
+    let topics = by_topic(partitions, |name, all| {
+        DeleteRecordsTopic::default()
+            .with_name(name)
+            .with_partitions(all)
+    });
+    let request = DeleteRecordsRequest::default()
+        .with_topics(topics)
+        .with_timeout_ms(timeout_ms);
     TypedCall::new(request, |response| {
         let topics = response.topics.into_iter();
         by_partition(topics.map(|it| (it.name, it.partitions)), |it| {

@@ -106,8 +106,8 @@ pub fn metadata(
                 Err(why) => misnamed.push((name.to_owned(), why.to_string())),
             }
         }
-        let brokers = (response.brokers.iter())
-            .filter_map(|it| Some((NodeId(it.node_id.0), address(&it.host, it.port)?)));
+        let brokers =
+            (response.brokers.iter()).map(|it| (NodeId(it.node_id.0), address(&it.host, it.port)));
         Metadata {
             cluster_id: response.cluster_id.unwrap_or_default().to_string(),
             brokers: brokers.collect(),
@@ -118,11 +118,11 @@ pub fn metadata(
     })
 }
 
-/// The coordinator of a key, and its address if that is valid.
+/// The coordinator of a key, and its address.
 pub fn find_coordinator(
     kind: CoordinatorKind,
     key: &str,
-) -> TypedCall<FindCoordinatorRequest, Answer<(NodeId, Option<BrokerAddress>)>> {
+) -> TypedCall<FindCoordinatorRequest, Answer<(NodeId, BrokerAddress)>> {
     let request = FindCoordinatorRequest::default()
         .with_key(text(key))
         .with_key_type(kind as i8);
@@ -207,9 +207,10 @@ fn topic_of(name: TopicName, topic: &MetadataResponseTopic) -> Topic {
     }
 }
 
-fn address(host: &str, port: i32) -> Option<BrokerAddress> {
-    let (host, port) = (host.to_owned(), port.try_into().ok()?);
-    Some(BrokerAddress { host, port })
+/// A number that is no port becomes 0, to which no connection succeeds. Without the broker, a list of groups would look complete.
+fn address(host: &str, port: i32) -> BrokerAddress {
+    let (host, port) = (host.to_owned(), port.try_into().unwrap_or(0));
+    BrokerAddress { host, port }
 }
 
 /// Negative ids mean "none".

@@ -7,11 +7,13 @@ use chronik_model::{LeaderEpoch, TopicId};
 use chronik_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
+use chronik_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use chronik_protocol::messages::read_share_group_state_request::{PartitionData, ReadStateData};
 pub use chronik_protocol::messages::read_share_group_state_response::PartitionResult as SharePartitionState;
 use chronik_protocol::messages::read_share_group_state_summary_request as summary;
 use chronik_protocol::messages::{
-    self, AlterShareGroupOffsetsRequest, ReadShareGroupStateRequest, ShareGroupDescribeRequest,
+    self, AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
+    ReadShareGroupStateRequest, ShareGroupDescribeRequest,
 };
 use chronik_protocol::share::{DescribeShareGroupOffsetsRequest, OffsetsGroup};
 
@@ -79,6 +81,19 @@ pub fn alter_share_offsets(
         let all = response.responses.iter().flat_map(|it| &it.partitions);
         let others = all.filter_map(|it| check(it.error_code, it.error_message.as_deref()).err());
         of_group.into_iter().chain(others).collect()
+    })
+}
+
+/// Makes a share group without members forget a topic. The answer has the error codes of the group and of the topic, 0 for none.
+pub fn delete_share_offsets(
+    group: &str,
+    topic: &str,
+) -> TypedCall<DeleteShareGroupOffsetsRequest, Vec<i16>> {
+    let topic = DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(text(topic).into());
+    let request = DeleteShareGroupOffsetsRequest::default().with_group_id(wire_group(group));
+    TypedCall::new(request.with_topics(vec![topic]), |response| {
+        let codes = response.responses.iter().map(|it| it.error_code);
+        [response.error_code].into_iter().chain(codes).collect()
     })
 }
 

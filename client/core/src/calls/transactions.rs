@@ -4,12 +4,15 @@ use chronik_model::{ProducerEpoch, ProducerId};
 use chronik_protocol::messages::describe_producers_request::TopicRequest;
 pub use chronik_protocol::messages::describe_producers_response::ProducerState;
 pub use chronik_protocol::messages::describe_transactions_response::TransactionState;
+use chronik_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
 use chronik_protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest,
-    ListTransactionsRequest,
+    ListTransactionsRequest, WriteTxnMarkersRequest,
 };
 
-use super::{ByPartition, PartitionName, by_partition, by_topic, text, unless};
+use super::{ByPartition, PartitionName, by_partition, by_topic, text, unless, wire_name};
 use crate::error::check;
 use crate::{Answer, TypedCall};
 
@@ -74,4 +77,37 @@ pub fn describe_transactions(
     let ids = ids.iter().map(|it| text(it).into()).collect();
     let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
     TypedCall::new(request, |it| it.transaction_states)
+}
+
+/// Fences the producer of a transactional id. While its open transaction is being aborted, the answer is `CONCURRENT_TRANSACTIONS`.
+pub fn fence_producer(id: &str, timeout_ms: i32) -> TypedCall<InitProducerIdRequest, Answer> {
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(Some(text(id).into()))
+        .with_transaction_timeout_ms(timeout_ms);
+    TypedCall::new(request, |it| check(it.error_code, None))
+}
+
+/// Writes an abort marker into one partition, without the coordinator. The epochs are those of [`describe_producers`].
+pub fn abort_transaction(
+    (topic, index): &PartitionName,
+    producer: (ProducerId, ProducerEpoch),
+    coordinator_epoch: i32,
+) -> TypedCall<WriteTxnMarkersRequest, ByPartition<()>> {
+    let topic = WritableTxnMarkerTopic::default()
+        .with_name(wire_name(topic))
+        .with_partition_indexes(vec![index.0]);
+    let marker = WritableTxnMarker::default()
+        .with_producer_id(producer.0.0.into())
+        .with_producer_epoch(producer.1.0)
+        // It is -1 before the producer's first marker. A higher one would fence the real coordinator.
+        .with_coordinator_epoch(coordinator_epoch.max(0))
+        .with_transaction_result(false)
+        .with_topics(vec![topic]);
+    let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
+    TypedCall::new(request, |response| {
+        let topics = response.markers.into_iter().flat_map(|it| it.topics);
+        by_partition(topics.map(|it| (it.name, it.partitions)), |it| {
+            (it.partition_index, unless(it.error_code, ()))
+        })
+    })
 }

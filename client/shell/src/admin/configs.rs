@@ -2,7 +2,7 @@
 
 mod dry_run;
 mod history;
-mod words;
+pub(super) mod words;
 
 use std::collections::BTreeMap;
 
@@ -128,6 +128,20 @@ pub fn entries(
     Ok(entries)
 }
 
+/// The kinds and names of the resources that have settings, and that no other list need show: groups and subscriptions.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`ClientError::Refused`] without DescribeConfigs on the cluster.
+pub fn resources(client: &mut Client) -> ClientResult<Vec<(&'static str, String)>> {
+    let groups = client.ask_any(&calls::list_config_resources(ConfigResource::Group))?;
+    let groups = groups.or_refused("list the settings")?.into_iter();
+    let mut all = Vec::from_iter(groups.map(|it| ("group", it)));
+    let subscriptions = super::clients::subscriptions(client)?.into_iter();
+    all.extend(subscriptions.map(|it| ("client-metrics", it)));
+    all.sort();
+    Ok(all)
+}
+
 /// A request for these keys of a resource, or for all, with a question that only Chronik answers.
 fn question_about(
     resource: &ConfigResource,
@@ -213,7 +227,7 @@ fn entry_of(
 /// One broker answers for itself; everything else is the controller's.
 const fn target(resource: &ConfigResource) -> Target {
     match resource {
-        ConfigResource::Broker(node) => Target::Broker(*node),
+        ConfigResource::Broker(node) | ConfigResource::BrokerLogger(node) => Target::Broker(*node),
         ConfigResource::Topic(_)
         | ConfigResource::Group(_)
         | ConfigResource::Subscription(_)
@@ -225,6 +239,7 @@ fn title(resource: &ConfigResource) -> String {
     match resource {
         ConfigResource::Topic(name) => format!("topic {name}"),
         ConfigResource::Broker(node) => format!("broker {}", node.0),
+        ConfigResource::BrokerLogger(node) => format!("the loggers of broker {}", node.0),
         ConfigResource::Group(group) => format!("group {group}"),
         ConfigResource::Subscription(name) => format!("subscription {name}"),
         ConfigResource::BrokerDefault => "all brokers".to_owned(),
@@ -238,6 +253,7 @@ const fn source_name(source: i8) -> &'static str {
         SOURCE_BROKER_DEFAULT => "all brokers",
         SOURCE_FILE => "server file",
         SOURCE_DEFAULT => "default",
+        SOURCE_LOGGER => "logger",
         SOURCE_SUBSCRIPTION => "subscription",
         SOURCE_GROUP => "group",
         _ => "other",
@@ -250,5 +266,6 @@ const SOURCE_BROKER: i8 = 2;
 const SOURCE_BROKER_DEFAULT: i8 = 3;
 const SOURCE_FILE: i8 = 4;
 const SOURCE_DEFAULT: i8 = 5;
+const SOURCE_LOGGER: i8 = 6;
 const SOURCE_SUBSCRIPTION: i8 = 7;
 const SOURCE_GROUP: i8 = 8;

@@ -1,6 +1,7 @@
 //! Consumer groups, share groups and streams groups.
 
 mod describe;
+mod offsets;
 mod redrive;
 mod reset;
 mod shared;
@@ -18,8 +19,9 @@ use crate::coordinator::call_coordinator;
 use crate::described;
 use crate::error::{ClientError, ClientResult, OrRefused};
 pub use describe::{Group, GroupMember, Position, describe};
+pub use offsets::{Unread, UnreadByGroup, delete_offsets, offsets, parse_offsets, unread};
 pub use redrive::{Redrive, Redriven};
-pub use reset::{Move, ResetTo, TopicSelection, reset, reset_shared};
+pub use reset::{Move, ResetTo, TopicSelection, reset, reset_each, reset_shared};
 pub use shared::{Records, Unfinished, has_started};
 pub use streams::Tasks;
 
@@ -77,6 +79,17 @@ pub fn delete(client: &mut Client, groups: &[String]) -> ClientResult<Outcomes> 
         outcomes.extend(results.map(|it| outcome("delete group", group, it.error_code, None)));
     }
     Ok(outcomes)
+}
+
+/// Whether a group could be deleted now, permissions aside.
+///
+/// # Errors
+/// Those of [`call_coordinator`], and [`ClientError::Refused`] for a group that is not there or has members.
+pub fn check_deletion(client: &mut Client, group: &str) -> ClientResult<()> {
+    match describe::ask(client, group)?.members.is_empty() {
+        true => Ok(()),
+        false => outcome("delete group", group, ErrorCode::NonEmptyGroup.code(), None).1,
+    }
 }
 
 /// `None` from an older broker, which has no groups of the type that was asked for.

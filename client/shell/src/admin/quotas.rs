@@ -120,6 +120,16 @@ pub fn parse_value(key: &str, text: &str) -> Result<f64, String> {
 /// # Errors
 /// Those of [`list`] and [`set`]; [`ClientError::Usage`] for a key that no quota has; `RESOURCE_NOT_FOUND` if none of them is set.
 pub fn delete(client: &mut Client, entity: &Entity, keys: &[String]) -> ClientResult<Vec<Quota>> {
+    delete_or_check(client, entity, keys, false)
+}
+
+/// The same, but with `dry_run` it only finds them.
+pub fn delete_or_check(
+    client: &mut Client,
+    entity: &Entity,
+    keys: &[String],
+    dry_run: bool,
+) -> ClientResult<Vec<Quota>> {
     entity.check()?;
     let known = Key::ALL.map(Key::name);
     if let Some(wrong) = keys.iter().find(|it| !known.contains(&it.as_str())) {
@@ -140,6 +150,9 @@ pub fn delete(client: &mut Client, entity: &Entity, keys: &[String]) -> ClientRe
             ". See those that are with: quota list",
         ));
     };
+    if dry_run {
+        return Ok(old);
+    }
     let changes = Vec::from_iter(old.iter().map(|it| (it.key.as_str(), None)));
     let call = calls::alter_quotas(&first.entity.0, &changes);
     settle(client, &what, &call, identity)?;

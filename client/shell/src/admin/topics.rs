@@ -12,6 +12,8 @@ use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::remote::{Field, RemoteRequest, RemoteResponse};
 use clap::Args;
 
+use super::groups::{ResetTo, TopicSelection};
+use super::records::Deletion;
 use super::{Outcomes, outcome};
 use crate::args::KeyValue;
 use crate::client::Client;
@@ -25,7 +27,7 @@ pub struct NewTopic {
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     pub partitions: Option<i32>,
     /// Replicas of each partition; without it the broker's default.replication.factor.
-    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
+    #[arg(short, long, alias = "replication-factor", value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     pub replicas: Option<i16>,
     /// Configuration of the topics, repeatable.
     #[arg(short, long, value_name = "KEY=VALUE")]
@@ -118,6 +120,27 @@ pub fn delete(client: &mut Client, names: &[TopicName]) -> ClientResult<Outcomes
         )
     });
     Ok(outcomes.collect())
+}
+
+/// Says which topics [`delete`] would find, and which records would go with them.
+///
+/// # Errors
+/// Those of [`Deletion::plan`].
+pub fn plan_deletion(
+    client: &mut Client,
+    names: &[TopicName],
+) -> ClientResult<(Outcomes, Deletion)> {
+    let (mut outcomes, mut found) = (Vec::new(), Vec::new());
+    for name in names {
+        let code = if client.lacks_topic(name)? {
+            ErrorCode::UnknownTopicOrPartition
+        } else {
+            found.push(TopicSelection::whole(name));
+            ErrorCode::None
+        };
+        outcomes.push(outcome("delete topic", name.as_str(), code.code(), None));
+    }
+    Ok((outcomes, Deletion::plan(client, &found, ResetTo::Latest)?))
 }
 
 /// What the leader of a partition says of its log; nothing where the partition has no leader.

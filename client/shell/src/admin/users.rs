@@ -125,6 +125,11 @@ pub fn set_password(
 /// Those of [`Client::call`]; [`ClientError::Refused`] without Alter on the cluster, and with `RESOURCE_NOT_FOUND`.
 /// [`ClientError::Usage`] for the client's own user, who may be the only administrator.
 pub fn delete(client: &mut Client, user: &str) -> ClientResult<()> {
+    delete_or_check(client, user, false)
+}
+
+/// The same, but with `dry_run` it only checks that the user is there.
+pub fn delete_or_check(client: &mut Client, user: &str, dry_run: bool) -> ClientResult<()> {
     if client.login().scram_user() == Some(user) {
         let user = plain(user);
         let why = format!(
@@ -134,6 +139,9 @@ pub fn delete(client: &mut Client, user: &str) -> ClientResult<()> {
     }
     let what = format!("delete user {}", plain(user));
     let old = existing(client, &what, user)?;
+    if dry_run {
+        return Ok(());
+    }
     old.iter().try_for_each(|it| remove(client, &what, it))
 }
 

@@ -3,10 +3,11 @@
 //! One node gets them all for as long as it answers. It answers a change when its metadata has it, so the next layout shows
 //! the change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_client::admin::configs::entries;
+use chronik_client::admin::groups::TopicSelection;
 use chronik_client::admin::topics::tiers;
 use chronik_client::calls::{self, ConfigResource, Election, PartitionName};
 use chronik_client::{Client, ClientError, ClientResult, IfMissing, OrRefused, Retry, Target};
@@ -67,6 +68,24 @@ impl<'a> Admin<'a> {
         Ok(Layout { nodes, partitions })
     }
 
+    /// The layout, and the partitions in it that are selected; without a selection, all.
+    pub(super) fn select(
+        &mut self,
+        topics: &[TopicSelection],
+    ) -> ClientResult<(Layout, Vec<Place>)> {
+        let named = TopicSelection::resolve(self.client, topics)?;
+        let named = BTreeSet::from_iter(named.into_iter().map(place));
+        // The node that is asked may learn of a new partition a moment later.
+        let lacks_one = |it: &Layout| named.iter().any(|at| !it.partitions.contains_key(at));
+        let retry = Retry::within(self.client.timeout());
+        let layout = retry.repeat(
+            |it: &ClientResult<_>| it.as_ref().is_ok_and(lacks_one),
+            |_| self.layout(),
+        )?;
+        let places = layout.places(|it, _| topics.is_empty() || named.contains(it));
+        Ok((layout, places))
+    }
+
     /// The sizes that the nodes tell at the first attempt.
     pub(super) fn sizes(&mut self, layout: &Layout) -> Sizes {
         let call = calls::describe_log_dirs(None);
@@ -115,7 +134,8 @@ impl<'a> Admin<'a> {
         while is_cordoned(self.client, node).is_ok_and(|it| it != wanted) && retry.again() {}
     }
 
-    /// Begins the moves that were planned on `layout`. Topics that were deleted since are passed over.
+    /// Begins the moves that were planned on `layout`; one without replicas is cancelled. Topics that were deleted since are
+    /// passed over.
     pub(super) fn reassign(
         &mut self,
         layout: &Layout,
@@ -133,6 +153,7 @@ impl<'a> Admin<'a> {
                 let answers = client.call(to, &call)?.or_refused("move replicas")?;
                 (answers.into_iter()).try_for_each(|(name, answer)| match answer {
                     Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(()),
+                    Err(error) if error.is(ErrorCode::NoReassignmentInProgress) => Ok(()),
                     answer => answer.or_refused(format_args!("move {}", place(name))),
                 })
             })?;

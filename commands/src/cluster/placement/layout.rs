@@ -90,6 +90,12 @@ impl Placed {
             .collect()
     }
 
+    /// The replicas before the move, if there is one.
+    pub(super) fn origin(&self) -> Vec<NodeId> {
+        let all = self.replicas.iter().copied();
+        all.filter(|it| !self.adding.contains(it)).collect()
+    }
+
     pub(super) const fn is_moving(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }

@@ -50,11 +50,7 @@ pub(super) fn evacuate(layout: &Layout, leaving: &[NodeId], heir: Option<NodeId>
                 target.insert(position.min(target.len()), node);
             }
         }
-        if target.len()
-            < former
-                .len()
-                .min(placed.replicas.len().saturating_sub(placed.adding.len()))
-        {
+        if target.len() < former.len().min(placed.origin().len()) {
             plan.fewer.push(place.clone());
         }
         let mut awaited = placed
@@ -104,6 +100,36 @@ pub(super) fn demote(layout: &Layout, nodes: &[NodeId]) -> Result<Moves, Vec<Pla
     } else {
         Err(stuck)
     }
+}
+
+/// Gives partitions `factor` replicas each. Those that are out of sync go first, and the leader stays.
+///
+/// # Errors
+/// A partition for which too few nodes take replicas.
+pub(super) fn resize(layout: &Layout, places: &[Place], factor: usize) -> Result<Moves, Place> {
+    let open = layout.open_nodes(&[]);
+    let (mut load, mut moves) = (Load::of(&targets(layout), usize::MAX), Moves::new());
+    for place in places {
+        let placed = &layout.partitions[place];
+        let mut target = placed.target();
+        while target.len() != factor {
+            let crowd = |it: &NodeId| (in_rack(layout, &target, *it), load.on(place, *it));
+            if target.len() < factor {
+                let free = open.iter().copied().filter(|it| !target.contains(it));
+                let node = free.min_by_key(crowd).ok_or_else(|| place.clone())?;
+                load.add(place, node, 1);
+                target.push(node);
+            } else {
+                let followers = target.iter().filter(|it| placed.leader != Some(**it));
+                let worst = followers.max_by_key(|it| (!placed.isr.contains(it), crowd(it)));
+                let node = *worst.ok_or_else(|| place.clone())?;
+                load.add(place, node, -1);
+                target.retain(|it| *it != node);
+            }
+        }
+        moves.insert(place.clone(), target);
+    }
+    Ok(moves)
 }
 
 /// Evens out replicas, then preferred leaders. Nodes that are down or cordoned keep what they have.

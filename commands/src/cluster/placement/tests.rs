@@ -144,3 +144,18 @@ fn rates_have_binary_units() {
         assert!(parse_rate(bad).is_err(), "{bad}");
     }
 }
+
+#[test]
+fn another_replication_factor_keeps_the_leader_and_spreads_over_racks() {
+    let check = |racks, replicas: &[i32], factor, expected: Option<&[i32]>| {
+        let layout = layout(racks, &[replicas]);
+        let moves = plan::resize(&layout, &layout.places(|_, _| true), factor);
+        let target = moves.ok().and_then(|it| it.into_values().next());
+        assert_eq!(target, expected.map(ids), "{racks} {replicas:?}");
+    };
+    check("aabbc", &[1], 3, Some(&[1, 3, 5]));
+    check("aab", &[1, 2, 3], 2, Some(&[1, 3]));
+    check("aaB", &[1, 3, 2], 2, Some(&[1, 2]));
+    check("Aab", &[1, 2, 3], 1, Some(&[2]));
+    check("abC", &[1], 3, None);
+}

@@ -203,7 +203,8 @@ impl Cluster {
         before: Offset,
     ) -> ClientResult<()> {
         let what = &format!("delete the records of {topic} [{index}] before offset {before}");
-        let call = calls::delete_records(&(topic.clone(), PartitionIndex(index)), before);
+        let start = ((topic.clone(), PartitionIndex(index)), before);
+        let call = calls::delete_records(&[start], self.client.broker_timeout_ms());
         self.with_retries(Some(topic), |it| {
             it.call_leader((topic, index), &call, what)
         })

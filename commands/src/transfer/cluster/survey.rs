@@ -134,8 +134,8 @@ impl Cluster {
 
     /// How many delegation tokens this client is shown. Most clusters have them turned off, and refuse the question.
     pub(crate) fn tokens(&mut self) -> usize {
-        let call = calls::count_delegation_tokens();
-        self.client.ask_any(&call).unwrap_or(0)
+        let shown = self.client.ask_any(&calls::describe_tokens());
+        shown.map_or(0, |it| it.map_or(0, |all| all.len()))
     }
 
     /// Those of all brokers.

@@ -110,7 +110,7 @@ fn of_gap(id: Node, gap: &Gap) -> Finding {
         format!(
             "{topic}-{partition} has a gap: the offsets from {from} to {to} are neither in the bucket nor on node {id}, so reads of them and uploads fail"
         ),
-        "Move the leadership to a replica that has them. If none has, give them up: delete the records before the end of the gap with kafka-delete-records.sh.",
+        "Move the leadership to a replica that has them. If none has, give them up: delete the records before the end of the gap with `chronik topic delete-records`.",
     )
 }
 

@@ -22,6 +22,7 @@ const OUTCOME: &[Field] = fields! {
     may "partitions": Integer, "Partitions that get another retention, cleanup policy or min.insync.replicas.";
     may "effect": Any, "What would be deleted, compacted or refused in them.";
     may "loses_records": Flag, "Whether records go that would stay, or nobody can tell.";
+    may "unread": Any, "The groups that have not read all that would be deleted.";
     may "complete": Flag, "Whether every leader has answered.";
     may "not_answered": List(&Any), "The leaders that have not.";
     may "lines": List(&Text), "All of this for people.";

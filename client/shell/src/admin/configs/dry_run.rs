@@ -6,7 +6,8 @@ use chronik_protocol::messages::DescribeConfigsRequest;
 use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, NODE_TAG, Question};
 use serde_json::{Value, json};
 
-use super::{Alteration, answer_in, question_about, target, words};
+use super::{Alteration, ConfigResource, answer_in, question_about, target, words};
+use crate::admin::groups::{self, Unread};
 use crate::client::Client;
 use crate::error::ClientResult;
 use crate::output::plain;
@@ -19,6 +20,7 @@ pub struct Forecast {
     /// The brokers do not know the question, as Apache Kafka does not.
     is_unknown: bool,
     silent: Vec<Silent>,
+    unread: Unread,
 }
 
 /// A leader that did not answer.
@@ -64,7 +66,9 @@ impl Forecast {
             };
             return Ok(Self {
                 plan,
-                is_unknown: true,
+                // Log levels do nothing to records.
+                is_unknown: !matches!(resource, ConfigResource::BrokerLogger(_)),
+                unread: Unread::default(),
                 silent: Vec::new(),
             });
         };
@@ -84,6 +88,7 @@ impl Forecast {
                         .saturating_add(own);
                     plan.may_delete |= theirs.may_delete;
                     plan.effect.add(&theirs.effect);
+                    plan.deleted.extend(theirs.deleted);
                     continue;
                 }
                 Ok(_) => "it is away, does not know the topic, or makes no dry runs".to_owned(),
@@ -96,6 +101,7 @@ impl Forecast {
             });
         }
         Ok(Self {
+            unread: unread(client, &plan),
             plan,
             is_unknown: false,
             silent,
@@ -153,6 +159,7 @@ impl Forecast {
                 words::size(effect.expired_bytes)
             ));
         }
+        lines.extend(self.unread.lines());
         if effect.compacted_partitions > 0 {
             lines.push(format!(
                 "compacts {} in {}: only the newest record of each key stays",
@@ -223,10 +230,20 @@ impl Forecast {
             "effect": effect,
             "complete": self.is_complete(),
             "loses_records": self.may_lose_records(),
+            "unread": self.unread,
             "lines": self.lines(),
             "not_answered": silent.collect::<Vec<_>>(),
         })
     }
+}
+
+/// A broker of an earlier version names no offsets, and none names those of a topic whose settings the client may not read.
+fn unread(client: &mut Client, plan: &DryRun) -> Unread {
+    let mut unread = groups::unread(client, &plan.deleted);
+    if (plan.deleted.len() as u64) < plan.effect.deleting_partitions {
+        unread.incomplete = Some("the brokers do not name all partitions".to_owned());
+    }
+    unread
 }
 
 /// A forwarding listener shows no other broker, and hands the request on.

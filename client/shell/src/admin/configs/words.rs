@@ -46,7 +46,7 @@ pub(super) fn size(bytes: u64) -> String {
 }
 
 /// A number with a noun whose plural ends in s.
-pub(super) fn count(number: u64, noun: &str) -> String {
+pub(crate) fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 

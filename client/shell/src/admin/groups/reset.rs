@@ -1,21 +1,25 @@
 //! Moves a group that nobody is a member of.
 
+use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use chronik_client_core::calls::{self, CommittedOffset, EARLIEST, IfMissing, LATEST};
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
+use chronik_client_core::calls::{
+    self, CommittedOffset, EARLIEST, IfMissing, LATEST, PartitionName,
+};
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName, calendar};
 use serde::Serialize;
 
-use super::{Committed, Group, committed, describe, shared};
-use crate::args::{parse_partition, parse_topic};
+use super::offsets::stored;
+use super::{Committed, Group, describe, shared};
+use crate::args::{parse_offset, parse_partition, parse_period_ms, parse_topic};
 use crate::client::{Client, no_such_partition};
 use crate::coordinator::call_coordinator;
 use crate::described;
 use crate::error::{ClientError, ClientResult};
-use crate::offsets::{KnownOffsets, list_offset};
+use crate::offsets::KnownOffsets;
 use crate::system::now_ms;
 
-/// Where a group goes.
+/// A place in each partition: where a group goes, a reader starts, or a log is to begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResetTo {
     /// The log start offset.
@@ -24,6 +28,8 @@ pub enum ResetTo {
     Latest,
     /// This offset.
     Offset(Offset),
+    /// So many offsets before the end.
+    BeforeEnd(i64),
     /// So many records from where it is.
     Shift(i64),
     /// The first record at or after this time, in ms.
@@ -39,6 +45,93 @@ pub struct TopicSelection {
     pub topic: TopicName,
     /// Its partitions; empty for all.
     pub partitions: Vec<PartitionIndex>,
+}
+
+impl ResetTo {
+    /// The offset in one partition. `offset_at` is [`crate::list_offset`] for it, and `from` is where a group stands. An offset that was
+    /// given, or shifted, may lie outside of the log.
+    ///
+    /// # Errors
+    /// Those of `offset_at`.
+    pub fn resolve(
+        self,
+        now_ms: i64,
+        from: Option<i64>,
+        mut offset_at: impl FnMut(i64) -> ClientResult<Offset>,
+    ) -> ClientResult<Offset> {
+        let time_ms = match self {
+            Self::Earliest => return offset_at(EARLIEST),
+            Self::Latest => return offset_at(LATEST),
+            Self::Offset(offset) => return Ok(offset),
+            Self::Shift(by) => return Ok(Offset(from.unwrap_or(0).saturating_add(by))),
+            Self::BeforeEnd(count) => {
+                let offset = Offset(offset_at(LATEST)?.0.saturating_sub(count));
+                return Ok(offset.max(offset_at(EARLIEST)?));
+            }
+            Self::Time(time_ms) => time_ms,
+            Self::Age(age_ms) => now_ms.saturating_sub(age_ms),
+        };
+        // The end comes first, or a record that arrives in between would count as older.
+        let end = offset_at(LATEST)?;
+        // Smaller numbers have other meanings.
+        let found = offset_at(time_ms.max(0))?;
+        Ok(if found.0 < 0 { end } else { found })
+    }
+}
+
+impl FromStr for ResetTo {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let number = |text| parse_offset(text).ok();
+        let place = match (text, text.split_at_checked(1)) {
+            ("earliest" | "beginning" | "start", _) => Some(Self::Earliest),
+            ("latest" | "end", _) => Some(Self::Latest),
+            (_, Some(("@", ms))) => number(ms).map(|it| Self::Time(it.0)),
+            (_, Some(("-", back))) => (number(back).map(|it| Self::BeforeEnd(it.0)))
+                .or_else(|| parse_period_ms(back).ok().map(Self::Age)),
+            _ => (number(text).map(Self::Offset)).or_else(|| calendar::parse(text).map(Self::Time)),
+        };
+        place.ok_or("expected a number from 0, earliest, latest, -5 for five before the end, or a time: -30m, -7d, 2026-03-01T12:30:00, @MILLISECONDS")
+    }
+}
+
+impl TopicSelection {
+    /// All partitions of a topic.
+    #[must_use]
+    pub fn whole(topic: &TopicName) -> Self {
+        let (topic, partitions) = (topic.clone(), Vec::new());
+        Self { topic, partitions }
+    }
+
+    /// Whether it means this partition.
+    #[must_use]
+    pub fn contains(&self, topic: &str, partition: i32) -> bool {
+        self.topic.as_str() == topic
+            && (self.partitions.is_empty() || self.partitions.contains(&PartitionIndex(partition)))
+    }
+
+    /// The partitions of all these, each once and in their order.
+    ///
+    /// # Errors
+    /// Those of [`Client::topic`], and [`ClientError::Usage`] for a partition that is not there.
+    pub fn resolve(client: &mut Client, all: &[Self]) -> ClientResult<Vec<PartitionName>> {
+        let mut selected = Vec::new();
+        for Self { topic, partitions } in all {
+            let known = client.topic(topic, IfMissing::Fail)?;
+            if let Some(index) = partitions.iter().find(|it| known.partition(**it).is_none()) {
+                return Err(no_such_partition(&known, *index));
+            }
+            let indexes = match partitions.is_empty() {
+                true => known.partitions.iter().map(|it| it.index).collect(),
+                false => partitions.clone(),
+            };
+            selected.extend(indexes.into_iter().map(|index| (topic.clone(), index)));
+        }
+        let mut seen = BTreeSet::new();
+        selected.retain(|it| seen.insert(it.clone()));
+        Ok(selected)
+    }
 }
 
 impl FromStr for TopicSelection {
@@ -77,7 +170,7 @@ described! {
 /// Moves the group in these topics, or without any in all partitions that it has committed. Unless `execute`, it only says how.
 ///
 /// # Errors
-/// Those of [`call_coordinator`] and [`list_offset`]; [`ClientError::Usage`] for a partition that is not there, or has nothing to
+/// Those of [`call_coordinator`] and [`crate::list_offset`]; [`ClientError::Usage`] for a partition that is not there, or has nothing to
 /// shift; [`ClientError::Refused`] for a group with members.
 pub fn reset(
     client: &mut Client,
@@ -86,15 +179,8 @@ pub fn reset(
     to: ResetTo,
     execute: bool,
 ) -> ClientResult<Vec<Move>> {
-    if shared::ask(client, group)?.is_some() {
-        return reset_shared(client, group, topics, to, execute);
-    }
-    let offsets = committed(client, group)?;
-    let moves = plan(client, &offsets, topics, to, execute)?;
-    if execute {
-        commit(group, &moves, client)?;
-    }
-    Ok(moves)
+    let select = |client: &mut _, offsets: &_| select(client, offsets, topics, to);
+    reset_selected(client, group, false, &select, execute)
 }
 
 /// The same for a share group. One that is not there is created.
@@ -108,119 +194,126 @@ pub fn reset_shared(
     to: ResetTo,
     execute: bool,
 ) -> ClientResult<Vec<Move>> {
-    match describe::ask(client, group).map(|it| it.r#type) {
-        Ok(Group::SHARE) => {}
-        Ok(kind) => {
-            let why = format!("--share is for share groups, and {group} is a {kind} group");
-            return Err(ClientError::Usage(why));
+    let select = |client: &mut _, offsets: &_| select(client, offsets, topics, to);
+    reset_selected(client, group, true, &select, execute)
+}
+
+/// Moves the group to another offset in each partition. With `as_share` it is like [`reset_shared`].
+///
+/// # Errors
+/// As [`reset_shared`].
+pub fn reset_each(
+    client: &mut Client,
+    group: &str,
+    offsets: &[CommittedOffset],
+    as_share: bool,
+    execute: bool,
+) -> ClientResult<Vec<Move>> {
+    let select = |client: &mut Client, _: &_| {
+        let mut targets = Vec::new();
+        for it in offsets {
+            let one = TopicSelection {
+                topic: parse_topic(&it.topic).map_err(ClientError::Usage)?,
+                partitions: vec![PartitionIndex(it.partition)],
+            };
+            targets.extend(select(
+                client,
+                &[],
+                &[one],
+                ResetTo::Offset(Offset(it.offset)),
+            )?);
         }
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
-        Err(error) => return Err(error),
+        Ok(targets)
+    };
+    reset_selected(client, group, as_share, &select, execute)
+}
+
+type Targets = Vec<(PartitionName, ResetTo)>;
+
+/// `select` is given the offsets that the group has.
+fn reset_selected(
+    client: &mut Client,
+    group: &str,
+    as_share: bool,
+    select: &dyn Fn(&mut Client, &[Committed]) -> ClientResult<Targets>,
+    execute: bool,
+) -> ClientResult<Vec<Move>> {
+    if as_share {
+        check_share(client, group)?;
     }
-    let starts = shared::starts(client, group)?.into_iter();
-    let offsets: Vec<_> = starts.map(|(start, _lag)| start).collect();
-    let moves = plan(client, &offsets, topics, to, execute)?;
-    if execute {
-        shared::alter(group, &moves, client)?;
+    let is_share = as_share || shared::ask(client, group)?.is_some();
+    let offsets = stored(client, group, is_share)?;
+    let targets = select(client, &offsets)?;
+    let moves = plan(client, &offsets, targets, execute)?;
+    match (execute, is_share) {
+        (true, true) => shared::alter(group, &moves, client)?,
+        (true, false) => commit(group, &moves, client)?,
+        (false, _) => {}
     }
     Ok(moves)
 }
 
-fn plan(
+fn check_share(client: &mut Client, group: &str) -> ClientResult<()> {
+    match describe::ask(client, group).map(|it| it.r#type) {
+        Ok(Group::SHARE) => Ok(()),
+        Ok(kind) => {
+            let why = format!("--share is for share groups, and {group} is a {kind} group");
+            Err(ClientError::Usage(why))
+        }
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn select(
     client: &mut Client,
     offsets: &[Committed],
     topics: &[TopicSelection],
     to: ResetTo,
+) -> ClientResult<Targets> {
+    let name = |it: &Committed| (it.topic.clone(), PartitionIndex(it.partition));
+    let names = match topics.is_empty() {
+        true => offsets.iter().map(name).collect(),
+        false => TopicSelection::resolve(client, topics)?,
+    };
+    Ok(names.into_iter().map(|it| (it, to)).collect())
+}
+
+/// The new offsets are kept within what each partition has.
+fn plan(
+    client: &mut Client,
+    offsets: &[Committed],
+    targets: Targets,
     execute: bool,
 ) -> ClientResult<Vec<Move>> {
-    let selected = select(topics, offsets, client)?;
     // One time for all partitions.
     let now_ms = now_ms();
-    let mut moves = Vec::with_capacity(selected.len());
+    let mut moves = Vec::with_capacity(targets.len());
     let mut known = KnownOffsets::default();
-    for (topic, partition) in selected {
+    for ((topic, partition), to) in targets {
         let place =
             offsets.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&topic, partition.0)));
         let from = place
             .ok()
             .map(|place| offsets[place].offset)
             .filter(|it| *it >= 0);
-        let new = target((to, now_ms), client, &mut known, (&topic, partition), from)?;
+        if from.is_none() && matches!(to, ResetTo::Shift(_)) {
+            return Err(ClientError::Usage(format!(
+                "{topic} [{}] has no committed offset to shift: use --to-earliest, --to-latest or --to-offset",
+                partition.0
+            )));
+        }
+        let mut offset_at = |time_ms| known.require(client, (&topic, partition), time_ms);
+        let (start, end) = (offset_at(EARLIEST)?, offset_at(LATEST)?);
         moves.push(Move {
             topic: topic.to_string(),
             partition: partition.0,
             committed: from,
-            new: new.0,
+            new: to.resolve(now_ms, from, offset_at)?.min(end).max(start).0,
             result: if execute { "reset" } else { "dry run" },
         });
     }
     Ok(moves)
-}
-
-fn select(
-    topics: &[TopicSelection],
-    offsets: &[Committed],
-    client: &mut Client,
-) -> ClientResult<Vec<(TopicName, PartitionIndex)>> {
-    if topics.is_empty() {
-        let all = offsets
-            .iter()
-            .map(|known| (known.topic.clone(), PartitionIndex(known.partition)));
-        return Ok(all.collect());
-    }
-    let mut selected = Vec::new();
-    for TopicSelection { topic, partitions } in topics {
-        let known = client.topic(topic, IfMissing::Fail)?;
-        let all: Vec<_> = known.partitions.iter().map(|it| it.index).collect();
-        for index in partitions {
-            if !all.contains(index) {
-                return Err(no_such_partition(&known, *index));
-            }
-        }
-        let wanted = if partitions.is_empty() {
-            all
-        } else {
-            partitions.clone()
-        };
-        selected.extend(wanted.into_iter().map(|index| (topic.clone(), index)));
-    }
-    Ok(selected)
-}
-
-/// The new offset, kept within what the partition has.
-fn target(
-    (to, now_ms): (ResetTo, i64),
-    client: &mut Client,
-    known: &mut KnownOffsets,
-    (topic, partition): (&TopicName, PartitionIndex),
-    from: Option<i64>,
-) -> ClientResult<Offset> {
-    let mut offset_at = |time_ms| {
-        let found = known.get(client, (topic, partition), time_ms);
-        found.map_or_else(|| list_offset(client, topic, partition, time_ms), Ok)
-    };
-    let (start, end) = (offset_at(EARLIEST)?, offset_at(LATEST)?);
-    let within = |offset: i64| Offset(offset.clamp(start.0, end.0));
-    let mut since = |time_ms: i64| {
-        // Smaller numbers have other meanings.
-        let found = offset_at(time_ms.max(0))?;
-        Ok(if found.0 < 0 { end } else { found })
-    };
-    match to {
-        ResetTo::Earliest => Ok(start),
-        ResetTo::Latest => Ok(end),
-        ResetTo::Offset(offset) => Ok(within(offset.0)),
-        ResetTo::Time(time_ms) => since(time_ms),
-        ResetTo::Age(age_ms) => since(now_ms.saturating_sub(age_ms)),
-        ResetTo::Shift(by) => match from {
-            Some(from) => Ok(within(from.saturating_add(by))),
-            None => Err(ClientError::Usage(format!(
-                "{topic} [{}] has no committed offset to shift: use --to-earliest, --to-latest or \
-                 --to-offset",
-                partition.0
-            ))),
-        },
-    }
 }
 
 pub(super) fn commit(group: &str, moves: &[Move], client: &mut Client) -> ClientResult<()> {

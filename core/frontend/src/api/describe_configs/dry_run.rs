@@ -18,7 +18,7 @@ use chronik_model::config::{
 };
 use chronik_model::rights::Operation::DescribeConfigs;
 use chronik_security::authorizer::Resource;
-use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange};
+use chronik_status::config::{Answer, DataEffect, DeletedRange, DryRun, KeyChange};
 
 use super::Reply;
 use crate::api::{Context, HandlerError, Outcome};
@@ -39,6 +39,7 @@ struct Proposal<'a> {
 /// What is known of a partition without its log.
 #[derive(Debug, Clone, Copy)]
 struct Known {
+    partition: TopicPartition,
     changes_retention: bool,
     begins_compaction: bool,
     refuses: bool,
@@ -79,11 +80,12 @@ pub(super) fn start(
         proposal.examine(topic, &mut dry_run, &mut asked);
     }
     let (known, operations): (Vec<Known>, Vec<_>) = asked.into_iter().unzip();
-    let finish = move |_: &Context<'_>, answers: Vec<PartitionAnswer>| {
+    let finish = move |context: &Context<'_>, answers: Vec<PartitionAnswer>| {
         for (known, answer) in known.into_iter().zip(answers) {
             // A partition that has moved meanwhile is missing from the count of those that were examined.
             if let PartitionAnswer::Retention(preview) = answer {
                 dry_run.effect.add(&effect(known, &preview));
+                dry_run.deleted.extend(deleted(context, known, &preview));
             }
         }
         reply.encode(Some(&Answer::DryRun(dry_run)))
@@ -221,6 +223,7 @@ impl<'a> Proposal<'a> {
             if is_led_here {
                 let refuses = state.isr.len() < state.min_isr(new.min_insync_replicas);
                 let known = Known {
+                    partition,
                     changes_retention,
                     begins_compaction,
                     refuses,
@@ -243,6 +246,23 @@ fn retention_of(config: &TopicConfig) -> chronik_storage::log::Retention {
 fn is_about_data(key: &str) -> bool {
     let key = key.strip_prefix("log.").unwrap_or(key);
     key.starts_with("retention.") || matches!(key, "cleanup.policy" | "min.insync.replicas")
+}
+
+/// The offsets that a partition would lose, if the client may know of its topic.
+fn deleted(
+    context: &Context<'_>,
+    known: Known,
+    preview: &RetentionPreview,
+) -> Option<DeletedRange> {
+    let expired = (preview.expired).filter(|it| known.changes_retention && it.bytes > 0)?;
+    let topic = context.view.image.topic(known.partition.topic_id)?;
+    let is_shown = context.has(DescribeConfigs, Resource::topic(topic.name.as_str()));
+    is_shown.then(|| DeletedRange {
+        topic: topic.name.to_string(),
+        partition: known.partition.partition.0,
+        start: expired.start.0.saturating_sub_unsigned(expired.offsets),
+        new_start: expired.start.0,
+    })
 }
 
 /// The effect on one partition.

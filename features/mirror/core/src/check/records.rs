@@ -34,11 +34,11 @@ pub(super) fn records(survey: &Survey, found: &mut Findings) -> String {
         match &partition.sample {
             Ok(sample) if sample.is_old => found.problem(
                 "records have a format from before Kafka 0.11, which Chronik does not store",
-                "Let retention or kafka-delete-records.sh remove them, or produce them anew to another topic.",
+                "Let retention or `chronik topic delete-records` remove them, or produce them anew to another topic.",
             ).about(name),
             Ok(sample) if let Some(why) = &sample.damage => found.problem(
                 "the source has damaged batches",
-                "Make a replica with intact batches the leader, or remove them with kafka-delete-records.sh.",
+                "Make a replica with intact batches the leader, or remove them with `chronik topic delete-records`.",
             ).about(format!("{name} ({why})")),
             Ok(_) => {}
             Err(Unseen::Failed(why)) => found.problem(
@@ -90,7 +90,7 @@ pub(super) fn transactions(survey: &Survey, found: &mut Findings) -> String {
                 (true, _) => open += 1,
                 (false, true) => found.problem(
                     survey.words("transactions hang, and hold back the offsets of all groups and a promotion", "transactions hang, and a backup ends before them"),
-                    "Confirm that with kafka-transactions.sh find-hanging. End each with: kafka-transactions.sh abort --topic TOPIC --partition INDEX --start-offset OFFSET",
+                    "Confirm that on the source with `chronik transaction find-hanging`. End each with: chronik transaction abort --topic TOPIC --partition INDEX --start-offset OFFSET",
                 ).about(place),
                 (false, false) => found.warning(
                     "open transactions have no coordinator that this user sees, so they may hang",
