@@ -1,4 +1,4 @@
-"""Three nodes with TLS on every port."""
+"""Nodes with TLS on every port."""
 
 from pathlib import Path
 
@@ -29,9 +29,9 @@ class EncryptedNode:
         replace(self.store, certificate.pem.read_bytes())
 
 
-def make_encrypted_nodes(root: Path, ca: Authority) -> list[EncryptedNode]:
+def make_encrypted_nodes(root: Path, ca: Authority, count: int = 3) -> list[EncryptedNode]:
     """Not started."""
-    return [EncryptedNode(node, ca) for node in make_nodes(root, SMALL_JOURNAL)]
+    return [EncryptedNode(node, ca) for node in make_nodes(root, SMALL_JOURNAL, count)]
 
 
 def start(nodes: list[EncryptedNode]) -> None:
