@@ -18,6 +18,7 @@ use crate::apply::{ApplyArgs, ExportArgs};
 use crate::cluster::{ClusterCommand, Reassigning};
 use crate::config::{ChangeArgs, RevertArgs};
 use crate::consume::ConsumeArgs;
+use crate::lists::{GroupListArgs, TopicListArgs};
 use crate::quota::QuotaCommand;
 use crate::schema::{EncodeArgs, SchemaArgs};
 use crate::search::SearchArgs;
@@ -134,12 +135,8 @@ pub enum ClientCommand {
 pub enum TopicCommand {
     /// Create topics.
     Create(TopicCreateArgs),
-    /// List the topics of the cluster.
-    List {
-        /// Include the topics that the cluster keeps for itself.
-        #[arg(long)]
-        internal: bool,
-    },
+    /// List the topics of the cluster, with the bytes of one replica on disk.
+    List(TopicListArgs),
     /// Show partitions, replicas and changed configuration of topics.
     Describe {
         /// Topics to show.
@@ -279,12 +276,8 @@ pub enum RecordFormat {
 /// What to do with groups.
 #[derive(Debug, Clone, Subcommand)]
 pub enum GroupCommand {
-    /// List the groups of the cluster.
-    List {
-        /// Only groups in this state (Stable, Empty, ...), repeatable.
-        #[arg(long, value_name = "STATE")]
-        state: Vec<String>,
-    },
+    /// List the groups of the cluster, with their lag in records.
+    List(GroupListArgs),
     /// Show state, members, committed offsets and lag of groups.
     Describe {
         /// Groups to show.

@@ -26,7 +26,7 @@ pub(crate) fn run(
     prompt: Option<Prompt<'_>>,
 ) -> ClientResult<Output> {
     match command {
-        GroupCommand::List { state } => Ok(Table::of(&groups::list(client, state)?).into()),
+        GroupCommand::List(args) => args.run(client),
         GroupCommand::Describe { groups, records } => {
             let described = groups.iter().map(|it| groups::describe(client, it));
             let described: Vec<_> = described.collect::<Result<_, _>>()?;

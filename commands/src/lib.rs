@@ -10,6 +10,7 @@ mod consume;
 mod doctor;
 mod error;
 mod group;
+mod lists;
 pub mod mirror;
 mod output;
 mod produce;

@@ -35,7 +35,7 @@ pub(crate) fn run(
                 args.if_not_exists.then_some(excuse),
             )
         }
-        TopicCommand::List { internal } => list(*internal, client),
+        TopicCommand::List(args) => args.run(client),
         TopicCommand::Describe { topics } => describe(topics, client),
         TopicCommand::Delete(args) => delete(args, client),
         TopicCommand::Alter(args) => alter(args, client),
@@ -89,19 +89,9 @@ fn delete_records(
     (args.confirmation).run(prompt, plan, warning, || deletion.execute(client))
 }
 
-fn list(internal: bool, client: &mut Client) -> ClientResult<Output> {
-    let mut topics = client.all_topics()?;
-    topics.retain(|it| internal || !is_internal(it));
-    let table = Table::new(&topics)
-        .column("topic", |it| it.name.as_str())
-        .column("partitions", |it| it.partitions.len())
-        .column("replicas", replicas);
-    Ok(table.into())
-}
-
 /// Brokers do not call the registry's topic internal, as mirrors and backups would leave it out. To ask them for another name of
 /// it would need a right on the cluster.
-fn is_internal(topic: &Topic) -> bool {
+pub(crate) fn is_internal(topic: &Topic) -> bool {
     topic.internal || topic.name.as_str() == DEFAULT_TOPIC
 }
 
@@ -164,6 +154,6 @@ fn description(topic: &Topic, entries: &[ConfigEntry], logs: &[Log]) -> Output {
 }
 
 /// Replicas of the first partition, which has as many as the others but during reassignments.
-fn replicas(topic: &Topic) -> usize {
+pub(crate) fn replicas(topic: &Topic) -> usize {
     topic.partitions.first().map_or(0, |it| it.replicas.len())
 }

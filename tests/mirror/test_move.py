@@ -150,7 +150,7 @@ def test_a_check_changes_nothing_and_a_move_without_problems_works(
     source.create(topic, "preallocate=true", "flush.messages=500", partitions=2)
     source.commit(topic, topic)
     adopt_users(source, target)
-    state = lambda: [run(it, "topic", "list", "--internal")[0] for it in (source.broker, target)]
+    state = lambda: [run(it, "topic", "list", "--internal", "--brief")[0] for it in (source.broker, target)]
     before = state()
 
     found = findings(target, source.broker.bootstrap, "--topic", topic, "--backup")

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use chronik_client_core::calls::{ByPartition, IfMissing, PartitionName, Topic};
 use chronik_client_core::{
-    BrokerAddress, BrokerError, Call, KafkaClient, RouteError, Target, is_transient,
-    is_unknown_topic,
+    BrokerAddress, BrokerError, BrokerVersions, Call, KafkaClient, RouteError, Target,
+    is_transient, is_unknown_topic,
 };
 use chronik_executor::block_on;
 use chronik_model::{NodeId, PartitionIndex, TopicName};
@@ -88,6 +88,15 @@ impl Client {
     /// Whether the broker knows requests of this kind.
     pub fn serves<A: Api>(&mut self, target: Target, _request: &A) -> ClientResult<bool> {
         self.on_connection(&target, |it| Ok(it.version_of::<A>().is_ok()))
+    }
+
+    /// Makes calls that depend on the versions of their broker.
+    pub(crate) fn by_versions<T>(
+        &self,
+        target: &Target,
+        make: impl FnOnce(&BrokerVersions) -> T,
+    ) -> ClientResult<T> {
+        self.on_connection(target, |it| Ok(make(it.broker_versions())))
     }
 
     /// Sends a request that is not answered.

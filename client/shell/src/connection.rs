@@ -199,6 +199,10 @@ impl Connection {
         self.version_among::<A>(A::VERSIONS)
     }
 
+    pub(crate) const fn broker_versions(&self) -> &BrokerVersions {
+        &self.broker_versions
+    }
+
     fn version_among<A: Api>(&self, ours: Versions) -> ClientResult<i16> {
         let theirs = self.broker_versions.of::<A>();
         self.broker_versions

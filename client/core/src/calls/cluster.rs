@@ -112,7 +112,11 @@ pub fn describe_log_dirs(
     TypedCall::new(request, |response| {
         check(response.error_code, None)?;
         let directories = response.results.into_iter().map(|dir| {
-            let topics = dir.topics.into_iter().map(|it| (it.name, it.partitions));
+            let topics = dir.topics.into_iter().map(|mut it| {
+                // Kafka also lists the unfinished copy of a replica that moves between directories.
+                it.partitions.retain(|it| !it.is_future_key);
+                (it.name, it.partitions)
+            });
             LogDir {
                 total_bytes: dir.total_bytes.try_into().ok(),
                 free_bytes: dir.usable_bytes.try_into().ok(),

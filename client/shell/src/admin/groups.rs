@@ -1,6 +1,7 @@
 //! Consumer groups, share groups and streams groups.
 
 mod describe;
+mod lag;
 mod offsets;
 mod redrive;
 mod reset;
@@ -9,7 +10,7 @@ mod streams;
 
 use chronik_client_core::Target;
 use chronik_client_core::calls::{self, wire_group};
-use chronik_model::{ErrorCode, TopicName};
+use chronik_model::{ErrorCode, NodeId, TopicName};
 use chronik_protocol::messages::DeleteGroupsRequest;
 use serde::Serialize;
 
@@ -19,6 +20,7 @@ use crate::coordinator::call_coordinator;
 use crate::described;
 use crate::error::{ClientError, ClientResult, OrRefused};
 pub use describe::{Group, GroupMember, Position, describe};
+pub use lag::{GroupLag, Lags, lags};
 pub use offsets::{Unread, UnreadByGroup, delete_offsets, offsets, parse_offsets, unread};
 pub use redrive::{Redrive, Redriven};
 pub use reset::{Move, ResetTo, TopicSelection, reset, reset_each, reset_shared};
@@ -37,6 +39,9 @@ described! {
         pub protocol: Option<String>,
         /// As Kafka's tools write it.
         pub state: Option<String>,
+        /// The broker that has listed it.
+        #[serde(skip)]
+        pub coordinator: NodeId,
     }
 }
 
@@ -56,6 +61,7 @@ pub fn list(client: &mut Client, states: &[String]) -> ClientResult<Vec<ListedGr
             r#type: told(it.kind),
             protocol: told(it.protocol),
             state: told(it.state),
+            coordinator: node,
         }));
     }
     groups.sort();

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client_core::calls::{self, EARLIEST, LATEST, Topic, wire_name};
 use chronik_client_core::{Answer, Call, Target};
-use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, TopicName};
 use chronik_protocol::ApiKey;
-use chronik_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use chronik_protocol::messages::{DeleteTopicsRequest, DescribeLogDirsRequest};
+use chronik_protocol::messages::DeleteTopicsRequest;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::remote::{Field, RemoteRequest, RemoteResponse};
 use clap::Args;
@@ -151,7 +150,7 @@ pub struct Log {
     /// The high watermark.
     pub end: Option<i64>,
     /// Its size on the disk.
-    pub bytes: Option<i64>,
+    pub bytes: Option<u64>,
     /// Its size in the bucket, if somebody has asked for [that](bucket_bytes).
     pub bucket_bytes: Option<u64>,
 }
@@ -161,27 +160,19 @@ pub struct Log {
 /// # Errors
 /// Those of [`list_offset`].
 pub fn logs(client: &mut Client, topic: &Topic) -> ClientResult<Vec<Log>> {
-    let mut sizes = Sizes::new();
-    let leaders: BTreeSet<NodeId> = topic
-        .partitions
-        .iter()
-        .filter_map(|partition| partition.leader)
-        .collect();
-    for leader in leaders {
-        sizes.extend(sizes_at(topic, leader, client)?);
-    }
+    let sizes = sizes(client, &[topic]).concat();
     let mut known = KnownOffsets::default();
     let mut offset = |index, time| match known.get(client, (&topic.name, index), time) {
         Some(offset) => Ok(offset),
         None => list_offset(client, &topic.name, index, time),
     };
     let mut logs = Vec::with_capacity(topic.partitions.len());
-    for partition in &topic.partitions {
+    for (partition, bytes) in topic.partitions.iter().zip(sizes) {
         let mut log = Log::default();
-        if let Some(leader) = partition.leader {
+        if partition.leader.is_some() {
             log.start = Some(offset(partition.index, EARLIEST)?.0);
             log.end = Some(offset(partition.index, LATEST)?.0);
-            log.bytes = sizes.get(&(leader, partition.index)).copied();
+            log.bytes = bytes;
         }
         logs.push(log);
     }
@@ -208,33 +199,31 @@ pub fn tiers(client: &mut Client) -> Option<RemoteResponse> {
     RemoteResponse::decode(&client.call(Target::Any, &request).ok()?.0).ok()
 }
 
-/// Bytes by leader and partition.
-type Sizes = BTreeMap<(NodeId, PartitionIndex), i64>;
-
-/// Bytes of the topic's partitions on one broker. A broker that does not tell is no failure.
-fn sizes_at(topic: &Topic, node: NodeId, client: &mut Client) -> ClientResult<Sizes> {
-    let mut wanted = DescribableLogDirTopic::default();
-    wanted.topic = wire_name(&topic.name);
-    wanted.partitions = topic.partitions.iter().map(|it| it.index.0).collect();
-    let mut request = DescribeLogDirsRequest::default();
-    request.topics = Some(vec![wanted]);
-    let answer = match client.call(Target::Broker(node), &request) {
-        Ok(answer) => answer,
-        Err(ClientError::Unsupported { .. }) => return Ok(Sizes::new()),
-        Err(error) if error.is_nobody() => return Ok(Sizes::new()),
-        Err(error) => return Err(error),
+/// For each topic, the bytes of each partition on its leader's disk, with one request to each leader. A size is `None` if the leader
+/// does not tell it, as to a caller without Describe on the cluster.
+pub fn sizes(client: &mut Client, topics: &[&Topic]) -> Vec<Vec<Option<u64>>> {
+    let partitions = topics.iter().flat_map(|it| &it.partitions);
+    let leaders = BTreeSet::from_iter(partitions.filter_map(|it| it.leader));
+    // To name thousands of topics would cost more than the few others in the answer.
+    let call = calls::describe_log_dirs((topics.len() == 1).then_some(topics));
+    let mut directories = BTreeMap::new();
+    for leader in leaders {
+        match client.call(Target::Broker(leader), &call) {
+            Ok(Ok(told)) => drop(directories.insert(leader, told)),
+            // The other brokers would refuse too, and each would log that.
+            Ok(Err(error)) if error.code == ErrorCode::ClusterAuthorizationFailed.code() => break,
+            Ok(Err(_)) | Err(_) => {}
+        }
+    }
+    let of_topic = |topic: &&Topic| {
+        let sizes = topic.partitions.iter().map(|partition| {
+            let name = (topic.name.clone(), partition.index);
+            let mut of_leader = directories.get(&partition.leader?)?.iter();
+            of_leader.find_map(|it| it.sizes.get(&name).copied())
+        });
+        sizes.collect()
     };
-    let topics = answer
-        .results
-        .iter()
-        .flat_map(|directory| &directory.topics);
-    let partitions = topics.flat_map(|topic| &topic.partitions);
-    let current = partitions.filter(|partition| !partition.is_future_key);
-    let sizes = current.map(|partition| {
-        let index = PartitionIndex(partition.partition_index);
-        ((node, index), partition.partition_size)
-    });
-    Ok(sizes.collect())
+    topics.iter().map(of_topic).collect()
 }
 
 /// Sends to the controller, and again while it is moving; `codes` are those of the answer.

@@ -161,7 +161,7 @@ fn describe_consumer(client: &mut Client, name: &str) -> ClientResult<Option<Gro
     Ok(Some(of_consumer(name, &group)))
 }
 
-fn of_classic(name: &str, group: &classic::DescribedGroup) -> Group {
+pub(super) fn of_classic(name: &str, group: &classic::DescribedGroup) -> Group {
     let is_consumer = &*group.protocol_type == "consumer";
     let member = |member: &classic::DescribedGroupMember| GroupMember {
         member: member.member_id.to_string(),
@@ -183,7 +183,7 @@ fn of_classic(name: &str, group: &classic::DescribedGroup) -> Group {
     }
 }
 
-fn of_consumer(name: &str, group: &consumer::DescribedGroup) -> Group {
+pub(super) fn of_consumer(name: &str, group: &consumer::DescribedGroup) -> Group {
     let member = |member: &consumer::Member| {
         let topics = member.assignment.topic_partitions.iter();
         let assigned = topics.flat_map(|topic| {
