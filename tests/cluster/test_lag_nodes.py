@@ -1,5 +1,6 @@
 """The lag of groups on five nodes, where a coordinator has no replica of some partitions."""
 
+import json
 import signal
 import time
 from pathlib import Path
@@ -8,7 +9,8 @@ import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import NewTopic
 
-from support.clusters import Cluster
+from support.clusters import Cluster, partitions_of
+from support.commands import command, json_of
 from support.deadline import PATIENCE_S, watch
 from support.metrics import scrape
 from support.nodes import Node
@@ -78,6 +80,26 @@ def test_every_partition_has_its_lag_once_in_the_metrics_and_in_the_console(five
     assert page["now"]["lag_records"] == page["lag"] == len(IDS) * (RECORDS - GROUPS[group])
     assert page["now"]["lag_seconds"] >= AGE_S
     assert not any(page["hour"]["series"]["partitions_not_counted"])
+
+
+def test_lists_have_the_figures_of_all_nodes_and_no_partial_sums(five: Cluster):
+    coordinator = five.leader("__consumer_offsets")
+    pairs = lambda items: [(it["group"], it["lag"]) for it in items]
+    expected = [("workers", 500), ("readers", 350)]
+    assert pairs(json_of(five.bootstrap, "group", "list", "--sort=lag")) == expected
+    for node in five.nodes:
+        assert pairs(get(node, "/v1/topics/t/groups")[1]["items"]) == expected
+    (topic,) = json_of(five.bootstrap, "topic", "list")
+    page = watch("all sizes", lambda: get(coordinator, "/v1/topics?sort=bytes")[1], lambda it: not it["not_answered"])
+    assert page["items"][0]["now"]["bytes"] == topic["bytes"] > 0
+
+    lost = next(node for node in five.others(coordinator) if not node.is_controller())
+    lost.kill9()
+    is_left_out = lambda partitions: partitions[lost.node_id - 1].leader < 0
+    watch("a partition without a leader", lambda: partitions_of(coordinator, "t"), is_left_out)
+    assert json_of(coordinator.bootstrap, "topic", "list")[0]["bytes"] is None
+    done = command(coordinator.bootstrap, "group", "list", "--topic=t", "-ojson", status=0)
+    assert ("readers", None) in pairs(json.loads(done.stdout)) and "could not be checked" in done.stderr
 
 
 def test_a_silent_or_dead_leader_costs_a_scrape_only_its_own_partitions(five: Cluster):

@@ -13,6 +13,7 @@ from support.harness import REPOSITORY, ChronikBroker
 AXE = REPOSITORY / "features/console/web/node_modules/axe-core/axe.min.js"
 # Chromium asks no host of its maker.
 FLAGS = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"]
+PHONE = {"viewport": {"width": 360, "height": 720}, "color_scheme": "dark"}
 
 expect.set_options(timeout=PATIENCE_S * 1_000)
 
@@ -75,7 +76,7 @@ class Person:
         CHRONIK_SCREENSHOTS names a folder that gets a picture of each page.
         """
         if folder := os.environ.get("CHRONIK_SCREENSHOTS"):
-            self.page.screenshot(path=f"{folder}/{time.monotonic():.0f}.png", full_page=True)
+            self.page.screenshot(path=f"{folder}/{time.monotonic():.1f}.png", full_page=True)
         if not self.page.evaluate("'axe' in window"):
             self.page.evaluate(AXE.read_text() + ";0")
         found = self.page.evaluate("axe.run({resultTypes: ['violations'], preload: false}).then(it => it.violations)")
@@ -84,3 +85,15 @@ class Person:
         assert self.page.evaluate("document.documentElement.scrollWidth <= innerWidth"), self.page.url
         assert self.page.locator("main img, main script").count() == 0
         assert "Chronik" in self.page.title()
+
+    def check_both_widths(self) -> None:
+        """The same on a phone, and then at the size of this window."""
+        for size in (PHONE["viewport"], self.page.viewport_size):
+            self.page.set_viewport_size(size)
+            self.check_page()
+
+
+def find(person: Person, mode: str, **fields: str) -> None:
+    person.click(mode)
+    person.fill(**fields)
+    person.click("Find")

@@ -17,7 +17,7 @@ import pytest
 from confluent_kafka import Consumer
 from playwright.sync_api import expect
 
-from console.browsing import Person
+from console.browsing import PHONE, Person, find
 from console.consoles import FROM_NETWORK, MARKUP, PATIENCE_S, Api, commit, escaped, write
 from console.shop import Shop
 from security.acls import AUTHORIZER, Acl, grant
@@ -34,19 +34,12 @@ from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 
-PHONE = {"viewport": {"width": 360, "height": 720}, "color_scheme": "dark"}
 DAY_MS = 86_400_000
 
 
 @pytest.fixture
 def cluster(request: pytest.FixtureRequest) -> Cluster:
     return new_cluster(request, SMALL).start()
-
-
-def find(person: Person, mode: str, **fields: str) -> None:
-    person.click(mode)
-    person.fill(**fields)
-    person.click("Find")
 
 
 def test_a_mirrored_topic_tells_its_lag(server: ChronikBroker, start_broker, visit):
@@ -193,7 +186,8 @@ def test_markup_is_text_on_every_page_of_a_dark_phone(server: ChronikBroker, vis
     person.click("Cancel")
 
     person.follow("Groups")
-    person.sees("Stableclassic13", person.rows("Groups").filter(has_text=MARKUP))
+    cells = person.rows("Groups").filter(has_text=MARKUP).get_by_role("cell")
+    expect(cells).to_have_text([MARKUP, "3", re.compile(r"\d"), "Stable", "classic", "1"])
     person.check_page()
     person.follow(MARKUP)
     person.sees(MARKUP, person.rows("Members"))

@@ -20,6 +20,10 @@ const STEPS: i64 = 360;
 const MAX_NAME_BYTES: usize = 255;
 /// Notes share a connection with Raft.
 const MAX_NOTE_BYTES: usize = 128 << 10;
+/// Of one note. Their readings fit into a note too, with at most 102 bytes each.
+const MAX_SUBJECTS: usize = 1_000;
+/// Of these subjects as JSON, which leaves room for the rest of the note.
+const MAX_SUBJECT_BYTES: usize = MAX_NOTE_BYTES - (8 << 10);
 /// Tells a note from those of the status, which are JSON from their first byte on.
 const NOTE_MARK: u8 = b'A';
 
@@ -96,6 +100,23 @@ impl ActivityQuestion {
             hour_ahead_ms,
         }
     }
+
+    /// The question in parts that fit into a note each. There is at least one, and only the first asks for the hour.
+    fn parts(&self) -> Vec<Self> {
+        let (mut parts, mut bytes) = (Vec::new(), 0);
+        let mut part = Self::new(Vec::new(), self.hour_ahead_ms);
+        for subject in &self.subjects {
+            let more = serde_json::to_vec(subject).map_or(0, |it| it.len());
+            if part.subjects.len() == MAX_SUBJECTS || bytes + more > MAX_SUBJECT_BYTES {
+                parts.push(std::mem::replace(&mut part, Self::new(Vec::new(), None)));
+                bytes = 0;
+            }
+            part.subjects.push(subject.clone());
+            bytes += more;
+        }
+        parts.push(part);
+        parts
+    }
 }
 
 impl Note {
@@ -117,5 +138,30 @@ impl Note {
     #[must_use]
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes.strip_prefix(&[NOTE_MARK])?).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_part_of_a_question_and_its_answer_fit_into_a_note() {
+        let escaped = "\u{1}".repeat(MAX_NAME_BYTES);
+        for (name, count, notes) in [("g", 0, 1), ("g", 5_000, 5), (&escaped, 200, 3)] {
+            let whole = ActivityQuestion::new(vec![Subject::Group(name.to_owned()); count], None);
+            let parts = whole.parts();
+            assert_eq!(parts.len(), notes);
+            assert!(parts.iter().flat_map(|it| &it.subjects).eq(&whole.subjects));
+            for part in parts {
+                let now = vec![Some([f64::MIN; 4]); part.subjects.len()];
+                let answer = ActivityAnswer {
+                    now,
+                    hour: Vec::new(),
+                };
+                assert!(Note::Tell(u64::MAX, answer).encode().is_some());
+                assert!(Note::Ask(u64::MAX, part).encode().is_some());
+            }
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::slice::from_ref;
 use std::time::Duration;
 
-use chronik_client::shape::Shape;
+use chronik_client::shape::{Field, Shape};
 use chronik_http::{
     Access, GET_OR_HEAD, Need, Problem, Request, Response, Route as Row, Visit, decoded,
 };
@@ -77,6 +77,10 @@ impl Admitted {
     pub(crate) fn new(request: Request<'_>) -> Result<Self, Problem> {
         let Request { head, most, .. } = request;
         let (route, handler) = served().nth(request.route).ok_or_else(Problem::no_route)?;
+        // Browsers and proxies drop `.` and `..` from a path, even escaped. So a `-` there lets the query give that value.
+        let dashes = request.values.iter().filter(|it| it.1 == "-");
+        let mut in_query = route.query.concat();
+        in_query.extend(dashes.map(|it| Field::of::<String>(it.0, "")));
         let values = request.values.into_iter();
         let mut input: Map<_, _> = values
             .map(|(name, it)| (name.to_owned(), it.into()))
@@ -99,7 +103,7 @@ impl Admitted {
             .iter()
             .try_for_each(|(name, it)| shape::check(Shape::Text, name, it)))
         .map_err(|why| Problem::new(400, why))?;
-        input.append(&mut parameters(route, head.query)?);
+        input.append(&mut parameters(in_query, head.query)?);
         Ok(Self {
             route,
             handler,
@@ -147,8 +151,8 @@ impl Admitted {
 }
 
 /// An unknown one is refused: a misspelled `dry_run` would make the change.
-fn parameters(route: &Route, query: &str) -> Result<Map<String, Value>, Problem> {
-    let (mut fields, mut given) = (route.query.concat(), Map::new());
+fn parameters(mut fields: Vec<Field>, query: &str) -> Result<Map<String, Value>, Problem> {
+    let mut given = Map::new();
     for pair in query
         .replace('+', " ")
         .split('&')

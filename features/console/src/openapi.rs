@@ -10,7 +10,7 @@ use crate::call::merged;
 use crate::routes::{ROUTES, Route};
 use crate::shape::{object_schema, schema};
 
-pub(crate) const ABOUT: &str = "Any node answers for its whole cluster. A caller has the permissions and quotas that it has as a Kafka client.";
+pub(crate) const ABOUT: &str = "Any node answers for its whole cluster. A caller has the permissions and quotas that it has as a Kafka client. For a name that no path can hold, write a dash and give the name in the query, as in /v1/groups/-?group=.. for two dots.";
 pub(crate) const PROBLEM: &[Field] = fields! {
     has "type": Text, "Always about:blank.";
     has "title": Text, "The name of the status.";

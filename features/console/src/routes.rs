@@ -19,6 +19,7 @@ pub(crate) const ROUTES: &[Route] = &[
     topics::DESCRIBE,
     topics::DELETE,
     topics::PARTITIONS,
+    groups::OF_TOPIC,
     settings::GET,
     settings::CHANGE,
     records::WRITE,

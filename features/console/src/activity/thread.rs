@@ -97,20 +97,44 @@ impl Activity {
         }
     }
 
-    /// Asks every broker that is not fenced, and waits for them.
+    /// Asks every broker that is not fenced, and waits for them. A long question goes in parts, one at a time, so that it does not hold up
+    /// Raft. A node that misses a part is asked no further, and none of its figures count.
     pub(crate) fn ask(&self, question: &ActivityQuestion) -> ActivityAnswers {
         let Some(view) = self.node.view() else {
             return ActivityAnswers::default();
         };
+        let ids = || view.image.brokers().map(|it| it.node_id);
+        let is_asked = |id: &NodeId| *id == self.node.id() || view.image.live_epoch(*id).is_some();
+        let asked = ids().filter(is_asked);
+        let mut by_node = BTreeMap::from_iter(asked.map(|id| (id.0, ActivityAnswer::default())));
+        for part in question.parts() {
+            let mut told = self.ask_once(part, by_node.keys().copied().map(NodeId));
+            by_node.retain(|id, whole| {
+                let Some(more) = told.remove(id) else {
+                    return false;
+                };
+                whole.now.extend(more.now);
+                whole.hour.extend(more.hour);
+                true
+            });
+        }
+        let silent = ids().map(|id| id.0).filter(|id| !by_node.contains_key(id));
+        ActivityAnswers {
+            silent: silent.collect(),
+            by_node,
+        }
+    }
+
+    /// The answers to one note that come in time, by node.
+    fn ask_once(
+        &self,
+        question: ActivityQuestion,
+        nodes: impl Iterator<Item = NodeId>,
+    ) -> BTreeMap<i32, ActivityAnswer> {
         let round = self.next_round.fetch_add(1, Ordering::Relaxed);
         lock(&self.rounds).insert(round, BTreeMap::new());
-        let brokers = view.image.brokers().map(|it| it.node_id);
-        let is_asked = |id: &NodeId| *id == self.node.id() || view.image.live_epoch(*id).is_some();
-        let note = Note::Ask(round, question.clone());
-        let asked = brokers
-            .filter(is_asked)
-            .filter(|id| self.send(*id, &note))
-            .count();
+        let note = Note::Ask(round, question);
+        let asked = nodes.filter(|id| self.send(*id, &note)).count();
         let is_open = |rounds: &mut BTreeMap<u64, BTreeMap<i32, ActivityAnswer>>| {
             rounds.get(&round).is_some_and(|it| it.len() < asked)
         };
@@ -121,12 +145,7 @@ impl Activity {
             .unwrap_or_else(PoisonError::into_inner)
             .0
             .remove(&round);
-        let by_node = by_node.expect("a round is ended by who began it");
-        let ids = view.image.brokers().map(|it| it.node_id.0);
-        ActivityAnswers {
-            silent: ids.filter(|id| !by_node.contains_key(id)).collect(),
-            by_node,
-        }
+        by_node.expect("a round is ended by who began it")
     }
 
     /// `false` if the note is too large.

@@ -2,12 +2,12 @@
 
 use chronik_client::now_ms;
 use chronik_client::shape::Field;
-use chronik_client::shape::Shape::{Integer, List, Number, Object, OrNull, Table};
+use chronik_client::shape::Shape::{Flag, Integer, List, Number, Object, OrNull, Table};
 use serde_json::{Map, Value, json};
 
 use crate::Console;
 use crate::activity::{ActivityAnswers, ActivityQuestion, Reading, STEP_MS, Subject};
-use crate::call::merged;
+use crate::call::{Input, merged};
 
 /// The names of a [`Reading`] of a node or a topic.
 pub(super) const TRAFFIC: &[Field] = fields! {
@@ -29,6 +29,9 @@ pub(super) const TRAFFIC_NOW: &[Field] = fields! {
 pub(super) const LAG_NOW: &[Field] = fields! {
     may "now": Object(&[LAG]), "As the coordinator sees it. Null if that has not told.";
 };
+pub(super) const REVERSE: &[Field] = fields! {
+    may "reverse": Flag, "The opposite order. Items without the figure stay last.";
+};
 pub(super) const SILENT: &[Field] = fields! {
     has "not_answered": List(&Integer), "Nodes whose figures are missing.";
 };
@@ -40,6 +43,42 @@ const SERIES: &[Field] = fields! {
     has "step_ms": Integer, "The length of a step.";
     has "series": Table(&List(&OrNull(&Number))), "For each name of now: 360 values, oldest first. Null before the start, and where a lag would leave out more partitions than now.";
 };
+
+/// The wanted page of a list, with the field `now` in each item, and the fields of `PAGE` and [`SILENT`].
+///
+/// If the parameter `sort` is one of `names`, the nodes are asked about all items. Otherwise the items are in their order already, and
+/// only those of the page cost anything.
+pub(super) fn sorted_page<T>(
+    input: &Input,
+    mut all: Vec<T>,
+    names: &[Field],
+    ask: impl Fn(&[T]) -> Figures,
+    item: impl Fn(&T) -> Value,
+) -> Value {
+    let is_reversed = input.flag("reverse");
+    let column = names.iter().position(|it| it.name == input.text("sort"));
+    let (figures, (shown, page)) = if let Some(column) = column {
+        let figures = ask(&all);
+        let sign = if is_reversed { 1.0 } else { -1.0 };
+        let key = |index| (figures.reading(index)).map_or(f64::INFINITY, |it| sign * it[column]);
+        let keys = Vec::from_iter((0..all.len()).map(key));
+        let mut numbered = Vec::from_iter(all.into_iter().enumerate());
+        numbered.sort_by(|a, b| keys[a.0].total_cmp(&keys[b.0]));
+        (figures, input.page(numbered))
+    } else {
+        if is_reversed {
+            all.reverse();
+        }
+        let (shown, page) = input.page(all);
+        (ask(&shown), (shown.into_iter().enumerate().collect(), page))
+    };
+    let items = (shown.iter()).map(|(index, it)| merged([item(it), figures.now(*index)]));
+    merged([
+        json!({ "items": Value::from_iter(items) }),
+        page,
+        figures.silent(),
+    ])
+}
 
 /// What the nodes have said about some subjects.
 pub(super) struct Figures {
@@ -75,9 +114,13 @@ impl Figures {
     }
 
     /// The field `now` of one subject.
-    pub(super) fn now(&self, index: usize) -> Value {
+    fn now(&self, index: usize) -> Value {
+        self.named(self.reading(index))
+    }
+
+    fn reading(&self, index: usize) -> Option<Reading> {
         let readings = self.answers.by_node.values();
-        self.named(self.joined(index, readings.filter_map(|it| *it.now.get(index)?)))
+        self.joined(index, readings.filter_map(|it| *it.now.get(index)?))
     }
 
     /// A reading as the field `now`.

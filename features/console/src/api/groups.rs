@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 
 use chronik_client::admin::groups::{
-    self, Group, GroupMember, ListedGroup, Move, Position, Records, ResetTo, TopicSelection,
+    self, Group, GroupLag, GroupMember, ListedGroup, Move, Position, Records, ResetTo,
+    TopicSelection,
 };
 use chronik_client::shape::Shape::{Integer, List, Object, Text, Word};
 use chronik_client::shape::{Described, Field};
@@ -14,7 +15,7 @@ use chronik_http::{Need, Problem};
 use chronik_model::PartitionIndex;
 use serde_json::{Value, json};
 
-use super::figures::{Figures, HOUR, LAG_NOW, SILENT};
+use super::figures::{Figures, HOUR, LAG, LAG_NOW, REVERSE, SILENT, sorted_page};
 use crate::activity::Subject;
 use crate::call::{COMMAND, Call, Command, PAGE, PAGING, merged, outcome, parsed};
 use crate::routes::{DRY_RUN, Route};
@@ -33,13 +34,15 @@ pub(crate) const LIST: Route = Route {
     id: "list_groups",
     method: "GET",
     path: "/v1/groups",
-    about: "The groups that the caller may describe, by id.",
+    about: "The groups that the caller may describe.",
     need: Need::Look,
     query: &[
         PAGING,
         fields! {
             may "q": Text, "Only ids that contain this, in any case.";
+            may "sort": Word(&["group", "members", "lag_records", "lag_seconds"]), "The order over all pages: by id, or the largest number first.";
         },
+        REVERSE,
     ],
     body: &[],
     answer: &[
@@ -51,6 +54,25 @@ pub(crate) const LIST: Route = Route {
         },
     ],
     handler: Some(list),
+};
+
+pub(crate) const OF_TOPIC: Route = Route {
+    id: "list_topic_groups",
+    method: "GET",
+    path: "/v1/topics/{topic}/groups",
+    about: "The groups that have an offset or an assignment in a topic, the largest lag first. This reads the offsets of all groups.",
+    need: Need::Look,
+    query: &[PAGING],
+    body: &[],
+    answer: &[
+        PAGE,
+        COMMAND,
+        fields! {
+            has "items": List(&GroupLag::SHAPE), "Those that the caller may describe, with their lag in this topic.";
+            has "groups_not_checked": Integer, "Groups whose offsets or lag a node has refused or not told.";
+        },
+    ],
+    handler: Some(of_topic),
 };
 
 pub(crate) const DESCRIBE: Route = Route {
@@ -129,20 +151,26 @@ fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
     let mut groups = groups::list(&mut call.client, &[])?;
     let part = call.input.text("q").to_lowercase();
     groups.retain(|it| it.group.to_lowercase().contains(&part));
-    let (groups, page) = call.input.page(groups);
-    let subjects = groups.iter().map(|it| Subject::Group(it.group.clone()));
-    let types = groups.iter().map(|it| it.r#type.as_deref());
-    let are_shares = types.map(|it| it == Some(Group::SHARE)).collect();
-    let figures = Figures::ask(call.console, subjects.collect(), false).with_shares(are_shares);
-    let item = |(index, group)| merged([json!(group), figures.now(index)]);
-    let items: Vec<_> = groups.iter().enumerate().map(item).collect();
-    let command = Command::new("group list").fields();
-    Ok(merged([
-        json!({ "items": items }),
-        page,
-        figures.silent(),
-        command,
-    ]))
+    let ask = |groups: &[ListedGroup]| {
+        let subjects = groups.iter().map(|it| Subject::Group(it.group.clone()));
+        let types = groups.iter().map(|it| it.r#type.as_deref());
+        let are_shares = types.map(|it| it == Some(Group::SHARE)).collect();
+        Figures::ask(call.console, subjects.collect(), false).with_shares(are_shares)
+    };
+    let page = sorted_page(&call.input, groups, LAG, ask, |it| json!(it));
+    let sort = (call.input.text("sort") == "lag_records").then(|| "lag".to_owned());
+    let command = Command::new("group list").option("sort", sort);
+    Ok(merged([page, command.fields()]))
+}
+
+fn of_topic(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let topic = call.topic()?;
+    let listed = groups::list(&mut call.client, &[])?;
+    let found = groups::lags(&mut call.client, listed, Some(&topic))?;
+    let (items, page) = call.input.page(found.groups);
+    let command = Command::new("group list --sort=lag").option("topic", [topic.name.to_string()]);
+    let items = json!({ "items": items, "groups_not_checked": found.not_checked });
+    Ok(merged([items, page, command.fields()]))
 }
 
 fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {

@@ -1,18 +1,19 @@
 //! Topics and their partitions. The caller's client says which topics it may see, and the node where they are.
 
+use std::cmp::Reverse;
 use std::str::FromStr;
 
 use chronik_client::admin::own_topics;
 use chronik_client::admin::partitions::PartitionSummary;
 use chronik_client::admin::topics::{self, NewTopic};
-use chronik_client::shape::Shape::{Flag, Integer, List, Object, Table, Text};
+use chronik_client::shape::Shape::{Flag, Integer, List, Object, Table, Text, Word};
 use chronik_client::shape::{Described, Field};
 use chronik_client::{EARLIEST, LATEST, Partition, Topic, offsets_at_once, parse_topic};
 use chronik_http::{Need, Problem};
 use chronik_model::ErrorCode;
 use serde_json::{Value, json};
 
-use super::figures::{Figures, HOUR, SILENT, TRAFFIC_NOW};
+use super::figures::{Figures, HOUR, REVERSE, SILENT, TRAFFIC, TRAFFIC_NOW, sorted_page};
 use super::mirrored::{MIRRORED, mirrored};
 use crate::activity::Subject;
 use crate::call::{COMMAND, Call, Command, PAGE, PAGING, gone, merged, outcome, parsed};
@@ -43,14 +44,16 @@ pub(crate) const LIST: Route = Route {
     id: "list_topics",
     method: "GET",
     path: "/v1/topics",
-    about: "The topics that the caller may describe, by name.",
+    about: "The topics that the caller may describe.",
     need: Need::Look,
     query: &[
         PAGING,
         fields! {
             may "q": Text, "Only names that contain this, in any case.";
             may "internal": Flag, "Include internal topics.";
+            may "sort": Word(&["topic", "partitions", "bytes", "records_in_per_s", "bytes_in_per_s", "bytes_out_per_s"]), "The order over all pages: by name, or the largest number first.";
         },
+        REVERSE,
     ],
     body: &[],
     answer: &[
@@ -139,11 +142,12 @@ fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
         (internal || !call.console.is_internal(it))
             && it.name.as_str().to_lowercase().contains(&part)
     });
-    let (topics, page) = call.input.page(all);
-    let figures = Figures::ask(call.console, topics.iter().map(subject).collect(), false);
-    let item = |(index, topic)| merged([summary(call, topic), figures.now(index)]);
-    let items: Vec<_> = topics.iter().enumerate().map(item).collect();
-    Ok(merged([json!({ "items": items }), page, figures.silent()]))
+    if call.input.text("sort") == "partitions" {
+        all.sort_by_key(|it| Reverse(it.partitions.len()));
+    }
+    let ask = |it: &[Topic]| Figures::ask(call.console, it.iter().map(subject).collect(), false);
+    let item = |it: &Topic| summary(call, it);
+    Ok(sorted_page(&call.input, all, TRAFFIC, ask, item))
 }
 
 fn create(call: &mut Call<'_>) -> Result<Value, Problem> {

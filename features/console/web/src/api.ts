@@ -5,6 +5,8 @@ import { useLayoutEffect, useState } from "preact/hooks";
 /** The status of a request that got no answer. */
 export const NO_ANSWER = 0;
 export const REFRESH_MS = 3000;
+/** For a list in the order of a figure. The nodes are asked about all its items, and its rows move. */
+export const SORTED_MS = 10_000;
 const RARE_MS = 60_000;
 
 export class Problem extends Error {
@@ -25,15 +27,24 @@ export async function call<T>(method: string, path: string, body?: object, signa
   const headers: Record<string, string> = { "x-requested-with": "console" };
   if (login.authorization) headers["authorization"] = login.authorization;
   if (body) headers["content-type"] = "application/json";
-  let response: Response, answer;
+  const doubt = method === "GET" || /\/(tail|search|check)$|dry_run/.test(path) ? "" : ". The change may have been made";
+  const noAnswer = new Problem(NO_ANSWER, `the node does not answer${doubt}`);
+  let response: Response, text: string, answer;
   try {
     // The server gives a change 40 s.
     signal ??= AbortSignal.timeout(60_000);
-    response = await fetch(`v1/${path}`, { method, headers, body: JSON.stringify(body), signal });
-    answer = await response.json();
+    response = await fetch(`v1/${withoutDots(path)}`, { method, headers, body: JSON.stringify(body), signal });
+    text = await response.text();
   } catch {
-    const doubt = method === "GET" || /\/(tail|search|check)$|dry_run/.test(path) ? "" : ". The change may have been made";
-    throw new Problem(NO_ANSWER, `the node does not answer${doubt}`);
+    throw noAnswer;
+  }
+  try {
+    answer = JSON.parse(text);
+  } catch {
+    // With these statuses, a proxy says that it has not reached the node.
+    if ([502, 503, 504].includes(response.status)) throw noAnswer;
+    const what = `the answer to ${new URL(response.url).pathname} has status ${response.status}, and is no JSON`;
+    throw new Problem(response.status, `${what}. A proxy has to forward every path below ${location.pathname}${doubt}`);
   }
   if (response.ok) return answer;
   const challenges = response.headers.get("www-authenticate") ?? "";
@@ -41,6 +52,9 @@ export async function call<T>(method: string, path: string, body?: object, signa
   if (response.status === 401) login.onRefused(problem);
   throw problem;
 }
+
+/** The browser would drop the names . and .. from a path, so they go into the query: groups/-?group=.. */
+const withoutDots = (path: string) => path.replace(/^(group|subject|user|topic)s\/(\.\.?)(\/[^?]*)?(?:\?|$)/, "$1s/-$3?$1=$2&");
 
 /** A path with each value escaped. */
 export function url(parts: TemplateStringsArray, ...values: (string | number | boolean)[]): string {

@@ -43,6 +43,21 @@ export function moment(at: number | string): string {
   return `${time.getFullYear()}-${two(time.getMonth() + 1)}-${two(time.getDate())} ${clock(time.getTime())}`;
 }
 
+/** Controls, and marks that have no width or change the direction. The joiners stay, because scripts and emoji need them. */
+const HIDDEN = /[\p{Cc}\p{Bidi_Control}\u00ad\u200b\u2028\u2029\u2060\ufeff]/gu;
+const ESCAPES: Record<string, string> = { "\t": "\\t", "\n": "\\n", "\r": "\\r" };
+
+const code = (letter: string) => letter.charCodeAt(0).toString(16);
+
+/** With escapes for what a reader could not see, in the form that `chronik consume` uses. */
+export const visible = (text: string) => text.replace(HIDDEN, (it) => ESCAPES[it] ?? `\\u{${code(it)}}`);
+
+/** The same, but lines and tabs stay. */
+export const visibleLines = (text: string) => text.replace(/[^\n\t]+/g, visible);
+
+/** The same for a string of JSON, which stays JSON. */
+export const visibleJson = (text: string) => text.replace(HIDDEN, (it) => `\\u${code(it).padStart(4, "0")}`);
+
 export const LANGUAGES: Record<string, string> = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
 
 export const language = (type: string) => (Object.hasOwn(LANGUAGES, type) ? LANGUAGES[type]! : type);

@@ -1,6 +1,7 @@
 // JSON for people. It stays text throughout, because parsing would round large numbers and drop repeated names.
 
 import type { ComponentChildren } from "preact";
+import { visibleJson } from "./format";
 
 /** Deeper levels are not indented further: 16 KiB of brackets would take 64 MB. */
 const MOST_LEVELS = 16;
@@ -22,6 +23,6 @@ export function indented(json: string): ComponentChildren {
     if (token === "}" || token === "]") return newLine(-1) + token;
     if (token === ",") return token + newLine(0);
     if (token === ":") return ": ";
-    return <span class={tokens[index + 1] === ":" ? "key" : token[0] === '"' ? "" : "literal"}>{token}</span>;
+    return <span class={tokens[index + 1] === ":" ? "key" : token[0] === '"' ? "" : "literal"}>{token[0] === '"' ? visibleJson(token) : token}</span>;
   });
 }

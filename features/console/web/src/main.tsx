@@ -2,6 +2,7 @@
 
 import { render } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { usePath } from "./address";
 import { call, login, NO_ANSWER, type Polled, type Problem, steps, usePoll } from "./api";
 import { clock, sentence } from "./format";
 import { Acls } from "./pages/acls";
@@ -105,7 +106,7 @@ function Content({ path: [section, name, tab], status }: { path: string[]; statu
   if (section === "") return <Overview status={status} />;
   if (section === "topics") return name ? <TopicPage key={name} name={name} tab={tab ?? ""} /> : <Topics />;
   if (section === "schemas") return name ? <SubjectPage key={name} name={name} version={tab ?? ""} /> : <Subjects />;
-  if (section === "groups") return name ? <GroupPage key={name} name={name} /> : <Groups />;
+  if (section === "groups") return name !== undefined ? <GroupPage key={name} name={name} /> : <Groups />;
   if (section === "clients") return name ? <ClientPage key={name} instance={name} /> : <Clients />;
   if (section === "nodes") return <Nodes status={status} />;
   if (section === "access") return name === "acls" ? <Acls /> : name === "quotas" ? <Quotas /> : <Users />;
@@ -135,23 +136,8 @@ function Theme() {
   return <button onClick={next}>Theme: {theme}</button>;
 }
 
-/** The parts of the address behind #/. */
-function usePath(): string[] {
-  const [hash, setHash] = useState(location.hash);
-  useEffect(() => {
-    addEventListener("hashchange", () => {
-      setHash(location.hash);
-      // A link that is gone with its page leaves the focus nowhere.
-      setTimeout(() => document.activeElement === document.body && document.querySelector("h1")?.focus(), 50);
-    });
-    setHash(location.hash);
-  }, []);
-  try {
-    return hash.slice(2).split("/").map(decodeURIComponent);
-  } catch {
-    return [hash];
-  }
-}
+// A proxy may serve this page at /kafka. Its requests and links have to stay below that path.
+if (!location.pathname.endsWith("/")) history.replaceState(null, "", `${location.origin}${location.pathname}/${location.search}${location.hash}`);
 
 addEventListener("keydown", (event) => {
   const filter = document.querySelector<HTMLElement>("input[type=search]");

@@ -1,9 +1,9 @@
 // The parts of which pages are made. Preact writes every string as text.
 
 import { type ComponentChildren, createContext } from "preact";
-import { useContext, useEffect, useRef, useState } from "preact/hooks";
+import { useContext, useEffect, useRef } from "preact/hooks";
 import { NO_ANSWER, type Polled } from "./api";
-import { number, sentence } from "./format";
+import { number, sentence, visible } from "./format";
 import type { Session, Verdict } from "./types";
 
 export const PAGE_ITEMS = 50;
@@ -20,7 +20,7 @@ export const Shell = createContext({
 export function Title(props: { text: string; above?: [string, string]; children?: ComponentChildren }) {
   const heading = useRef<HTMLHeadingElement>(null);
   useEffect(() => {
-    document.title = `${props.text} \u00b7 Chronik`;
+    document.title = `${visible(props.text)} \u00b7 Chronik`;
     if (document.activeElement?.closest("nav")) heading.current?.focus();
   }, [props.text]);
   return (
@@ -28,7 +28,7 @@ export function Title(props: { text: string; above?: [string, string]; children?
       <div>
         {props.above && <a href={props.above[1]}>{props.above[0]}</a>}
         <h1 ref={heading} tabIndex={-1}>
-          {props.text}
+          {visible(props.text) || '""'}
         </h1>
       </div>
       <div class="row">{props.children}</div>
@@ -102,20 +102,41 @@ export const Missing = ({ nodes }: { nodes: number[] }) =>
     </Note>
   );
 
-/** A column has a name, a cell for each row, and maybe a class. */
-export type Column<T> = [string, (row: T) => ComponentChildren, string?];
+/** A column has a name, a cell for each row, maybe a class, and maybe the API's word for its order. */
+export type Column<T> = [string, (row: T) => ComponentChildren, string?, string?];
 
-export function Table<T>(props: { name: string; rows: T[]; columns: Column<T>[]; empty?: string }) {
+/** Names rise and numbers fall, unless `reverse` is set. */
+interface Order {
+  sort: string;
+  reverse: boolean;
+}
+
+interface Sorting {
+  order?: Order;
+  onSort?: (order: Order) => void;
+}
+
+function Heading<T>({ column: [name, , kind, sort], order, onSort }: Sorting & { column: Column<T> }) {
+  const isChosen = !!order && order.sort === sort;
+  const direction = (kind === "number") === order?.reverse ? "ascending" : "descending";
+  const text = name || <span class="unseen">Action</span>;
+  return (
+    <th scope="col" class={kind} aria-sort={isChosen ? direction : undefined}>
+      {sort ? <button onClick={() => onSort?.({ sort, reverse: isChosen && !order.reverse })}>{text}</button> : text}
+    </th>
+  );
+}
+
+export function Table<T>(props: Sorting & { name: string; rows: T[]; columns: Column<T>[]; empty?: string }) {
+  const shown = (cell: ComponentChildren) => (typeof cell === "string" ? visible(cell) : cell);
   if (props.rows.length === 0) return <p class="empty">{props.empty}</p>;
   return (
     <div class="scroll" tabIndex={0} role="group" aria-label={props.name}>
       <table aria-label={props.name}>
         <thead>
           <tr>
-            {props.columns.map(([name, , kind]) => (
-              <th scope="col" class={kind}>
-                {name || <span class="unseen">Action</span>}
-              </th>
+            {props.columns.map((it) => (
+              <Heading column={it} order={props.order} onSort={props.onSort} />
             ))}
           </tr>
         </thead>
@@ -123,7 +144,7 @@ export function Table<T>(props: { name: string; rows: T[]; columns: Column<T>[];
           {props.rows.map((row) => (
             <tr>
               {props.columns.map(([, cell, kind]) => (
-                <td class={kind}>{cell(row)}</td>
+                <td class={kind}>{shown(cell(row))}</td>
               ))}
             </tr>
           ))}
@@ -155,20 +176,24 @@ export function Pager({ start, total, go }: { start: number; total: number; go: 
 }
 
 /** Reports its text after a pause in the typing. The key / leads here. */
-export function Filter({ name, onChange }: { name: string; onChange: (text: string) => void }) {
-  const [timer, setTimer] = useState(0);
+export function Filter({ name, text = "", onChange }: { name: string; text?: string; onChange: (text: string) => void }) {
+  const [input, timer] = [useRef<HTMLInputElement>(null), useRef(0)];
+  useEffect(() => {
+    if (input.current !== document.activeElement) input.current!.value = text;
+  }, [text]);
+  useEffect(() => () => clearTimeout(timer.current), []);
   const typed = (text: string) => {
-    clearTimeout(timer);
-    setTimer(setTimeout(() => onChange(text), 150));
+    clearTimeout(timer.current);
+    timer.current = setTimeout(() => onChange(text), 150);
   };
   return (
-    <input type="search" aria-label={name} placeholder={name} aria-keyshortcuts="/" onInput={(it) => typed(it.currentTarget.value)} />
+    <input ref={input} type="search" aria-label={name} placeholder={name} aria-keyshortcuts="/" onInput={(it) => typed(it.currentTarget.value)} />
   );
 }
 
-export const Check = ({ name, onChange }: { name: string; onChange: (isOn: boolean) => void }) => (
+export const Check = ({ name, isOn, onChange }: { name: string; isOn?: boolean; onChange: (isOn: boolean) => void }) => (
   <label class="check">
-    <input type="checkbox" onChange={(it) => onChange(it.currentTarget.checked)} /> {name}
+    <input type="checkbox" checked={isOn} onChange={(it) => onChange(it.currentTarget.checked)} /> {name}
   </label>
 );
 

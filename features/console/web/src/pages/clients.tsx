@@ -1,6 +1,6 @@
-import { useState } from "preact/hooks";
+import { listView } from "../address";
 import { url, usePoll } from "../api";
-import { duration, NONE, number, rate } from "../format";
+import { duration, NONE, number, rate, visible } from "../format";
 import { Badge, Card, CommandLine, Filter, Loaded, Missing, Note, Pager, Table, Title } from "../parts";
 import type { Client, Page } from "../types";
 
@@ -12,12 +12,12 @@ const pushed = (client: Client) => (client.pushed_ago_ms == null ? NONE : `${dur
 const Gone = ({ client }: { client: Client }) => (client.connected ? null : <Badge tone="plain">left</Badge>);
 
 export function Clients() {
-  const [{ q, start }, setView] = useState({ q: "", start: 0 });
+  const [{ q, start }, change] = listView({ q: "" });
   const clients = usePoll<Page<Client> & { not_answered: number[]; subscriptions: string[] | null }>(url`clients?q=${q}&start=${start}`);
   return (
     <>
       <Title text="Clients">
-        <Filter name="Filter clients" onChange={(q) => setView({ q, start: 0 })} />
+        <Filter name="Filter clients" text={q} onChange={(q) => change({ q })} />
       </Title>
       <Loaded polled={clients}>
         {(data) => (
@@ -39,7 +39,7 @@ export function Clients() {
                     "Client",
                     (it) => (
                       <>
-                        <a href={url`#/clients/${it.instance}`}>{it.client_id || '""'}</a> <Gone client={it} />
+                        <a href={url`#/clients/${it.instance}`}>{visible(it.client_id) || '""'}</a> <Gone client={it} />
                       </>
                     ),
                     "name",
@@ -53,7 +53,7 @@ export function Clients() {
                   ["Last push", pushed, "number"],
                 ]}
               />
-              <Pager start={start} total={data.total} go={(start) => setView({ q, start })} />
+              <Pager start={start} total={data.total} go={(start) => change({ start })} />
             </div>
           </>
         )}
@@ -63,12 +63,12 @@ export function Clients() {
 }
 
 export function ClientPage({ instance }: { instance: string }) {
-  const [{ q, start }, setView] = useState({ q: "", start: 0 });
+  const [{ q, start }, change] = listView({ q: "" });
   const client = usePoll<Client & Page<{ name: string; value: number }>>(url`clients/${instance}?q=${q}&start=${start}`);
   return (
     <>
       <Title text={client.data?.client_id || instance} above={["Clients", "#/clients"]}>
-        <Filter name="Filter metrics" onChange={(q) => setView({ q, start: 0 })} />
+        <Filter name="Filter metrics" text={q} onChange={(q) => change({ q })} />
       </Title>
       <Loaded polled={client}>
         {(data) => (
@@ -86,7 +86,7 @@ export function ClientPage({ instance }: { instance: string }) {
                   ["Value", (it) => rate(it.value), "number"],
                 ]}
               />
-              <Pager start={start} total={data.total} go={(start) => setView({ q, start })} />
+              <Pager start={start} total={data.total} go={(start) => change({ start })} />
             </Card>
           </>
         )}

@@ -1,21 +1,60 @@
-import { useState } from "preact/hooks";
-import { url, usePoll } from "../api";
-import { duration, NONE, number } from "../format";
-import { Badge, Filter, Loaded, Missing, Pager, Table, Title } from "../parts";
-import type { Group, Page } from "../types";
+import { listView } from "../address";
+import { REFRESH_MS, SORTED_MS, url, usePoll, useRare } from "../api";
+import { clock, count, duration, NONE, number, visible } from "../format";
+import { Badge, type Column, CommandLine, Filter, Loaded, Missing, Note, Pager, Table, Title } from "../parts";
+import type { Done, Group, Page } from "../types";
 
-export const GroupState = ({ group: { state } }: { group: Group }) => (
+type Listed = Omit<Group, "now">;
+
+export const GroupState = ({ group: { state } }: { group: Listed }) => (
   <Badge tone={state === "Stable" ? "good" : state === "Empty" ? "plain" : "warn"}>{state}</Badge>
 );
 
+const link = ({ group }: Listed) => <a href={url`#/groups/${group}`}>{visible(group) || '""'}</a>;
+
+const STATE_AND_TYPE: Column<Listed>[] = [
+  ["State", (it) => <GroupState group={it} />],
+  ["Type", (it) => it.type ?? NONE],
+];
+
+/** Who reads a topic. The node reads the offsets of all groups for this, so it is asked rarely. */
+export function TopicGroups({ name }: { name: string }) {
+  const [{ start }, change] = listView({});
+  const groups = useRare<Page<Listed & { lag: number | null }> & Done & { groups_not_checked: number }>(url`topics/${name}/groups?start=${start}`);
+  return (
+    <Loaded polled={groups}>
+      {(data) => (
+        <div class="card">
+          <div class="row">
+            <button onClick={groups.reload}>Refresh</button>
+            <span class="dim">As of {clock(groups.at!)}, the largest lag first.</span>
+          </div>
+          {data.groups_not_checked > 0 && (
+            <Note tone="warn">{count(data.groups_not_checked, "group")} could not be checked: you lack the permission Describe, or a node does not answer.</Note>
+          )}
+          <Table
+            name="Groups"
+            rows={data.items}
+            empty="No group that you may see reads this topic."
+            columns={[["Group", link, "name"], ["Lag in this topic", (it) => number(it.lag), "number"], ...STATE_AND_TYPE]}
+          />
+          <Pager start={start} total={data.total} go={(start) => change({ start })} />
+          <CommandLine text={data.command} />
+        </div>
+      )}
+    </Loaded>
+  );
+}
+
 export function Groups() {
-  const [{ q, start }, setView] = useState({ q: "", start: 0 });
-  const groups = usePoll<Page<Group> & { not_answered: number[] }>(url`groups?q=${q}&start=${start}`);
+  const [{ q, sort, reverse, start }, change] = listView({ q: "", sort: "group", reverse: false });
+  const path = url`groups?q=${q}&sort=${sort}&reverse=${reverse}&start=${start}`;
+  const groups = usePoll<Page<Group> & { not_answered: number[] }>(path, undefined, sort === "group" ? REFRESH_MS : SORTED_MS);
   const atLeast = (group: Group) => (group.now?.partitions_not_counted ? "at least " : "");
   return (
     <>
       <Title text="Groups">
-        <Filter name="Filter groups" onChange={(q) => setView({ q, start: 0 })} />
+        <Filter name="Filter groups" text={q} onChange={(q) => change({ q })} />
       </Title>
       <Loaded polled={groups}>
         {(data) => (
@@ -25,17 +64,18 @@ export function Groups() {
               <Table
                 name="Groups"
                 rows={data.items}
+                order={{ sort, reverse }}
+                onSort={change}
                 empty={q ? "No group has that in its name." : "There is no group that you may see."}
                 columns={[
-                  ["Group", (it) => <a href={url`#/groups/${it.group}`}>{it.group || '""'}</a>, "name"],
-                  ["State", (it) => <GroupState group={it} />],
-                  ["Type", (it) => it.type ?? NONE],
-                  ["Members", (it) => number(it.now?.members), "number"],
-                  ["Lag in records", (it) => atLeast(it) + number(it.now?.lag_records), "number"],
-                  ["Lag in time", (it) => atLeast(it) + duration(it.now?.lag_seconds), "number"],
+                  ["Group", link, "name", "group"],
+                  ["Lag in records", (it) => atLeast(it) + number(it.now?.lag_records), "number", "lag_records"],
+                  ["Lag in time", (it) => atLeast(it) + duration(it.now?.lag_seconds), "number", "lag_seconds"],
+                  ...STATE_AND_TYPE,
+                  ["Members", (it) => number(it.now?.members), "number", "members"],
                 ]}
               />
-              <Pager start={start} total={data.total} go={(start) => setView({ q, start })} />
+              <Pager start={start} total={data.total} go={(start) => change({ start })} />
             </div>
           </>
         )}

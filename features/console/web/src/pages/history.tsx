@@ -25,12 +25,12 @@ export function History() {
               empty="No setting has been changed."
               columns={[
                 ["Change", (it) => it.change],
-                ["Time", (it) => moment(it.time), "time"],
-                ["By", (it) => it.user],
-                ["Of", (it) => it.resource, "name"],
-                ["Key", (it) => it.key, "mono"],
-                ["Before", (it) => value(it.key, it.old), "name"],
-                ["After", (it) => value(it.key, it.new), "name"],
+                ["Time", (it) => moment(it.time), "wrap"],
+                ["By", (it) => it.user, "user"],
+                ["Of", (it) => it.resource, "wrap"],
+                ["Key", (it) => it.key.split(/(?=\.)/).map((word) => [word, <wbr />]), "mono name"],
+                ["Before", (it) => value(it.key, it.old), "wrap"],
+                ["After", (it) => value(it.key, it.new), "wrap"],
                 [
                   "",
                   (it) => (

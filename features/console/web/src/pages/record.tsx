@@ -3,13 +3,15 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { url, useRare } from "../api";
-import { language, moment, number, size } from "../format";
+import { language, moment, number, size, visible, visibleLines } from "../format";
 import { indented, isJson } from "../json";
 import { CommandLine, Note } from "../parts";
 import type { KafkaRecord, Named, SchemaName, VersionName } from "../types";
 import { VersionLink } from "./subject";
 
 const LINE_CHARACTERS = 240;
+/** Numbers and other binary data may be valid UTF-8. Text has none of these: they are the controls but spacing and a terminal's escape. */
+const BINARY = /[\0-\x08\x0e-\x1a\x1c-\x1f]/;
 
 interface Bytes {
   text?: string | null;
@@ -29,13 +31,17 @@ function best(record: KafkaRecord, part: "key" | "value"): Bytes {
   const raw = bytesOf(record, part);
   if (text) return { text };
   // Its framing is no text, even where it is UTF-8.
-  return record[`${part}_error`] ? { ...raw, text: null, hex: raw.hex ?? numbers(raw).map(digits).join("") } : raw;
+  return record[`${part}_error`] ? { ...raw, text: null, hex: hexOf(raw) } : raw;
 }
 
-function inline({ text, hex, whole }: Bytes, most = Infinity): ComponentChildren {
-  const shown = text ?? (hex && `0x${hex}`);
+/** A few controls in a text may be its separators, as in FIX. */
+const isBinary = ({ text, hex }: Bytes) => !!hex || (!!text && 4 * (text.split(BINARY).length - 1) >= text.length);
+
+function inline(bytes: Bytes, most = Infinity): ComponentChildren {
+  const { text, whole } = bytes;
+  const shown = isBinary(bytes) ? `0x${hexOf(bytes)}` : text;
   if (!shown) return <span class="dim">{text === "" ? "empty" : "null"}</span>;
-  return shown.slice(0, most) + (whole || shown.length > most ? "\u2026" : "");
+  return visible(shown.slice(0, most)) + (whole || shown.length > most ? "\u2026" : "");
 }
 
 export const RecordList = ({ records, onOpen }: { records: KafkaRecord[]; onOpen?: () => void }) =>
@@ -79,7 +85,8 @@ function Detail({ record }: { record: KafkaRecord }) {
   const value = bytesOf(record, "value");
   const raw = value.text == null ? (value.hex ? ["Bytes"] : []) : [...(isJson(value.text) ? ["JSON"] : []), "Text", "Bytes"];
   const forms = record.value_json ? ["Decoded", "Bytes"] : record.value_error ? ["Bytes"] : raw;
-  const [form, setForm] = useState(forms[0]);
+  const [form, setForm] = useState(isBinary(best(record, "value")) ? "Bytes" : forms[0]);
+  const key = bytesOf(record, "key");
   const { topic, partition, offset } = record;
   return (
     <div class="detail">
@@ -96,6 +103,12 @@ function Detail({ record }: { record: KafkaRecord }) {
             <dd>{inline(bytesOf(it, "value"))}</dd>
           </>
         ))}
+        {(key.text || key.hex) && !isBinary(best(record, "key")) && (
+          <>
+            <dt>Key as bytes</dt>
+            <dd>{inline({ hex: hexOf(key), whole: key.whole })}</dd>
+          </>
+        )}
       </dl>
       {record.headers_left_out && <p class="dim">and {number(record.headers_left_out)} more headers</p>}
       {record.key_error && <Note tone="warn">The key stays bytes: {record.key_error}.</Note>}
@@ -117,7 +130,7 @@ function Detail({ record }: { record: KafkaRecord }) {
             ))}
           </div>
           <pre tabIndex={0} role="group" aria-label="Value" class={form === "Bytes" ? "dump" : ""}>
-            {form === "Bytes" ? dump(value) : form === "Text" ? value.text : indented(record.value_json ?? value.text!)}
+            {form === "Bytes" ? dump(value) : form === "Text" ? visibleLines(value.text!) : indented(record.value_json ?? value.text!)}
           </pre>
         </>
       )}
@@ -146,6 +159,8 @@ function SchemaRow({ name, schema, subject }: { name: string; schema: SchemaName
 const numbers = ({ text, hex }: Bytes) => (hex ? hex.match(/../g)!.map((it) => parseInt(it, 16)) : [...new TextEncoder().encode(text ?? "")]);
 
 const digits = (byte: number) => byte.toString(16).padStart(2, "0");
+
+const hexOf = (bytes: Bytes) => bytes.hex ?? numbers(bytes).map(digits).join("");
 
 function dump(value: Bytes): string {
   const bytes = numbers(value);

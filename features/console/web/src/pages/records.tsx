@@ -1,9 +1,10 @@
 // The records of a topic: as they come, or found by a query.
 
 import { useContext, useEffect, useRef, useState } from "preact/hooks";
+import { parameters, setParameters } from "../address";
 import { call, repeat, url } from "../api";
-import { Field, type Values } from "../dialog";
-import { count, number, sentence } from "../format";
+import { Field } from "../dialog";
+import { count, moment, number, sentence } from "../format";
 import { CommandLine, Note, Shell } from "../parts";
 import type { Found, KafkaRecord } from "../types";
 import { RecordList } from "./record";
@@ -17,14 +18,14 @@ const MODES = { live: "Live", search: "Search", key: "By key", offset: "From off
 type Mode = keyof typeof MODES;
 
 export function Records({ name }: { name: string }) {
-  const [mode, setMode] = useState<Mode>("live");
+  const mode = (Object.keys(MODES) as Mode[]).find((it) => it === parameters().get("mode")) ?? "live";
   const why = useContext(Shell).session.no_records;
   if (why) return <Note tone="plain">{sentence(why)}</Note>;
   return (
     <div class="card">
       <div class="modes" role="group" aria-label="Which records">
         {Object.entries(MODES).map(([it, text]) => (
-          <button aria-pressed={it === mode} onClick={() => setMode(it as Mode)}>
+          <button aria-pressed={it === mode} onClick={() => it !== mode && setParameters(it === "live" ? {} : { mode: it })}>
             {text}
           </button>
         ))}
@@ -80,17 +81,35 @@ function Search({ name, mode }: { name: string; mode: Mode }) {
   const [found, setFound] = useState<Found & { all: number }>();
   const [problem, setProblem] = useState("");
   const [isBusy, setBusy] = useState(false);
+  const [form, latest] = [useRef<HTMLFormElement>(null), useRef(0)];
+  // A time is in ms since 1970 there, so that a link means the same in every zone.
+  const [q, partition] = [parameters().get("q"), parameters().get("partition") ?? "0"];
+  const search = () => q !== null && void ask({ query: query(mode, q, partition), oldest_first: mode === "offset" || mode === "time" });
+  useEffect(() => {
+    if (q === null) return;
+    form.current?.reset();
+    search();
+  }, [q, partition]);
+
+  function submit(form: HTMLFormElement) {
+    const values = Object.fromEntries(new FormData(form)) as { q: string; partition?: string };
+    if (mode === "time") values.q = String(Date.parse(values.q));
+    if (values.q === q && (values.partition ?? partition) === partition) search();
+    else setParameters({ mode, ...values });
+  }
 
   async function ask(body: object, before?: typeof found) {
-    if (isBusy) return;
+    const own = ++latest.current;
     setBusy(true);
     setProblem("");
     setFound(before);
     try {
       const page = await call<Found>("POST", url`topics/${name}/search`, body);
+      if (own !== latest.current) return;
       const records = [...(before?.records ?? []), ...page.records].slice(-FOUND_RECORDS);
       setFound({ ...page, records, all: (before?.all ?? 0) + page.records.length, command: before?.command ?? page.command });
     } catch (error) {
+      if (own !== latest.current) return;
       setProblem(sentence((error as Error).message));
     }
     setBusy(false);
@@ -99,14 +118,14 @@ function Search({ name, mode }: { name: string; mode: Mode }) {
   return (
     <>
       <form
+        ref={form}
         class="row even bottom"
         onSubmit={(event) => {
           event.preventDefault();
-          const data = new FormData(event.currentTarget);
-          void ask({ query: query(mode, (it) => String(data.get(it))), oldest_first: mode === "offset" || mode === "time" });
+          if (!isBusy) submit(event.currentTarget);
         }}
       >
-        <Fields mode={mode} />
+        <Fields mode={mode} q={q ?? ""} partition={partition} />
         <button class="primary" aria-disabled={isBusy}>
           {isBusy ? "Searching\u2026" : "Find"}
         </button>
@@ -125,7 +144,7 @@ function Search({ name, mode }: { name: string; mode: Mode }) {
           <Failures lines={found.failures} />
           <RecordList records={found.records} />
           {found.next && (
-            <button aria-disabled={isBusy} onClick={() => ask({ next: found.next }, found)}>
+            <button aria-disabled={isBusy} onClick={() => isBusy || ask({ next: found.next }, found)}>
               Search on
             </button>
           )}
@@ -136,15 +155,15 @@ function Search({ name, mode }: { name: string; mode: Mode }) {
   );
 }
 
-function Fields({ mode }: { mode: Mode }) {
+function Fields({ mode, q, partition }: { mode: Mode; q: string; partition: string }) {
   if (mode === "offset") {
     return (
       <>
         <Field name="Partition">
-          <input name="partition" type="number" min="0" defaultValue="0" required />
+          <input name="partition" type="number" min="0" defaultValue={partition} required />
         </Field>
         <Field name="Offset">
-          <input name="text" type="number" min="0" required />
+          <input name="q" defaultValue={q} type="number" min="0" required />
         </Field>
       </>
     );
@@ -152,22 +171,21 @@ function Fields({ mode }: { mode: Mode }) {
   if (mode === "time") {
     return (
       <Field name="Time" hint="in your zone">
-        <input name="text" type="datetime-local" step="1" required />
+        <input name="q" defaultValue={q && moment(Number(q))} type="datetime-local" step="1" required />
       </Field>
     );
   }
   return (
     <Field name={mode === "key" ? "Key" : "Query"} hint={mode === "key" ? "" : 'words, "a phrase", customer.id:4711, total:>100, AND, OR, NOT'}>
-      <input name="text" type="search" autocomplete="off" spellcheck={false} required={mode === "key"} />
+      <input name="q" defaultValue={q} type="search" autocomplete="off" spellcheck={false} required={mode === "key"} />
     </Field>
   );
 }
 
-function query(mode: Mode, values: Values): string {
-  const text = values("text");
+function query(mode: Mode, text: string, partition: string): string {
   if (mode === "key") return `_key:"${text.replace(/["\\]/g, "\\$&")}"`;
-  if (mode === "offset") return `_partition:${values("partition")} _offset:>=${text}`;
-  return mode === "time" ? `@timestamp:>=${Date.parse(text)}` : text;
+  if (mode === "offset") return `_partition:${partition} _offset:>=${text}`;
+  return mode === "time" ? `@timestamp:>=${text}` : text;
 }
 
 function coverage(found: Found): string {

@@ -1,9 +1,10 @@
 // The list of subjects, and the dialogs that it shares with the page of one.
 
 import { useState } from "preact/hooks";
+import { listView } from "../address";
 import { call, url, usePoll } from "../api";
 import { Dialog, Field, type Values } from "../dialog";
-import { LANGUAGES, language } from "../format";
+import { LANGUAGES, language, visible } from "../format";
 import { Action, Badge, Check, Filter, Lines, Loaded, Note, Pager, Table, Title } from "../parts";
 import type { Checked, Done, Page, Rules, Schema, Version } from "../types";
 
@@ -18,14 +19,14 @@ const LEVELS: Record<string, string> = {
 };
 
 export function Subjects() {
-  const [{ q, deleted, start }, setView] = useState({ q: "", deleted: false, start: 0 });
+  const [{ q, deleted, start }, change] = listView({ q: "", deleted: false });
   const [isRegistering, setRegistering] = useState(false);
   const subjects = usePoll<Page<Version> & Rules>(url`subjects?q=${q}&deleted=${deleted}&start=${start}`);
   return (
     <>
       <Title text="Schemas">
-        <Filter name="Filter subjects" onChange={(q) => setView((it) => ({ ...it, q, start: 0 }))} />
-        <Check name="Deleted" onChange={(deleted) => setView({ q, deleted, start: 0 })} />
+        <Filter name="Filter subjects" text={q} onChange={(q) => change({ q })} />
+        <Check name="Deleted" isOn={deleted} onChange={(deleted) => change({ deleted })} />
         <Action kind="primary" onClick={() => setRegistering(true)}>
           Register a schema
         </Action>
@@ -44,7 +45,7 @@ export function Subjects() {
                     "Subject",
                     (it) => (
                       <>
-                        <a href={url`#/schemas/${it.subject}`}>{it.subject}</a> {it.deleted && <Badge tone="warn">deleted</Badge>}
+                        <a href={url`#/schemas/${it.subject}`}>{visible(it.subject)}</a> {it.deleted && <Badge tone="warn">deleted</Badge>}
                       </>
                     ),
                     "name",
@@ -54,7 +55,7 @@ export function Subjects() {
                   ["Id", (it) => it.id, "number"],
                 ]}
               />
-              <Pager start={start} total={data.total} go={(start) => setView({ q, deleted, start })} />
+              <Pager start={start} total={data.total} go={(start) => change({ start })} />
             </div>
           </>
         )}

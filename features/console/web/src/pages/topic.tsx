@@ -5,15 +5,17 @@ import { DeleteDialog } from "../dialog";
 import { count, duration, moment, NONE, number, size } from "../format";
 import { Action, Badge, Check, Loaded, Missing, Pager, Table, Title } from "../parts";
 import type { Bucket, Done, Figures, Mirror, Page, Partition, Topic, Traffic } from "../types";
+import { TopicGroups } from "./groups";
 import { Records } from "./records";
 import { Settings } from "./settings";
 import { Sync } from "./topics";
 import { WriteDialog } from "./write";
 
 const TABS = [
-  ["", "Records"],
-  ["partitions", "Partitions"],
-  ["settings", "Settings"],
+  ["", "Records", Records],
+  ["partitions", "Partitions", Partitions],
+  ["groups", "Consumers", TopicGroups],
+  ["settings", "Settings", Settings],
 ] as const;
 
 export function TopicPage({ name, tab }: { name: string; tab: string }) {
@@ -21,6 +23,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
   const [isWriting, setWriting] = useState(false);
   // The topic as it was when the dialog opened. Another one may get its name meanwhile.
   const [doomed, setDoomed] = useState<Topic & { bucket: Bucket | null }>();
+  const [, , Tab] = TABS.find(([path]) => path === tab) ?? TABS[0];
 
   async function remove(id: string) {
     const done = await call<Done>("DELETE", url`topics/${name}?id=${id}`);
@@ -62,7 +65,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
                 </a>
               ))}
             </nav>
-            {tab === "partitions" ? <Partitions name={name} /> : tab === "settings" ? <Settings name={name} /> : <Records key={data.id} name={name} />}
+            <Tab key={data.id} name={name} />
           </>
         )}
       </Loaded>

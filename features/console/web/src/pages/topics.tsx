@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
-import { call, url, usePoll } from "../api";
+import { listView } from "../address";
+import { call, REFRESH_MS, SORTED_MS, url, usePoll } from "../api";
 import { assignments, Dialog, Field, optionalNumber } from "../dialog";
 import { number, rate, size, speed } from "../format";
 import { Action, Badge, Check, Filter, Loaded, Missing, Pager, Table, Title } from "../parts";
@@ -12,14 +13,15 @@ export function Sync({ topic }: { topic: Topic }) {
 }
 
 export function Topics() {
-  const [{ q, internal, start }, setView] = useState({ q: "", internal: false, start: 0 });
+  const [{ q, internal, sort, reverse, start }, change] = listView({ q: "", internal: false, sort: "topic", reverse: false });
   const [isCreating, setCreating] = useState(false);
-  const topics = usePoll<Page<Topic> & { not_answered: number[] }>(url`topics?q=${q}&internal=${internal}&start=${start}`);
+  const path = url`topics?q=${q}&internal=${internal}&sort=${sort}&reverse=${reverse}&start=${start}`;
+  const topics = usePoll<Page<Topic> & { not_answered: number[] }>(path, undefined, sort === "topic" ? REFRESH_MS : SORTED_MS);
   return (
     <>
       <Title text="Topics">
-        <Filter name="Filter topics" onChange={(q) => setView((it) => ({ ...it, q, start: 0 }))} />
-        <Check name="Internal" onChange={(internal) => setView({ q, internal, start: 0 })} />
+        <Filter name="Filter topics" text={q} onChange={(q) => change({ q })} />
+        <Check name="Internal" isOn={internal} onChange={(internal) => change({ internal })} />
         <Action kind="primary" onClick={() => setCreating(true)}>
           Create topic
         </Action>
@@ -32,19 +34,21 @@ export function Topics() {
               <Table
                 name="Topics"
                 rows={data.items}
+                order={{ sort, reverse }}
+                onSort={change}
                 empty={q ? "No topic has that in its name." : "There is no topic that you may see."}
                 columns={[
-                  ["Topic", (it) => <a href={url`#/topics/${it.topic}`}>{it.topic}</a>, "name"],
-                  ["Partitions", (it) => number(it.partitions), "number"],
+                  ["Topic", (it) => <a href={url`#/topics/${it.topic}`}>{it.topic}</a>, "name", "topic"],
+                  ["Size", (it) => size(it.now?.bytes), "number", "bytes"],
+                  ["Records/s", (it) => rate(it.now?.records_in_per_s), "number", "records_in_per_s"],
+                  ["In", (it) => speed(it.now?.bytes_in_per_s), "number", "bytes_in_per_s"],
+                  ["Out", (it) => speed(it.now?.bytes_out_per_s), "number", "bytes_out_per_s"],
+                  ["Partitions", (it) => number(it.partitions), "number", "partitions"],
                   ["Replicas", (it) => it.replicas, "number"],
-                  ["Size", (it) => size(it.now?.bytes), "number"],
-                  ["Records/s", (it) => rate(it.now?.records_in_per_s), "number"],
-                  ["In", (it) => speed(it.now?.bytes_in_per_s), "number"],
-                  ["Out", (it) => speed(it.now?.bytes_out_per_s), "number"],
                   ["State", (it) => <Sync topic={it} />],
                 ]}
               />
-              <Pager start={start} total={data.total} go={(start) => setView({ q, internal, start })} />
+              <Pager start={start} total={data.total} go={(start) => change({ start })} />
             </div>
           </>
         )}
