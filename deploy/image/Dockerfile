@@ -23,7 +23,7 @@ RUN ln -sf chronik-server /usr/bin/chronik \
     && mkdir -p /var/lib/kafka/data /mnt/shared/config /opt/kafka \
     && chown -R 1000:0 /var/lib/kafka /etc/confluent/docker /opt/kafka \
     && chmod -R g=u /var/lib/kafka /etc/confluent/docker /opt/kafka
-# The server listens on all addresses when it knows that it is in a container.
+# When the server knows that it is in a container, it listens on all addresses and answers the health check.
 ENV container=oci
 USER 1000:1000
 WORKDIR /var/lib/kafka/data

@@ -177,6 +177,33 @@ def test_a_variable_with_a_dash_in_its_name_counts(new_root):
     root.run(f"echo ssl.keystore.location={pem} >>/tmp/client; {listing}")
 
 
+@pytest.mark.parametrize("client_auth", ["none", "required"])
+def test_the_health_check_works_with_tls_on_any_port(new_root, client_auth: str):
+    root = build(new_root("broker"))
+    authority = Authority(root.path("/tmp/certificates"))
+    variables = {
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "PLAINTEXT:PLAINTEXT,METRICS:SSL",
+        "KAFKA_SSL_CLIENT_AUTH": client_auth,
+        "KAFKA_SSL_KEYSTORE_LOCATION": f"/tmp/certificates/{authority.server().pem.name}",
+        "KAFKA_SSL_TRUSTSTORE_LOCATION": f"/tmp/certificates/{authority.root.certificate.name}",
+    }
+    root.run("chmod -R a+rX /tmp/certificates", as_root=True)
+    root.start([*COMMAND, "--metrics-port=7000"], variables)
+    wait_healthy(root)
+    assert json.loads(root.run(HEALTH_CHECK)) == {"status": "ok", "reasons": []}
+    root.stop(SIGKILL)
+    assert root.attempt(HEALTH_CHECK).returncode == 1
+
+
+def test_the_health_check_says_why_a_node_is_not_ready(new_root):
+    root = build(new_root("node-1"))
+    connect([root])
+    root.start(COMMAND, own_compose()["node-1"])
+    wait_until("an answer", PATIENCE_S, lambda: "reasons" in root.attempt(HEALTH_CHECK).stdout)
+    done = root.attempt(HEALTH_CHECK)
+    assert done.returncode == 1 and json.loads(done.stdout)["reasons"]
+
+
 def test_the_image_has_the_authorities_of_the_web():
     assert "ca-certificates" in PACKAGES
 

@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use chronik_metrics::{Form, Metrics, is_locked_up};
+use chronik_node::Identity;
 use chronik_status::{ClusterStatus, Question, Want};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
@@ -50,6 +51,11 @@ pub struct Health {
 }
 
 impl Service for Health {
+    fn start(self: Arc<Self>, _identity: &Identity) -> Result<(), String> {
+        crate::container::serve(self);
+        Ok(())
+    }
+
     fn routes(&self) -> Vec<Route> {
         let route = |path| Route::new(GET_OR_HEAD, path, Access::Everybody);
         PATHS.map(route).to_vec()
@@ -99,7 +105,7 @@ impl Health {
     }
 
     /// With `caught_up`, this process must also have been in sync once. Only all leaders together can tell that.
-    async fn ready(self: Arc<Self>, caught_up: bool, in_detail: bool) -> Response {
+    pub(crate) async fn ready(self: Arc<Self>, caught_up: bool, in_detail: bool) -> Response {
         if let Some(line) = self.statuses.removal() {
             return json(
                 200,

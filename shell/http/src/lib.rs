@@ -8,6 +8,7 @@
 
 mod admission;
 mod bodies;
+mod container;
 mod cors;
 mod guard;
 mod health;
@@ -26,6 +27,7 @@ mod transport;
 pub use admission::{Lane, LaneLimits, QUERY_BYTES, Visit, Work};
 pub use chronik_metrics::Reach;
 pub use chronik_status::{MOST_MIRRORS, MirrorStatus};
+pub use container::container_readiness;
 pub use guard::Guard;
 pub use health::{Health, Statuses};
 pub use inside::{HttpCaller, Inside};

@@ -55,6 +55,9 @@ enum Command {
     /// What `--ephemeral` runs to delete its directory.
     #[command(hide = true)]
     Sweep { directory: PathBuf },
+    /// What the health check of the image runs.
+    #[command(hide = true)]
+    Ready,
     /// Print a script that completes commands and options in your shell, such as: source <(chronik completions bash).
     Completions {
         /// The shell.
@@ -83,6 +86,8 @@ pub(crate) enum Invocation {
     DevNode(ServerFlags),
     /// Delete the directory of an ephemeral server when that has ended.
     Sweep(PathBuf),
+    /// Ask the server of this container whether it is ready.
+    Ready,
     /// Make a stopped node the only voter, if the loss of data is accepted.
     Recover(ServerFlags, bool),
     /// Run a client command.
@@ -205,6 +210,7 @@ fn invocation(mut cli: Cli) -> Result<Invocation, clap::Error> {
         Command::DevNode(flags) => Ok(Invocation::DevNode(ServerFlags { is_of_dev: true, ..flags })),
         Command::Sweep { directory } => Ok(Invocation::Sweep(directory)),
         Command::Completions { shell } => Ok(Invocation::Completions(shell)),
+        Command::Ready => Ok(Invocation::Ready),
         Command::Version => Ok(Invocation::Version),
         Command::Client(_) | Command::Backup(_) | Command::Mirror(_) | Command::Remote(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
             ErrorKind::ArgumentConflict,

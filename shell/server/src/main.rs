@@ -39,6 +39,7 @@ fn main() -> ExitCode {
             chronik_broker::run(&flags, &PROGRAM)
         }
         Invocation::Sweep(directory) => ephemeral::scratch::sweep(&directory),
+        Invocation::Ready => check_readiness(),
         Invocation::Recover(flags, is_accepted) => chronik_broker::recover(&flags, is_accepted),
         Invocation::Dev(flags) => dev::run(&flags),
         Invocation::DevNode(flags) => {
@@ -60,6 +61,17 @@ fn main() -> ExitCode {
         Invocation::Completions(shell) => print(&args::completions(shell)),
         Invocation::Version => print(format!("chronik-server {}\n", args::VERSION_LINE).as_bytes()),
     }
+}
+
+fn check_readiness() -> ExitCode {
+    let (is_ready, text) = chronik_http::container_readiness().unwrap_or_else(|error| {
+        (
+            false,
+            format!("no server answers in this container: {error}\n"),
+        )
+    });
+    let printed = print(text.as_bytes());
+    if is_ready { printed } else { ExitCode::FAILURE }
 }
 
 fn print(text: &[u8]) -> ExitCode {
