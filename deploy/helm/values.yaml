@@ -14,6 +14,12 @@ image:
 # Nodes, from 3 to 64. Change it with Helm only: its hooks move the partitions.
 replicas: 3
 
+# Sets broker.rack, so that the replicas of a partition are in different zones.
+rack:
+  enabled: false
+  # A label of the pod. Kubernetes copies this one from the machine, from 1.35 on.
+  label: topology.kubernetes.io/zone
+
 # Keys of server.properties. A change restarts the pods one at a time.
 config:
   default.replication.factor: 3
@@ -30,6 +36,9 @@ storage:
   size: 20Gi
   # Empty for the default class.
   className: ""
+  # Of each new volume claim.
+  labels: {}
+  annotations: {}
 
 # The CPU request sets the number of threads, and the memory limit the budget. The page cache uses the rest of the limit.
 resources:
@@ -57,8 +66,14 @@ tls:
 auth:
   # A Secret whose keys are user names, and whose values are their passwords. It turns on SCRAM and ACLs, and needs TLS.
   secretName: ""
-  # Users that need no ACL.
+  # In place of it: a Secret with ca.crt. Clients then need a certificate from that CA, whose subject is their user name in ACLs.
+  clientCaSecretName: ""
+  # Users that need no ACL, such as admin or "CN=ops,O=shop".
   superUsers: []
+
+# The Service from which clients in Kubernetes start.
+service:
+  annotations: {}
 
 # A listener for clients outside of Kubernetes, with a Service for each node. {id} stands for the id of the node.
 external:
@@ -77,6 +92,12 @@ external:
   annotations: {}
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
+  # Another certificate for this listener, such as one from a public CA. It needs only the outside names.
+  tls:
+    # A Secret with tls.crt and tls.key.
+    secretName: ""
+    # With an issuer of cert-manager, the chart asks for that Secret.
+    issuerRef: {}
   # Opens this listener although there is no authentication.
   allowAnonymous: false
 
@@ -119,6 +140,8 @@ tolerations: []
 priorityClassName: ""
 # No pod talks to the API server, and none gets a token.
 serviceAccountName: ""
+# Of all objects but the volume claims. A change restarts the pods.
+commonLabels: {}
 podLabels: {}
 podAnnotations: {}
 # Such as the keys of a bucket: {name: AWS_SECRET_ACCESS_KEY, valueFrom: {secretKeyRef: {name: bucket, key: secret}}}.

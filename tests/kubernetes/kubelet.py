@@ -33,6 +33,8 @@ class Kubelet:
         # Tests put the names of pods here: those that find no machine, and those whose names do not resolve.
         self.away: set[str] = set()
         self.unresolved: set[str] = set()
+        # The zones of pods, by name. Kubernetes labels a pod with the zone of its machine, from 1.35 on.
+        self.zones: dict[str, str] = {}
         # Every pod that there has been, and what has happened to them in order: ("chronik-0", "started").
         self.pods: list[Pod] = []
         self.events: list[tuple[str, str]] = []
@@ -117,6 +119,8 @@ class Pod(threading.Thread):
             pass
         if claims is None:
             return
+        if zone := self._kubelet.zones.get(self.name):
+            self._pod["metadata"]["labels"]["topology.kubernetes.io/zone"] = zone
         self._call("POST", "/binding", {"metadata": {"name": self.name}, "target": {"name": MACHINE}})
         while not self._can_start() and self._goes_on():
             pass

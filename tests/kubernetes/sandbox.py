@@ -54,7 +54,7 @@ def field(pod: Object, reference: Object) -> str:
     if reference["fieldPath"] == "status.hostIP":
         return MACHINE_ADDRESS
     kind, key = re.fullmatch(r"metadata\.(\w+)\['(.*)'\]", reference["fieldPath"]).groups()
-    return pod["metadata"][kind][key]
+    return pod["metadata"][kind].get(key, "")
 
 
 def expand(text: str, variables: dict[str, str]) -> str:

@@ -68,6 +68,15 @@ def test_each_file_of_values_passes_lint_and_a_scale_changes_no_pod(helm: Helm, 
         ("tls.secretName=a,tls.nodeCaStep=1", "or set tls.issuerRef"),
         ("auth.secretName=users", "set tls.secretName"),
         ("auth.superUsers={admin}", "set auth.secretName"),
+        ("auth.clientCaSecretName=ca", "set tls.secretName"),
+        ("auth.clientCaSecretName=ca,auth.secretName=users", "choose passwords or client certificates"),
+        ("tls.secretName=a,auth.secretName=b,auth.superUsers={CN=ops}", "set auth.clientCaSecretName"),
+        ("tls.secretName=a,auth.secretName=b,auth.superUsers={User:ops}", "without User: or a semicolon"),
+        ("external.tls.secretName=a", "set external.type and tls.secretName"),
+        ("external.tls.issuerRef.name=a", "external.tls.secretName for cert-manager"),
+        (f"{OPEN},external.hosts={{a,b,c}},external.tls.secretName=a,tls.secretName=a", "name another Secret"),
+        ("rack.enabled=true,config.broker.rack=a", "which the chart sets"),
+        (r"commonLabels.app\.kubernetes\.io/component=other", "which the chart sets"),
         ("external.host=a", "external.type is missing"),
         ("external.type=NodePort", "set auth.secretName, or external.allowAnonymous=true"),
         (f"{OPEN},external.type=NodePort,external.firstNodePort=65534", "leaves no port for the last node"),
@@ -126,6 +135,38 @@ def test_settings_arrive_as_they_were_meant(helm: Helm, tmp_path):
     assert "CHRONIK_CORES" not in [variable["name"] for variable in pod["spec"]["containers"][0]["env"]]
     image = helm.run("template", CHART, "--values", tmp_path / "values.json", "--set=image.repository=a")
     assert 'image: "a:20261229"' in image
+
+
+@pytest.mark.parametrize("tag", ["0123456", "12345e7", "1.0", "1.10", "0e12345"])
+def test_a_tag_that_yaml_changes_needs_quotes(helm: Helm, tmp_path, tag: str):
+    values = tmp_path / "values.yaml"
+    values.write_text(f"image: {{repository: a, tag: {tag}}}")
+    assert "put it in quotes" in helm.refusal("template", CHART, "--values", values)
+    values.write_text(f'image: {{repository: a, tag: "{tag}"}}')
+    assert f'image: "a:{tag}"' in helm.run("template", CHART, "--values", values)
+
+
+def test_labels_and_annotations_reach_their_objects_and_no_selector(helm: Helm):
+    values = "--set=commonLabels.team=a,service.annotations.b=c,storage.annotations.d=e,storage.labels.f=g"
+    objects = helm.render("--values", CHART / "examples/production.yaml", values)
+    pods = [it["spec"]["template"] for it in objects.values() if "template" in it.get("spec", {})]
+    assert {it["metadata"]["labels"]["team"] for it in [*objects.values(), *pods]} == {"a"}
+    assert "team" not in str([it.get("spec", {}).get("selector") for it in objects.values()])
+    assert objects["Service/chronik"]["metadata"]["annotations"] == {"b": "c"}
+    (claim,) = objects[STATEFUL_SET]["spec"]["volumeClaimTemplates"]
+    assert claim["metadata"] == {"name": "data", "annotations": {"d": "e"}, "labels": {"f": "g"}}
+
+
+def test_reused_values_may_lack_the_newer_keys(helm: Helm):
+    keys = ("rack", "service", "commonLabels", "external.tls", "auth.clientCaSecretName", "storage.labels")
+    values = ("--values", CHART / "examples/secure.yaml")
+    assert helm.render(*values, *(f"--set={key}=null" for key in keys)) == helm.render(*values)
+
+
+def test_a_public_certificate_has_only_the_outside_names(helm: Helm):
+    spec = helm.render("--values", CHART / "examples/zones.yaml")["Certificate/chronik-external"]["spec"]
+    assert spec["dnsNames"] == [f"kafka-{node}.example.com" for node in range(3)]
+    assert "commonName" not in spec and "client auth" not in spec["usages"]
 
 
 def test_the_ports_for_http_are_open_to_clients(helm: Helm):

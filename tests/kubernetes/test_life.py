@@ -11,7 +11,8 @@ from chaos.load import TOPIC
 from kubernetes.control_plane import MACHINE_ADDRESS, Api, ControlPlane, Refused
 from kubernetes.helm import CHART, EXAMPLES, IMAGE, Helm
 from kubernetes.release import NAME, WAIT, Client, Release
-from security.certificates import Authority
+from security.certificates import Authority, Certificate
+from support.web import Endpoint
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.alone]
 
@@ -151,6 +152,59 @@ def test_a_running_release_gives_its_nodes_their_own_ca(release: Release, plane:
                 release.upgrade(*WAIT)
             assert acts_as_node(shared, "/CN=chronik") != is_last
     assert acts_as_node(own, subject) and not acts_as_node(shared, subject)
+
+
+def test_zones_client_certificates_and_a_public_certificate(release: Release, plane: ControlPlane, tmp_path):
+    define_custom_kinds(plane)
+    inner, public, clients = (Authority(tmp_path / name, f"/CN={name}") for name in ("inner", "public", "clients"))
+    domain = f"{release.api.namespace}.svc.cluster.local"
+
+    def put(secret: str, own: Certificate, more: dict[str, str]) -> None:
+        release.put_secret(secret, {"tls.crt": own.certificate.read_text(), "tls.key": own.key.read_text()} | more)
+
+    def listing(own: Certificate | None, is_outside: bool = True) -> str:
+        outside = (release.kubelet.outside, "kafka-0.example.com:9094", public.librdkafka(own))
+        inside = (release.kubelet.inside, release.bootstrap, inner.librdkafka(own))
+        return Client(*(outside if is_outside else inside)).kcat("-L", "-m", "8").stdout
+
+    own = inner.server("/CN=chronik", f"DNS:*.chronik-nodes.{domain},DNS:chronik.{domain}")
+    put("chronik-tls", own, {"ca.crt": inner.root.certificate.read_text()})
+    put("chronik-public", public.server("/CN=first", "DNS:*.example.com"), {})
+    release.put_secret("chronik-client-ca", {"ca.crt": clients.root.certificate.read_text()})
+    release.kubelet.zones = {"chronik-0": "zone-0", "chronik-1": "zone-1"}
+    rules = r"--set=config.ssl.principal.mapping.rules=RULE:^CN=([a-z]+)$/$1/\,DEFAULT"
+    release.install("--values", CHART / "examples/zones.yaml", rules, "--set=storage.labels.backup=daily")
+    release.wait_for_log("chronik-2", "this pod lacks the label of rack.label")
+    release.kubelet.zones["chronik-2"] = "zone-2"
+    release.delete(2)
+    release.wait_healed()
+    for node in range(3):
+        assert f"zone-{node}" in release.chronik(f"config get --broker {node} broker.rack")
+
+    release.chronik("topic create open shut")
+    release.chronik("acl create --allow User:shop --producer --topic open")
+    ops, shop, namesake = map(clients.issue, ("/O=shop/CN=ops", "/CN=shop", "/CN=chronik"))
+    for is_outside in (True, False):
+        assert '"shut"' in listing(ops, is_outside)
+        assert " 0 topics" in listing(namesake, is_outside)
+        assert listing(None, is_outside) == ""
+    assert re.findall(r'topic "(.*)"', listing(shop)) == ["open"]
+    address = release.kubelet.pod("chronik-0").sandbox.address
+    context = inner.context(shop)
+    context.check_hostname = False
+    page = Endpoint(f"https://{address}:9990", 60, context).request("GET /v1/topics")
+    assert [it["topic"] for it in json.loads(page.body)["items"]] == ["open"]
+
+    def subject() -> str:
+        plain = socket.create_connection((address, 9094), 10)
+        with public.context(shop).wrap_socket(plain, server_hostname="kafka-0.example.com") as connection:
+            return str(connection.getpeercert()["subject"])
+
+    put("chronik-public", public.server("/CN=second", "DNS:*.example.com"), {})
+    release.wait("the renewed certificate", lambda: "second" in subject())
+    assert "can not change storage.labels" in release.helm.refusal(*release.upgrading("--set=storage.labels.a=b"))
+    # The tag came from --set, and is a float when it is reused.
+    release.upgrade("--dry-run=server")
 
 
 def test_node_ports_evictions_and_a_larger_volume(release: Release):

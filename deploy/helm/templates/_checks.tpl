@@ -1,11 +1,32 @@
 {{/* Refuses values that can not work. values.schema.json has checked their names and types. */}}
 {{- define "chronik.checks" -}}
+{{- include "chronik.checkTag" . -}}
 {{- include "chronik.checkNodes" . -}}
 {{- include "chronik.checkConfig" . -}}
 {{- include "chronik.checkSecurity" . -}}
 {{- include "chronik.checkExternal" . -}}
+{{- include "chronik.checkExternalTls" . -}}
 {{- include "chronik.checkChange" . -}}
 {{- include "chronik.checkStep" . -}}
+{{- end -}}
+
+{{/*
+A number from a file is a float, and its spelling is lost: 0123456 has become 42798. A date passes, which no such change is likely
+to give. So does a tag that is deployed, because --reuse-values makes a float of a number that came from --set.
+*/}}
+{{- define "chronik.checkTag" -}}
+{{- if kindIs "float64" .Values.image.tag -}}
+  {{- $tag := toJson .Values.image.tag -}}
+  {{- $name := include "chronik.name" . -}}
+  {{- $isMeant := regexMatch "^20[2-9][0-9](0[1-9]|1[0-2])(0[1-9]|[12][0-9]|3[01])[0-9]{0,6}$" $tag -}}
+  {{- $pod := (lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "template" dict) | default (lookup "v1" "Pod" .Release.Namespace (print $name "-0")) -}}
+  {{- range dig "spec" "containers" list $pod -}}
+    {{- $isMeant = or $isMeant (splitList "@" .image | first | hasSuffix (print ":" $tag)) -}}
+  {{- end -}}
+  {{- if not $isMeant -}}
+    {{- fail (printf "image.tag was read as the number %s, which may not be what you wrote: put it in quotes, or use --set-string" $tag) -}}
+  {{- end -}}
+{{- end -}}
 {{- end -}}
 
 {{- define "chronik.checkNodes" -}}
@@ -36,6 +57,11 @@
     {{- fail (printf "resources.requests.memory is %v, which is above the limit of %v: set both" $request .) -}}
   {{- end -}}
 {{- end -}}
+{{- range $key := concat (include "chronik.nodeSelector" $ | fromYaml | keys) (list "app.kubernetes.io/managed-by" "helm.sh/chart") -}}
+  {{- if hasKey ($.Values.commonLabels | default dict) $key -}}
+    {{- fail (printf "commonLabels has %s, which the chart sets: remove it" $key) -}}
+  {{- end -}}
+{{- end -}}
 {{- range $key, $_ := include "chronik.nodeSelector" $ | fromYaml -}}
   {{- if hasKey $.Values.podLabels $key -}}
     {{- fail (printf "podLabels has %s, by which the chart finds its pods: remove it" $key) -}}
@@ -53,7 +79,7 @@
   {{- else if has $key $fixed -}}
     {{- fail (printf "config has %s, which the chart sets: remove it. The values tls, auth and external change the listeners" $key) -}}
   {{- else if eq $key "authorizer.class.name" -}}
-    {{- fail "config has authorizer.class.name, which would lock the nodes out: set auth.secretName, which turns on ACLs" -}}
+    {{- fail "config has authorizer.class.name, which would lock the nodes out: set auth.secretName or auth.clientCaSecretName, which turn on ACLs" -}}
   {{- else if not (regexMatch "^[-._a-zA-Z0-9]+$" $key) -}}
     {{- fail (printf "config has the key %q: write a key of server.properties, a colon and its value" $key) -}}
   {{- else if regexMatch "[^[:ascii:]]" $value -}}
@@ -79,10 +105,19 @@
   {{- fail "tls.subject has no effect on the certificate that the chart asks for: remove it, or tls.issuerRef" -}}
 {{- else if and (int .tls.nodeCaStep) (not .tls.issuerRef) -}}
   {{- fail "tls.nodeCaStep needs cert-manager: remove it, or set tls.issuerRef" -}}
-{{- else if and .auth.secretName (not .tls.secretName) -}}
+{{- else if and .auth.secretName .auth.clientCaSecretName -}}
+  {{- fail "auth has both secretName and clientCaSecretName: choose passwords or client certificates" -}}
+{{- else if and (include "chronik.hasAuth" $) (not .tls.secretName) -}}
   {{- fail "auth needs TLS, because the nodes know each other by their certificate: set tls.secretName" -}}
-{{- else if and .auth.superUsers (not .auth.secretName) -}}
-  {{- fail "auth.superUsers has no effect without authentication: set auth.secretName" -}}
+{{- else if and .auth.superUsers (not (include "chronik.hasAuth" $)) -}}
+  {{- fail "auth.superUsers has no effect without authentication: set auth.secretName or auth.clientCaSecretName" -}}
+{{- end -}}
+{{- range .auth.superUsers -}}
+  {{- if regexMatch "^$|^User:|;|[^ -~]" . -}}
+    {{- fail (printf "auth.superUsers has %q: write one name or subject in ASCII, without User: or a semicolon" .) -}}
+  {{- else if and (contains "=" .) (not $.Values.auth.clientCaSecretName) -}}
+    {{- fail (printf "auth.superUsers has the subject %s, but clients show no certificate: set auth.clientCaSecretName" .) -}}
+  {{- end -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -95,7 +130,7 @@
   {{- if $isNamed -}}
     {{- fail "external.type is missing: set it to LoadBalancer or NodePort" -}}
   {{- end -}}
-{{- else if not (or $.Values.auth.secretName .allowAnonymous) -}}
+{{- else if not (or (include "chronik.hasAuth" $) .allowAnonymous) -}}
   {{- fail "external would let everybody read and delete all topics: set auth.secretName, or external.allowAnonymous=true" -}}
 {{- else if and (eq .type "NodePort") (gt (add .firstNodePort $replicas) 65536) -}}
   {{- fail "external.firstNodePort leaves no port for the last node: lower it" -}}
@@ -117,6 +152,18 @@
     {{- end -}}
     {{- $_ := set $seen $address true -}}
   {{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "chronik.checkExternalTls" -}}
+{{- with .Values.external.tls -}}
+{{- if and .issuerRef (not (and .issuerRef.name .secretName)) -}}
+  {{- fail "external.tls.issuerRef needs the name of an issuer, and external.tls.secretName for cert-manager to write" -}}
+{{- else if and .secretName (not (and $.Values.external.type $.Values.tls.secretName)) -}}
+  {{- fail "external.tls needs a listener for clients outside, and TLS inside: set external.type and tls.secretName" -}}
+{{- else if and .secretName (eq .secretName $.Values.tls.secretName) -}}
+  {{- fail "external.tls.secretName is the same as tls.secretName: name another Secret, or remove it" -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -143,6 +190,13 @@
   {{- fail (printf "a StatefulSet can not change storage.size from %v: enlarge each volume with kubectl edit pvc, run kubectl delete statefulset %s --cascade=orphan, and upgrade again" $size $name) -}}
 {{- else if ne (dig "spec" "storageClassName" "" $claim) $.Values.storage.className -}}
   {{- fail (printf "a StatefulSet can not change storage.className: run kubectl delete statefulset %s --cascade=orphan, upgrade again, and replace one volume at a time" $name) -}}
+{{- end -}}
+{{- range $key := list "labels" "annotations" -}}
+  {{- range $label, $value := get $.Values.storage $key | default dict -}}
+    {{- if ne (dig "metadata" $key $label "" $claim) $value -}}
+      {{- fail (printf "a StatefulSet can not change storage.%s: edit each claim with kubectl, run kubectl delete statefulset %s --cascade=orphan, and upgrade again" $key $name) -}}
+    {{- end -}}
+  {{- end -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

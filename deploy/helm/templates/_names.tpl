@@ -52,6 +52,19 @@ app.kubernetes.io/component: node
 {{ include "chronik.releaseSelector" . }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
+{{- end -}}
+
+{{/* The labels that the values add to each pod. Empty without any. */}}
+{{- define "chronik.podLabels" -}}
+{{- with merge (dict) (.Values.podLabels | default dict) (.Values.commonLabels | default dict) }}{{ toYaml . }}{{ end -}}
+{{- end -}}
+
+{{/* Not empty if clients authenticate, and need ACLs. */}}
+{{- define "chronik.hasAuth" -}}
+{{- if or .Values.auth.secretName .Values.auth.clientCaSecretName }}true{{ end -}}
 {{- end -}}
 
 {{/* A quantity of Kubernetes as a whole number. */}}

@@ -29,7 +29,19 @@ ssl.keystore.key: ${dir:/etc/chronik/tls:tls.key}
 ssl.keystore.certificate.chain: ${dir:/etc/chronik/tls:tls.crt}
 ssl.truststore.location: /etc/chronik/tls/ca.crt
 # The kubelet has no certificate.
-listener.name.metrics.ssl.client.auth: none
+listener.name.metrics.ssl.client.auth: {{ ternary "none" "requested" (empty .Values.auth.clientCaSecretName) }}
+{{- end }}
+{{- if (.Values.external.tls).secretName }}
+listener.name.external.ssl.keystore.key: ${dir:/etc/chronik/external-tls:tls.key}
+listener.name.external.ssl.keystore.certificate.chain: ${dir:/etc/chronik/external-tls:tls.crt}
+# A public CA chooses the subject, and may choose another at a renewal.
+listener.name.external.ssl.allow.dn.changes: true
+{{- end }}
+{{- if .Values.auth.clientCaSecretName }}
+{{ include "chronik.clientCertificateKeys" . }}
+{{- end }}
+{{- if (.Values.rack).enabled }}
+broker.rack: ${env:POD_RACK}
 {{- end }}
 {{- if ne (include "chronik.step" .) "0" }}
 {{- range list "broker" "controller" }}
@@ -40,10 +52,28 @@ listener.name.{{ . }}.ssl.truststore.certificates:
   {{- range $file, $_ := include "chronik.nodeTrust" $ | fromYaml }} ${dir:/etc/chronik/node-trust:{{ $file }}}{{ end }}
 {{- end }}
 {{- end }}
-{{- if .Values.auth.secretName }}
+{{- if include "chronik.hasAuth" . }}
 authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users: {{ printf "User:%s" (join ";User:" (concat (include "chronik.subjects" . | splitList ";") .Values.auth.superUsers)) | quote }}
 {{- end }}
+{{- end -}}
+
+{{/*
+The nodes are super users, and the CA of the clients may sign any subject. So where that CA is trusted, the subject of a node gets
+another name. The mapping rules of `config` apply only there, because they would rename the nodes too.
+*/}}
+{{- define "chronik.clientCertificateKeys" -}}
+{{- $nodes := include "chronik.subjects" . | regexQuoteMeta | replace "/" "\\/" | replace ";" "|" -}}
+{{- $rules := get (include "chronik.config" . | fromJson) "ssl.principal.mapping.rules" | default "DEFAULT" -}}
+{{- range list "clients" "metrics" (and .Values.external.type "external") | compact }}
+{{- if ne . "metrics" }}
+listener.name.{{ . }}.ssl.client.auth: required
+{{- end }}
+listener.name.{{ . }}.ssl.truststore.location: /etc/chronik/client-ca/ca.crt
+listener.name.{{ . }}.ssl.principal.mapping.rules: {{ printf "RULE:^(%s)$/not-a-node/,%s" $nodes $rules | quote }}
+{{- end }}
+listener.name.broker.ssl.principal.mapping.rules: DEFAULT
+listener.name.controller.ssl.principal.mapping.rules: DEFAULT
 {{- end -}}
 
 {{/* The keys that it can change. */}}

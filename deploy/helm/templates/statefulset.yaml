@@ -18,7 +18,7 @@ spec:
     metadata:
       labels:
         {{- include "chronik.nodeSelector" . | nindent 8 }}
-        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- with include "chronik.podLabels" . }}{{ nindent 8 . }}{{ end }}
       annotations:
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
         chronik/server.properties: | {{- include "chronik.serverProperties" . | trim | nindent 10 }}
@@ -82,6 +82,12 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.hostIP
+            {{- if (.Values.rack).enabled }}
+            - name: POD_RACK
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['{{ .Values.rack.label | default "topology.kubernetes.io/zone" }}']
+            {{- end }}
             - name: ALL_PODS
               valueFrom:
                 configMapKeyRef: {name: {{ $name }}-scale, key: pods}
@@ -133,6 +139,12 @@ spec:
             {{- if .Values.external.type }}
             - {name: external, mountPath: /etc/chronik/external, readOnly: true}
             {{- end }}
+            {{- if (.Values.external.tls).secretName }}
+            - {name: external-tls, mountPath: /etc/chronik/external-tls, readOnly: true}
+            {{- end }}
+            {{- if .Values.auth.clientCaSecretName }}
+            - {name: client-ca, mountPath: /etc/chronik/client-ca, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         {{- include "chronik.volumes" (list . "server.properties" "client.properties") | nindent 8 }}
@@ -141,6 +153,20 @@ spec:
           configMap:
             name: {{ $name }}-external
         {{- end }}
+        {{- with (.Values.external.tls).secretName }}
+        - name: external-tls
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 0440
+            items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+        {{- end }}
+        {{- with .Values.auth.clientCaSecretName }}
+        - name: client-ca
+          secret:
+            secretName: {{ quote . }}
+            # The Secret may also have the key of the CA.
+            items: [{key: ca.crt, path: ca.crt}]
+        {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   # Nothing deletes a volume: `kubectl scale` and --no-hooks take pods away whose records are nowhere else.
   volumeClaimTemplates:
@@ -148,6 +174,9 @@ spec:
       kind: PersistentVolumeClaim
       metadata:
         name: data
+        {{- range $key := list "labels" "annotations" }}
+        {{- with get $.Values.storage $key }}{{ dict $key . | toYaml | nindent 8 }}{{ end }}
+        {{- end }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.className }}
