@@ -7,26 +7,19 @@ import json
 import random
 from collections import Counter
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 import fastavro
 import pytest
 
 from schemas.avro_cases import Generator, changed, damaged
-from schemas.schema_driver import SEED, Case, ask
-from support.harness import REPOSITORY
-from support.tools import require_tool
+from schemas.schema_driver import SEED, Case, ask, java
 
-JARS = REPOSITORY / "target/avro/lib"
 Values = list[tuple[Case, list[Any]]]
 
 
 def ask_java(cases: Sequence[Case]) -> list[Case]:
-    if not any(JARS.glob("avro-*.jar")):
-        pytest.skip("run mvn -q -B -f tests/schemas/java/pom.xml package")
-    source = Path(__file__).parent / "java/AvroPeer.java"
-    return ask(cases, (require_tool("java"), "-XX:TieredStopAtLevel=1", "-cp", f"{JARS}/*", source))
+    return ask(cases, java("AvroPeer"))
 
 
 def good(answer: Case, key: str) -> list[str]:

@@ -8,15 +8,8 @@ from typing import Any
 import jsonschema
 import pytest
 
-from schemas.schema_driver import SEED, ask
+from schemas.schema_driver import DRAFTS, SEED, ask
 
-DRAFTS = {
-    4: "http://json-schema.org/draft-04/schema#",
-    6: "http://json-schema.org/draft-06/schema#",
-    7: "http://json-schema.org/draft-07/schema#",
-    2019: "https://json-schema.org/draft/2019-09/schema",
-    2020: "https://json-schema.org/draft/2020-12/schema",
-}
 NAMES = ["a", "b", "ab"]
 TYPES = ["array", "boolean", "integer", "null", "number", "object", "string"]
 COUNTS = ["minLength", "maxLength", "minItems", "maxItems", "minProperties", "maxProperties"]

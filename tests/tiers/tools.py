@@ -49,8 +49,8 @@ def ecosystem(shell: Shell) -> None:
 
 
 def schema_peers(shell: Shell) -> None:
-    """Apache Avro's library for Java, the program through which tests ask `chronik-schema`, and the serializers."""
-    if not any(TARGET.glob("avro/lib/avro-*.jar")):
+    """Java's schema libraries, the program through which tests ask `chronik-schema`, and the serializers."""
+    if not any(TARGET.glob("avro/lib/wire-schema-*.jar")):
         shell.run("mvn", "--quiet", "--batch-mode", "-f", "tests/schemas/java/pom.xml", "package")
     shell.run("cargo", "build", "--locked", "--example=schema_driver")
     protoc = ("--constraint", REQUIREMENTS, "-r", REPOSITORY / "tests/schemas/requirements.txt")

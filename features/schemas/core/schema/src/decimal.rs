@@ -34,6 +34,15 @@ pub(crate) fn write(unscaled: &[u8], scale: u32, out: &mut Vec<u8>) -> Option<()
     Some(())
 }
 
+/// Whether `unscaled` is known to have more digits than `precision`.
+pub(crate) fn exceeds(unscaled: &[u8], precision: u32) -> bool {
+    let mut text = Vec::new();
+    match write(unscaled, 0, &mut text) {
+        Some(()) => text.iter().filter(|it| it.is_ascii_digit()).count() > precision as usize,
+        None => !unscaled.is_empty() && precision <= MAX_DIGITS,
+    }
+}
+
 /// The sign and the digits of `number * 10^scale`, without leading zeros: none for 0.
 ///
 /// `None` if the text is no number, or if the result is no integer or has more than [`MAX_DIGITS`].

@@ -81,6 +81,17 @@ impl Json {
         member.map(|(_, value)| value)
     }
 
+    /// As [`Self::get`], to change the value.
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut Self> {
+        let Self::Object(members) = self else {
+            return None;
+        };
+        members
+            .iter_mut()
+            .find(|it| it.0 == key)
+            .map(|it| &mut it.1)
+    }
+
     /// The text, if this is a string.
     #[must_use]
     pub fn as_str(&self) -> Option<&str> {

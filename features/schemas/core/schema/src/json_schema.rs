@@ -5,6 +5,8 @@
 
 mod compare;
 mod documents;
+mod java;
+mod java_pattern;
 mod load;
 mod node;
 mod number;
@@ -14,8 +16,12 @@ mod tests;
 mod validate;
 
 use self::node::Graph;
+use self::validate::Missing;
 use crate::json::{Json, SchemaTexts, Syntax};
 use crate::{Budget, Direction, Finding, Import, PayloadError, Policy, Rules, SchemaError};
+
+/// The most text that defaults add to one record.
+const MAX_FILLED_BYTES: usize = 64 << 10;
 
 /// One document, with the parts of its imports that it reaches.
 #[derive(Debug)]
@@ -78,21 +84,68 @@ impl Schema {
         compare::refusals(&self.graph, &writer.graph, direction, policy)
     }
 
+    /// A value that fits stays as it is. Another gets the defaults of the required properties that it lacks, as from Java.
     pub(crate) fn encode(
         &self,
         json: &str,
         budget: &mut Budget,
         out: &mut Vec<u8>,
     ) -> Result<(), PayloadError> {
-        let compact = Json::parse(json)?.to_string();
+        let mut value = Json::parse(json)?;
+        let mut compact = value.to_string();
+        if self
+            .validate(compact.as_bytes(), &mut budget.clone())
+            .is_err()
+        {
+            let mut sorted = Json::of_payload(compact.as_bytes())?;
+            sorted.sort_keys();
+            let missing = validate::missing_defaults(&self.graph, &sorted, &mut budget.clone())?;
+            if missing
+                .iter()
+                .map(|it| it.name.len() + it.default.len())
+                .sum::<usize>()
+                > MAX_FILLED_BYTES
+            {
+                return Err(PayloadError::over_budget(
+                    "too many required properties are missing",
+                ));
+            }
+            fill(&mut value, &sorted, &missing)?;
+            compact = value.to_string();
+            self.validate(compact.as_bytes(), budget)?;
+        }
         out.extend_from_slice(compact.as_bytes());
-        self.validate(compact.as_bytes(), budget)
+        Ok(())
     }
 
     pub(crate) fn validate(&self, payload: &[u8], budget: &mut Budget) -> Result<(), PayloadError> {
         let mut json = Json::of_payload(payload)?;
         json.sort_keys();
         validate::payload(&self.graph, &json, budget)
+    }
+}
+
+/// Adds to `value` what its copy `sorted` was found to lack.
+fn fill(value: &mut Json, sorted: &Json, missing: &[Missing<'_>]) -> Result<(), PayloadError> {
+    match (value, sorted) {
+        (Json::Array(items), Json::Array(copies)) => items
+            .iter_mut()
+            .zip(copies)
+            .try_for_each(|(it, copy)| fill(it, copy, missing)),
+        (Json::Object(members), _) => {
+            for (name, inner) in &mut *members {
+                member(sorted, name).map_or(Ok(()), |copy| fill(inner, copy, missing))?;
+            }
+            let object = std::ptr::from_ref(sorted);
+            let own = missing
+                .iter()
+                .skip(missing.partition_point(|it| it.object < object));
+            for it in own.take_while(|it| it.object == object) {
+                members.push((it.name.to_owned(), Json::parse(it.default)?));
+            }
+            Ok(())
+        }
+        _ => Ok(()),
     }
 }
 

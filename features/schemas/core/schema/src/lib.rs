@@ -16,6 +16,7 @@ pub mod json;
 mod json_schema;
 mod protobuf;
 mod schema;
+mod tags;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -27,5 +28,6 @@ pub use error::{PayloadError, SchemaError};
 pub use form::JsonWriter;
 pub use framing::{Framed, Guid, SchemaId};
 pub use schema::{Format, Import, MAX_IMPORTED_BYTES, MAX_SCHEMA_BYTES, Picker, Rules, Schema};
+pub use tags::{EntityType, SchemaEntity, SchemaTags};
 pub use time::Unit;
 pub use walk::{Budget, Leaf, MAX_DEPTH, Visitor};

@@ -1,14 +1,16 @@
 //! Protobuf 2 and 3, as text or as a descriptor in base64.
 //!
-//! `protox-parse` reads the text. Names and options are resolved here, because a registry holds schemas that protoc and its
-//! ports refuse: options without their import, two enums with one symbol, `user_id` beside `userid`.
+//! A registry holds schemas that protoc and its ports refuse: a package with a dash, options without their import, two enums with
+//! one symbol, `user_id` beside `userid`. So the text is parsed here, and names and options are resolved here.
 
 mod builtin;
 mod compare;
 mod descriptor;
+mod edit;
 mod encode;
 mod link;
 mod options;
+mod parse;
 mod print;
 mod read;
 #[cfg(test)]
@@ -50,18 +52,31 @@ impl Schema {
     ) -> Result<Self, SchemaError> {
         // A descriptor is stored as text. To start from that text makes it the same schema now and after a restart.
         let mut parts = Parts::default();
-        let text = match read::descriptor(text, &mut parts)? {
+        let mut text = match read::descriptor(text, &mut parts)? {
             Some(mut file) => {
                 let (_, options) = resolve(&mut file, imports, rules, parts)?;
                 print::file(&file, &options, Style::AsDeclared)?
             }
-            None => text.to_owned(),
+            None => text.strip_prefix('\u{feff}').unwrap_or(text).to_owned(),
         };
         let mut parts = Parts::default();
-        let mut file = read::text(&text, &mut parts)?;
+        let mut source = read::text(&text, &mut parts)?;
+        if rules == Rules::New && source.needs_printing && source.fault.is_none() {
+            (text, parts) = (print::unlinked(&source.file)?, Parts::default());
+            source = read::text(&text, &mut parts)?;
+        }
+        let (mut file, mut fault) = (source.file, source.fault);
         let (types, options) = resolve(&mut file, imports, rules, parts)?;
         file.move_map_entries_last();
-        file.each_options(&mut |target, scope, bytes| options.interpret(target, scope, bytes));
+        file.each_options(&mut |target, scope, bytes| {
+            fault = fault
+                .take()
+                .or_else(|| options.misfit(target, scope, bytes));
+            options.interpret(target, scope, bytes);
+        });
+        if let Some(fault) = fault.filter(|_| rules == Rules::New) {
+            return Err(fault);
+        }
         let normalized = print::file(&file, &options, Style::Normalized)?;
         let canonical = print::file(&file, &options.into_canonical(), Style::Canonical);
         Ok(Self {
@@ -79,7 +94,7 @@ impl Schema {
 
     pub(crate) fn normalized(&self) -> String {
         // Full names make a text longer, and what is stored has to parse.
-        match read::check_size(&self.normalized).is_err() {
+        match read::alone(&self.normalized).is_err() {
             true => self.text.clone(),
             false => self.normalized.clone(),
         }

@@ -5,6 +5,7 @@ mod pick;
 use crate::compatibility::{Direction, Finding, Policy};
 use crate::error::{PayloadError, SchemaError};
 use crate::form::JsonWriter;
+use crate::tags::{self, OnEntity};
 use crate::walk::{Budget, Ignore, Visitor};
 use crate::{avro, json, json_schema, protobuf};
 pub use pick::Picker;
@@ -144,6 +145,37 @@ impl Schema {
         match &self.0 {
             Parsed::Protobuf(it) => Some(it.serialized()),
             Parsed::Avro(_) | Parsed::Json(_) => None,
+        }
+    }
+
+    /// The answer to `format=resolved`: Avro with its imported types written out. The other formats have none.
+    ///
+    /// # Errors
+    /// That text would have too many levels.
+    pub fn resolved(&self) -> Result<Option<String>, SchemaError> {
+        match &self.0 {
+            Parsed::Avro(it) => it.resolved().map(Some),
+            Parsed::Protobuf(_) | Parsed::Json(_) => Ok(None),
+        }
+    }
+
+    /// The answer to `format=ignore_extensions`: Protobuf without extensions and custom options. The other formats have none.
+    ///
+    /// # Errors
+    /// That text would be too long.
+    pub fn without_extensions(&self) -> Result<Option<String>, SchemaError> {
+        match &self.0 {
+            Parsed::Protobuf(it) => it.without_extensions().map(Some),
+            Parsed::Avro(_) | Parsed::Json(_) => Ok(None),
+        }
+    }
+
+    /// Visits the records and fields of its own text, always in one order. Gives the text with the tags that they then have.
+    pub(crate) fn visit_tags(&self, on: &mut OnEntity<'_>) -> Result<String, SchemaError> {
+        match &self.0 {
+            Parsed::Avro(it) => tags::avro::visit(&it.text(), on),
+            Parsed::Protobuf(it) => it.visit_tags(on),
+            Parsed::Json(it) => tags::json_schema::visit(&it.text(), on),
         }
     }
 
@@ -299,7 +331,7 @@ impl Schema {
     }
 
     /// As [`Self::decode`], in the format's own JSON. Avro's wraps unions, has a character for each byte, and no logical types.
-    /// Protobuf's has names in camel case, and 64-bit integers in strings.
+    /// Protobuf's has names in camel case, 64-bit integers in strings, and its own forms of `Any` and `FieldMask`.
     ///
     /// # Errors
     /// As [`Self::decode`].

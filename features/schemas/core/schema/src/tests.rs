@@ -1,11 +1,31 @@
 //! What all formats share: JSON, numbers, times, framing and levels.
 
 mod levels;
+mod round_trips;
 
+use chronik_model::rng::Rng;
 use proptest::prelude::*;
 
 use crate::json::Json;
 use crate::{Format, Framed, Guid, Import, Rules, Schema, SchemaId, Unit, decimal, time};
+
+/// Runs `check` with each of the first seeds. `PROPTEST_CASES=2560` runs ten times as many.
+pub(crate) fn seeded(cases: usize, mut check: impl FnMut(&mut Rng)) {
+    let cases = cases as u64 * u64::from(ProptestConfig::default().cases) / 256;
+    (0..cases).for_each(|seed| check(&mut Rng::new(seed)));
+}
+
+pub(crate) fn pick<'a, T>(rng: &mut Rng, all: &'a [T]) -> &'a T {
+    &all[usize::try_from(rng.below(all.len() as u64)).unwrap()]
+}
+
+/// The columns of a table in `testdata`.
+pub(crate) fn rows(table: &str) -> Vec<[&str; 3]> {
+    let lines = table.lines().filter(|it| !it.starts_with('#'));
+    lines
+        .map(|it| Vec::from_iter(it.splitn(3, " | ")).try_into().unwrap())
+        .collect()
+}
 
 /// What `write` appends. If it refuses, it appends nothing.
 fn written(write: impl FnOnce(&mut Vec<u8>) -> Option<()>) -> Option<String> {

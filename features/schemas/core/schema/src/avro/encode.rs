@@ -219,7 +219,13 @@ impl<'a> Encoder<'a> {
         let text = value.as_str()?;
         let unprintable = text.contains(|it| !matches!(it, ' '..='~'));
         self.saw_avro |= unprintable && self.dialect == Dialect::Avro;
-        text.chars().map(|it| u8::try_from(it).ok()).collect()
+        let bytes: Vec<_> = text
+            .chars()
+            .map(|it| u8::try_from(it).ok())
+            .collect::<Option<_>>()?;
+        let is_too_large = self.dialect == Dialect::Avro
+            && matches!(logical, Some(Logical::Decimal { precision, .. }) if decimal::exceeds(&bytes, precision));
+        (!is_too_large).then_some(bytes)
     }
 
     fn symbol(&mut self, symbols: &[String], value: &Json) -> Encoded {
@@ -397,6 +403,11 @@ impl<'a> Encoder<'a> {
                 .is_some_and(|it| matches!(it.body, Body::Fixed(_)));
         let how = match self.schema.logical(node) {
             None if is_bytes && self.dialect == Dialect::Plain => " in base64",
+            Some(Logical::Decimal { .. })
+                if self.dialect == Dialect::Avro && value.as_str().is_some() =>
+            {
+                " as a number without quotes, such as 12.5"
+            }
             Some(Logical::Date) => " such as \"2026-12-24\"",
             Some(Logical::Time(_)) => " such as \"10:00:00.250\"",
             Some(Logical::Timestamp(_)) => " such as \"2026-12-24T10:00:00.250Z\"",

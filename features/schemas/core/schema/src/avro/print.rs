@@ -38,6 +38,17 @@ impl Schema {
         self.text().into_bytes()
     }
 
+    pub(crate) fn resolved(&self) -> Result<String, SchemaError> {
+        let mut printer = Printer {
+            schema: self,
+            normalize: false,
+            is_canonical: false,
+            known: BTreeSet::new(),
+        };
+        let written_out = printer.node(&self.root, "", MAX_DEPTH);
+        written_out.map(|it| it.to_string()).ok_or_else(too_deep)
+    }
+
     pub(crate) fn canonical(&self) -> String {
         let mut printer = Printer {
             schema: self,
@@ -57,7 +68,6 @@ impl Schema {
         rules: Rules,
         texts: &SchemaTexts,
     ) -> Result<(), SchemaError> {
-        let too_deep = || SchemaError(format!("the schema has more than {MAX_DEPTH} levels"));
         for normalize in [false]
             .into_iter()
             .chain((rules == Rules::New).then_some(true))
@@ -261,6 +271,10 @@ pub(super) fn java_double(number: f64) -> Json {
         true => text,
         false => text.replace('E', ".0E"),
     })
+}
+
+fn too_deep() -> SchemaError {
+    SchemaError(format!("the schema has more than {MAX_DEPTH} levels"))
 }
 
 fn relative<'a>(name: &'a Name, space: &str) -> &'a str {

@@ -1,15 +1,15 @@
-//! Makes the graph of a schema. Definitions that no `$ref` reaches are not looked at.
+//! Makes the graph of a schema. Definitions that no `$ref` reaches are looked at only where Java does.
 //!
 //! The keywords are grouped into nodes as the library behind Confluent's registry groups them, because the verdicts depend on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::documents::{Documents, Draft, Place, dynamic_anchor};
-use super::member;
 use super::node::{
     Arrays, Bounds, Combine, Graph, Id, Node, Numbers, Objects, Rest, Slot, Texts, canonical,
 };
 use super::number::Number;
+use super::{java, java_pattern, member};
 
 use crate::json::Json;
 use crate::{Rules, SchemaError, decimal};
@@ -119,6 +119,11 @@ pub(super) fn graph(
         is_partial: false,
         only_annotates: documents.only_annotates(root),
         value_bytes: 0,
+        default_bytes: 0,
+        java_draft: (member(root.json, "$schema").and_then(Json::as_str)).and_then(|it| {
+            it.contains("://json-schema.org/schema")
+                .then_some(Draft::Four)
+        }),
         fault: None,
     };
     loader.id(root);
@@ -133,6 +138,9 @@ pub(super) fn graph(
     }
     while let Some((id, place)) = loader.open.pop() {
         loader.load(id, place);
+        if rules == Rules::New {
+            loader.check_for_java();
+        }
         if loader.graph.slots.len() > MAX_NODES
             || loader.patterns.len() > MAX_PATTERNS
             || loader.value_bytes > MAX_VALUE_BYTES
@@ -162,6 +170,10 @@ struct Loader<'a> {
     is_partial: bool,
     only_annotates: bool,
     value_bytes: usize,
+    /// The text of the defaults that are kept. It has the limit of the values.
+    default_bytes: usize,
+    /// Java takes a `$schema` without a version for draft 4.
+    java_draft: Option<Draft>,
     /// The first value that is wrong. A stored schema loads as if it were not there.
     fault: Option<(&'a Json, String)>,
 }
@@ -219,6 +231,43 @@ impl<'a> Loader<'a> {
         };
         if let Some(it) = self.graph.slots.get_mut(id.0 as usize) {
             *it = slot;
+        }
+    }
+
+    /// Refuses the schema in hand if Java's clients would not load it.
+    fn check_for_java(&mut self) {
+        let draft = self.java_draft.unwrap_or(self.place.draft);
+        let only_refers = draft < Draft::Of2019 && self.get("$ref").is_some();
+        let members = self.place.json.as_object().unwrap_or_default().iter();
+        let is_read = |key: &str| {
+            !only_refers || matches!(key, "title" | "description" | "readOnly" | "writeOnly")
+        };
+        for (keyword, json) in members.filter(|it| is_read(&it.0)) {
+            if let Some(what) = java::expected(keyword, json, draft) {
+                self.refuse(json, |it| {
+                    format!("expected {what}, and found {}", it.quoted())
+                });
+            }
+            let patterns = match (keyword.as_str(), json) {
+                ("pattern", Json::Text(source)) => vec![(source, json)],
+                ("patternProperties", Json::Object(all)) => {
+                    all.iter().map(|it| (&it.0, &it.1)).collect()
+                }
+                _ => continue,
+            };
+            let broken = patterns
+                .iter()
+                .find_map(|it| Some((it.1, java_pattern::check(it.0).err()?)));
+            if let Some((json, reason)) = broken {
+                self.refuse(json, |_| {
+                    format!("Java's clients can not compile this pattern: {reason}")
+                });
+            }
+        }
+        if draft >= Draft::Of2019 {
+            for (_, json) in self.members("$defs") {
+                self.child(json);
+            }
         }
     }
 
@@ -424,12 +473,18 @@ impl<'a> Loader<'a> {
             required: self
                 .typed("required", "an array of names", names)
                 .unwrap_or_default(),
+            defaults: BTreeMap::new(),
             names: self.schema_since(Draft::Six, "propertyNames"),
             dependent_names: BTreeMap::new(),
             dependent_schemas: BTreeMap::new(),
         };
         for (name, json) in self.members("properties") {
             it.properties.insert(name.clone(), self.child(json));
+            if it.required.contains(name)
+                && let Some(default) = self.default_of(json)
+            {
+                it.defaults.insert(name.clone(), default);
+            }
         }
         for (source, json) in self.members("patternProperties") {
             it.patterns.push((self.pattern(source), self.child(json)));
@@ -449,6 +504,22 @@ impl<'a> Loader<'a> {
             }
         }
         it
+    }
+
+    /// Java fills in no defaults from draft 2019-09 on.
+    fn default_of(&mut self, property: &Json) -> Option<String> {
+        if self.place.draft >= Draft::Of2019 || self.default_bytes > MAX_VALUE_BYTES {
+            return None;
+        }
+        let target = || {
+            self.documents
+                .find(self.place, member(property, "$ref")?.as_str()?)
+        };
+        let default = member(property, "default")
+            .or_else(|| member(target()?.json, "default"))?
+            .to_string();
+        self.default_bytes += default.len();
+        Some(default)
     }
 
     fn rest(&mut self, additional: &str, unevaluated: &str) -> Rest {

@@ -119,6 +119,8 @@ pub(super) struct Objects {
     pub patterns: Vec<(usize, Id)>,
     pub rest: Rest,
     pub required: BTreeSet<String>,
+    /// The JSON of the defaults that required properties have.
+    pub defaults: BTreeMap<String, String>,
     pub names: Option<Id>,
     /// What an object with a property must have too, and must satisfy too.
     pub dependent_names: BTreeMap<String, BTreeSet<String>>,

@@ -23,25 +23,46 @@ use crate::{Budget, MAX_DEPTH, PayloadError};
 const MAX_NESTING: usize = 6 * MAX_DEPTH;
 /// So many bytes that are compared or copied are one step.
 const BYTES_PER_STEP: usize = 16;
+/// The most defaults that one record gets.
+const MAX_MISSING: usize = 10_000;
 
 /// The keys of `json` are sorted.
 pub(super) fn payload(graph: &Graph, json: &Json, budget: &mut Budget) -> Checked {
-    Validator {
-        graph,
-        budget,
-        open: Vec::new(),
-        doubts: 0,
-    }
-    .check(ROOT, json, &mut [])
+    Validator::new(graph, budget, 0).check(ROOT, json, &mut [])
 }
 
-struct Validator<'a> {
+/// As [`payload`], but a required property with a default may be missing. Gives those, sorted by object and name.
+pub(super) fn missing_defaults<'a>(
     graph: &'a Graph,
-    budget: &'a mut Budget,
+    json: &Json,
+    budget: &mut Budget,
+) -> Result<Vec<Missing<'a>>, PayloadError> {
+    let mut validator = Validator::new(graph, budget, MAX_MISSING);
+    validator.check(ROOT, json, &mut [])?;
+    let mut missing = validator.missing;
+    missing.sort_by_key(|it| (it.object, it.name));
+    missing.dedup_by_key(|it| (it.object, it.name));
+    Ok(missing)
+}
+
+/// A required property that an object lacks.
+pub(super) struct Missing<'a> {
+    pub object: *const Json,
+    pub name: &'a str,
+    /// As JSON.
+    pub default: &'a str,
+}
+
+struct Validator<'a, 'b> {
+    graph: &'a Graph,
+    budget: &'b mut Budget,
     /// The resource of each node that is being checked, the outermost first.
     open: Vec<usize>,
     /// How often a value has passed something that was not checked.
     doubts: u64,
+    missing: Vec<Missing<'a>>,
+    /// So many required properties may be missing, if they have a default.
+    max_missing: usize,
 }
 
 /// Whether a value satisfies a part.
@@ -57,7 +78,18 @@ type Checked = Result<(), PayloadError>;
 /// For each property or item, whether a keyword has looked at it. Empty if no `unevaluated` keyword asks.
 type Seen = [bool];
 
-impl Validator<'_> {
+impl<'a, 'b> Validator<'a, 'b> {
+    const fn new(graph: &'a Graph, budget: &'b mut Budget, max_missing: usize) -> Self {
+        Self {
+            graph,
+            budget,
+            open: Vec::new(),
+            doubts: 0,
+            missing: Vec::new(),
+            max_missing,
+        }
+    }
+
     fn check(&mut self, id: Id, json: &Json, seen: &mut Seen) -> Checked {
         self.budget.spend(1)?;
         if self.open.len() == MAX_NESTING {
@@ -75,7 +107,7 @@ impl Validator<'_> {
         checked
     }
 
-    fn node(&mut self, node: &Node, json: &Json, seen: &mut Seen) -> Checked {
+    fn node(&mut self, node: &'a Node, json: &Json, seen: &mut Seen) -> Checked {
         match (node, json) {
             (Node::Never, _) => Err(PayloadError::new("the schema allows nothing here")),
             (Node::Number(rules), Json::Number(text)) => self.number(rules, text),
@@ -126,9 +158,11 @@ impl Validator<'_> {
     /// A check that may fail without harm. Then it has seen nothing, and leaves no doubt.
     fn attempt(&mut self, id: Id, json: &Json, seen: &mut Seen) -> Checked {
         self.spend_bytes(seen.len())?;
-        let (mut own, doubts) = (seen.to_vec(), self.doubts);
-        self.check(id, json, &mut own)
-            .inspect_err(|_| self.doubts = doubts)?;
+        let (mut own, doubts, missing) = (seen.to_vec(), self.doubts, self.missing.len());
+        self.check(id, json, &mut own).inspect_err(|_| {
+            self.doubts = doubts;
+            self.missing.truncate(missing);
+        })?;
         seen.copy_from_slice(&own);
         Ok(())
     }
@@ -369,13 +403,23 @@ impl Validator<'_> {
 
     fn object(
         &mut self,
-        rules: &Objects,
+        rules: &'a Objects,
         json: &Json,
         members: &[(String, Json)],
         seen: &mut Seen,
     ) -> Checked {
         within(rules.length, members.len(), "properties")?;
-        self.has_all(json, &rules.required)?;
+        for name in &rules.required {
+            if let Err(error) = self.has_all(json, [name]) {
+                let may_lack = self.missing.len() < self.max_missing && !error.is_over_budget();
+                let default = rules.defaults.get(name).filter(|_| may_lack).ok_or(error)?;
+                self.missing.push(Missing {
+                    object: json,
+                    name,
+                    default,
+                });
+            }
+        }
         for (index, (name, value)) in members.iter().enumerate() {
             self.spend_bytes(BYTES_PER_STEP + name.len())?;
             let own = rules.properties.get(name);

@@ -24,7 +24,7 @@ type Parsed = OnceLock<Option<File>>;
 pub(super) fn file(name: &str) -> Option<File> {
     let (_, text, parsed) = FILES.iter().find(|it| it.0 == name)?;
     let file = parsed
-        .get_or_init(|| read::text(text, &mut read::Parts::default()).ok())
+        .get_or_init(|| read::alone(text).ok().map(|it| it.file))
         .clone()?;
     Some(File {
         name: name.to_owned(),

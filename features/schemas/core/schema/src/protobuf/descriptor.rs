@@ -7,6 +7,7 @@ use super::wire::{Reader, Wire};
 /// The field of every options message that holds options as they were spelled.
 pub(super) const UNINTERPRETED: u32 = 999;
 /// Values of [`Field::label`].
+pub(super) const OPTIONAL: i32 = 1;
 pub(super) const REQUIRED: i32 = 2;
 pub(super) const REPEATED: i32 = 3;
 /// Values of [`Field::kind`] that are no scalars.
@@ -266,6 +267,22 @@ pub(super) fn camel_case(name: &str) -> String {
         camel.extend(chars);
     }
     camel
+}
+
+/// `userId` as `user_id`.
+pub(super) fn snake_case(name: &str) -> String {
+    let spell = |it: char| {
+        it.is_ascii_uppercase()
+            .then_some('_')
+            .into_iter()
+            .chain([it.to_ascii_lowercase()])
+    };
+    name.chars().flat_map(spell).collect()
+}
+
+/// The name of the message that the map `field` stands for.
+pub(super) fn entry_name(field: &str) -> String {
+    camel_case(&format!("_{field}")) + "Entry"
 }
 
 fn options_of_types(

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::descriptor::snake_case;
 use super::types::{Field, Form, Kind, Label, Message, MessageId, Types};
 use super::walk::NANOS_PER_SECOND;
 use super::wire::{Scalar, Wire};
@@ -47,6 +48,9 @@ impl<'a> Encoder<'a> {
             (Form::Value, Json::Bool(_)) => 3,
             (Form::Value, Json::Object(_)) => 4,
             (Form::Value, Json::Array(_)) => 5,
+            (Form::Any, Json::Object(members)) if json.get("@type").is_some() => {
+                return self.any(json, members, deeper(depth)?, out);
+            }
             (_, Json::Object(members)) => {
                 return self.object(message, members, deeper(depth)?, out);
             }
@@ -56,10 +60,48 @@ impl<'a> Encoder<'a> {
         field.map_or(Ok(()), |it| self.field(it, json, depth, out))
     }
 
-    fn object(
+    /// An `Any` as `@type` beside the fields of that message, or beside the `value` of a well-known type.
+    fn any(
+        &mut self,
+        json: &Json,
+        members: &[(String, Json)],
+        depth: usize,
+        out: &mut Vec<u8>,
+    ) -> Encoded {
+        let given = json.get("@type").unwrap_or(json);
+        let url = given.as_str().unwrap_or_default();
+        let known =
+            "type.googleapis.com/ and the full name of a message of the schema or its imports";
+        let message = self
+            .types
+            .of_url(url)
+            .ok_or_else(|| expected(known, given).in_field("@type"))?;
+        let mut bytes = Vec::new();
+        if message.form.is_well_known() {
+            let value = json.get("value").filter(|_| members.len() == 2);
+            let value =
+                value.ok_or_else(|| PayloadError::new("give only \"value\" beside this @type"))?;
+            self.message(message, value, depth, &mut bytes)
+                .map_err(|it| it.in_field("value"))?;
+        } else {
+            self.object(
+                message,
+                members.iter().filter(|it| it.0 != "@type"),
+                depth,
+                &mut bytes,
+            )?;
+        }
+        Wire::Bytes(url.as_bytes()).write(1, out);
+        if !bytes.is_empty() {
+            Wire::Bytes(&bytes).write(2, out);
+        }
+        Ok(())
+    }
+
+    fn object<'j>(
         &mut self,
         message: &'a Message,
-        members: &[(String, Json)],
+        members: impl IntoIterator<Item = &'j (String, Json)>,
         depth: usize,
         out: &mut Vec<u8>,
     ) -> Encoded {
@@ -231,7 +273,18 @@ fn write_short_form(form: Form, json: &Json, out: &mut Vec<u8>) -> Encoded {
         Form::Decimal => (json.as_number().or_else(|| json.as_str()))
             .and_then(|it| write_decimal(it, out))
             .ok_or_else(|| expected("a decimal", json)),
-        Form::Object | Form::Entry | Form::Bare | Form::Value => Err(expected("an object", json)),
+        Form::FieldMask => {
+            let paths = json
+                .as_str()
+                .ok_or_else(|| expected("paths such as \"name,userId\"", json))?;
+            for path in paths.split(',').filter(|it| !it.is_empty()) {
+                Wire::Bytes(snake_case(path).as_bytes()).write(1, out);
+            }
+            Ok(())
+        }
+        Form::Object | Form::Entry | Form::Bare | Form::Value | Form::Any => {
+            Err(expected("an object", json))
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::descriptor::{self, ENUM, File, GROUP, MESSAGE, REPEATED, REQUIRED, camel_case, join};
 use super::read::MAX_NAME_BYTES;
-use super::tokens::{escape, unescape};
+use super::tokens::{escape, is_word, unescape};
 use super::types::{Enum, EnumId, Field, Form, Kind, Label, Message, MessageId, Types};
 use super::wire::{MAX_NUMBER, Scalar};
 use crate::error::shortened;
@@ -16,7 +16,9 @@ const MAX_BYTES_OF_ALL_NAMES: usize = 2 << 20;
 const PACKED: u32 = 2;
 
 /// The messages with a form of their own, if they have these fields. A star marks a list.
-const FORMS: [(&str, &str, Form); 15] = [
+const FORMS: [(&str, &str, Form); 17] = [
+    ("google.protobuf.Any", "1:string 2:bytes", Form::Any),
+    ("google.protobuf.FieldMask", "1*string", Form::FieldMask),
     (
         "google.protobuf.Timestamp",
         "1:int64 2:int32",
@@ -128,9 +130,7 @@ impl Linker {
         let scope = &file.package;
         self.package_bytes = join(scope, "").len();
         if !scope.is_empty() {
-            scope
-                .split('.')
-                .try_fold(String::new(), |scope, part| full_name(&scope, part))?;
+            full_name("", scope)?;
         }
         self.declare(&mut file.messages, &file.enums, scope)
     }
@@ -195,8 +195,14 @@ impl Linker {
         for (message, id) in file.messages.iter_mut().zip(top) {
             self.define(message, *id)?;
         }
+        let mut services = BTreeSet::new();
         for service in &mut file.services {
             let scope = full_name(&file.package, &service.name)?;
+            self.require(
+                services.insert(&service.name),
+                &scope,
+                "this name is used twice",
+            )?;
             for method in &mut service.methods {
                 let place = full_name(&scope, &method.name)?;
                 self.resolve(&file.package, &mut method.input, &place)?;
@@ -389,6 +395,14 @@ impl Linker {
             let always = places.filter(|(_, it)| it.label != Label::Optional && !it.is_extension());
             message.always = always.map(|it| it.0).collect();
         }
+        if self.types.messages.iter().any(|it| it.form == Form::Any) {
+            self.types.by_name = self
+                .names
+                .types
+                .values()
+                .filter_map(|it| it.message())
+                .collect();
+        }
         (self.types, self.names)
     }
 }
@@ -448,11 +462,7 @@ fn search<T: Copy>(all: &BTreeMap<String, T>, scope: &str, name: &str) -> Option
 /// The full name of something that `scope` declares. A descriptor can hold any string there.
 fn full_name(scope: &str, name: &str) -> Result<String, SchemaError> {
     let full = join(scope, name);
-    let is_word = name.starts_with(|it: char| !it.is_ascii_digit())
-        && name
-            .bytes()
-            .all(|it| it.is_ascii_alphanumeric() || it == b'_');
-    if !is_word {
+    if !is_word(name) {
         return Err(SchemaError(format!("\"{}\" is no name", shortened(&full))));
     }
     if full.len() > MAX_NAME_BYTES || full.split('.').count() > MAX_DEPTH {

@@ -1,6 +1,6 @@
 //! Options, from their spelling to the bytes that protoc makes of it, and back to one spelling.
 //!
-//! An option that no import declares, or whose value does not fit, stays as it was spelled. Confluent takes those too.
+//! An option that no import declares, or whose value does not fit, stays as it was spelled. Confluent stores those too.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -14,6 +14,7 @@ use super::link::Names;
 use super::tokens::{Tokens, escape, unescape};
 use super::types::{Field, Kind, Label, Message, MessageId, Types};
 use super::wire::{Reader, Scalar, Wire};
+use crate::error::shortened;
 use crate::{Leaf, MAX_DEPTH, SchemaError};
 
 /// The most work for the options of one file: a step is a byte of text, or a name that is compared.
@@ -32,7 +33,7 @@ pub(super) struct Options {
 }
 
 /// A value in Protobuf's text format.
-enum Value {
+pub(super) enum Value {
     /// A number or a symbol.
     Word(String),
     Bytes(Vec<u8>),
@@ -58,15 +59,41 @@ impl Options {
         }
     }
 
+    /// The first standard option in `bytes` whose value is not of its type. Those that are newer than we know pass.
+    pub(super) fn misfit(&self, target: &str, scope: &str, bytes: &[u8]) -> Option<SchemaError> {
+        let fields = &self.types[self.target(target)?].fields;
+        Reader(bytes)
+            .map_while(Result::ok)
+            .filter_map(spelled)
+            .find_map(|option| {
+                let name = standard_name(&option)?;
+                let field = fields
+                    .iter()
+                    .take_while(|it| !it.is_extension())
+                    .find(|it| it.name == name)?;
+                let fits = match field.kind {
+                    Kind::Scalar(Scalar::Bool) => option.identifier_value().parse::<bool>().is_ok(),
+                    Kind::Scalar(Scalar::String) => option.string_value.is_some(),
+                    Kind::Enum(id) => self.types[id].value(option.identifier_value()).is_some(),
+                    Kind::Scalar(_) | Kind::Message(_) | Kind::Group(_) | Kind::Unknown => true,
+                };
+                (!fits).then(|| {
+                    let (kind, found) =
+                        (self.types.type_name(field), shortened(&value_text(&option)));
+                    let colon = if scope.is_empty() { "" } else { ": " };
+                    SchemaError(format!(
+                        "{scope}{colon}the option {name} takes a {kind}, and has {found}"
+                    ))
+                })
+            })
+    }
+
     /// Replaces what is spelled in `bytes`, which are a message `target` such as `FieldOptions`, with its fields.
     pub(super) fn interpret(&self, target: &str, scope: &str, bytes: &mut Vec<u8>) {
         let (target, mut out) = (self.target(target), Vec::new());
         for (number, wire) in Reader(bytes).map_while(Result::ok) {
-            let fields = || {
-                let option = UninterpretedOption::decode(wire.bytes()).ok()?;
-                self.encode(target?, scope, &members(option)?)
-            };
-            match (number == UNINTERPRETED).then(fields).flatten() {
+            match spelled((number, wire)).and_then(|it| self.encode(target?, scope, &members(it)?))
+            {
                 Some(fields) => out.extend(fields),
                 None => wire.write(number, &mut out),
             }
@@ -87,17 +114,15 @@ impl Options {
                     .map(|value| format!("{name} = {}", signed(value))),
             );
         }
-        let records = Reader(bytes).map_while(Result::ok);
-        let spelled = records.filter(|it| it.0 == UNINTERPRETED);
         let mut unsorted = Vec::new();
-        for option in spelled.filter_map(|it| UninterpretedOption::decode(it.1.bytes()).ok()) {
+        for option in Reader(bytes).map_while(Result::ok).filter_map(spelled) {
             match self
                 .is_canonical
                 .then(|| self::members(option.clone()))
                 .flatten()
             {
                 Some(members) => unsorted.extend(members),
-                None => lines.push(as_spelled(option)),
+                None => lines.push(as_spelled(&option)),
             }
         }
         lines.extend(sorted(unsorted));
@@ -239,6 +264,39 @@ impl Options {
     }
 }
 
+/// Adds an option as it is spelled to the bytes of an options message.
+pub(super) fn append(option: &UninterpretedOption, bytes: &mut Vec<u8>) {
+    Wire::Bytes(&option.encode_to_vec()).write(UNINTERPRETED, bytes);
+}
+
+/// Takes the spelled options that `is_meant` out of the bytes of an options message.
+pub(super) fn extract(
+    bytes: &mut Vec<u8>,
+    is_meant: impl Fn(&UninterpretedOption) -> bool,
+) -> Vec<UninterpretedOption> {
+    let mut taken = Vec::new();
+    for (number, wire) in Reader(&std::mem::take(bytes)).map_while(Result::ok) {
+        match spelled((number, wire)).filter(&is_meant) {
+            Some(option) => taken.push(option),
+            None => wire.write(number, bytes),
+        }
+    }
+    taken
+}
+
+/// The name of an option, if it is one word without parentheses.
+pub(super) fn standard_name(option: &UninterpretedOption) -> Option<&str> {
+    match &option.name[..] {
+        [only] if !only.is_extension => Some(&only.name_part),
+        _ => None,
+    }
+}
+
+/// The option in a record of an options message, if it is not interpreted.
+fn spelled((number, wire): (u32, Wire<'_>)) -> Option<UninterpretedOption> {
+    (number == UNINTERPRETED).then(|| UninterpretedOption::decode(wire.bytes()).ok())?
+}
+
 fn scalar_text(scalar: Scalar, wire: Wire<'_>) -> String {
     #[expect(
         clippy::wildcard_enum_match_arm,
@@ -254,27 +312,30 @@ fn scalar_text(scalar: Scalar, wire: Wire<'_>) -> String {
     }
 }
 
-/// The parser takes no sign before a word, outside of braces.
+/// protoc takes no sign before a word, outside of braces.
 fn signed(value: &str) -> &str {
     if value == "-inf" { "-1e999" } else { value }
 }
 
-fn as_spelled(option: UninterpretedOption) -> String {
+fn as_spelled(option: &UninterpretedOption) -> String {
     let parts = option.name.iter().map(|it| match it.is_extension {
         true => format!("({})", it.name_part),
         false => it.name_part.clone(),
     });
     let name = parts.collect::<Vec<_>>().join(".");
-    let value = match (word(&option), option.string_value) {
+    format!("{name} = {}", signed(&value_text(option)))
+}
+
+pub(super) fn value_text(option: &UninterpretedOption) -> String {
+    match (word(option), &option.string_value) {
         (Some(word), _) => word,
-        (None, Some(bytes)) => format!("\"{}\"", escape(&bytes)),
-        (None, None) => format!("{{ {} }}", option.aggregate_value.unwrap_or_default()),
-    };
-    format!("{name} = {}", signed(&value))
+        (None, Some(bytes)) => format!("\"{}\"", escape(bytes)),
+        (None, None) => format!("{{ {} }}", option.aggregate_value()),
+    }
 }
 
 /// Each member as `name: value`, by name. The items of a list keep their order.
-fn sorted(mut members: Vec<(String, Value)>) -> Vec<String> {
+pub(super) fn sorted(mut members: Vec<(String, Value)>) -> Vec<String> {
     members.sort_by(|a, b| a.0.cmp(&b.0));
     let spell = |(name, value): (String, Value)| match value {
         Value::Word(word) => format!("{name}: {}", word.strip_suffix(".0").unwrap_or(&word)),
@@ -284,7 +345,7 @@ fn sorted(mut members: Vec<(String, Value)>) -> Vec<String> {
     members.into_iter().map(spell).collect()
 }
 
-fn word(option: &UninterpretedOption) -> Option<String> {
+pub(super) fn word(option: &UninterpretedOption) -> Option<String> {
     (option.identifier_value.clone())
         .or_else(|| option.positive_int_value.map(|it| it.to_string()))
         .or_else(|| option.negative_int_value.map(|it| it.to_string()))
@@ -296,7 +357,7 @@ fn word(option: &UninterpretedOption) -> Option<String> {
 }
 
 /// `(a).b = 1` as `[a] { b: 1 }`.
-fn members(option: UninterpretedOption) -> Option<Vec<(String, Value)>> {
+pub(super) fn members(option: UninterpretedOption) -> Option<Vec<(String, Value)>> {
     if option.name.len() > MAX_DEPTH / 2 {
         return None;
     }
@@ -362,7 +423,6 @@ fn parse_value(tokens: &mut Peekable<Tokens<'_>>, depth: usize) -> Option<Value>
     match tokens.next().filter(|_| depth + 1 < MAX_DEPTH / 2)? {
         "{" => parse_message(tokens, Some("}"), depth + 1),
         "<" => parse_message(tokens, Some(">"), depth + 1),
-        "-" => Some(Value::Word(format!("-{}", tokens.next()?))),
         word => Some(Value::Word(word.to_owned())),
     }
 }

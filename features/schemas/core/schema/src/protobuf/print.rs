@@ -1,9 +1,10 @@
-//! A linked descriptor as text.
+//! A descriptor as text.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::descriptor::{
-    Enum, Field, File, GROUP, Message, REPEATED, REQUIRED, Range, Service, camel_case, join,
+    Enum, Field, File, GROUP, Message, REPEATED, REQUIRED, Range, Service, camel_case, entry_name,
+    join,
 };
 use super::options::Options;
 use super::tokens::escape;
@@ -15,6 +16,8 @@ const MAX_PRINTED_BYTES: usize = 4 * MAX_SCHEMA_BYTES;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Style {
+    /// For a file that comes from the parser. Its names and options stay as they are written.
+    Unlinked,
     /// In the order of the descriptor. Every declared message keeps its index.
     AsDeclared,
     /// One text for all spellings of a schema: imports by name, fields by number, and every map as `map<K, V>`.
@@ -22,6 +25,11 @@ pub(super) enum Style {
     /// The same with each import once, and with symbols by number and name. It is only compared: the first symbol is the default
     /// in proto2 and must be 0 in proto3, so a text that is stored keeps their order.
     Canonical,
+}
+
+/// The text of a parsed file, which needs none of its imports.
+pub(super) fn unlinked(parsed: &File) -> Result<String, SchemaError> {
+    file(parsed, &Options::default(), Style::Unlinked)
 }
 
 pub(super) fn file(file: &File, options: &Options, style: Style) -> Result<String, SchemaError> {
@@ -78,7 +86,7 @@ struct Scope<'a> {
     name: &'a str,
     /// The messages that have a declaration of their own.
     declared: Vec<&'a Message>,
-    /// Groups and entries of maps by `.full.name`, until their field has declared them.
+    /// Groups and entries of maps by the type name of their field, until that has declared them.
     inline: BTreeMap<String, &'a Message>,
 }
 
@@ -92,13 +100,17 @@ impl Printer<'_> {
         fields: &[Field],
         extensions: &[Field],
     ) -> Scope<'m> {
-        let full = |local: &str| format!(".{}", join(name, local));
-        let entry_name = |it: &Field| full(&(camel_case(&format!("_{}", it.name)) + "Entry"));
+        let full = |local: &str| match self.style {
+            Style::Unlinked => local.to_owned(),
+            Style::AsDeclared | Style::Normalized | Style::Canonical => {
+                format!(".{}", join(name, local))
+            }
+        };
         let lists = fields
             .iter()
             .filter(|it| it.label == REPEATED && it.kind != GROUP);
         let maps: BTreeSet<_> = lists
-            .filter(|it| it.type_name == entry_name(it))
+            .filter(|it| it.type_name == full(&entry_name(&it.name)))
             .map(|it| &it.type_name)
             .collect();
         let groups = fields
@@ -113,8 +125,12 @@ impl Printer<'_> {
         };
         for message in messages.iter().rev() {
             let name = full(&message.name);
-            // A declared message would get another index if an entry before it became a `map<K, V>`.
-            let may_go = self.style != Style::AsDeclared || scope.declared.is_empty();
+            let may_go = match self.style {
+                Style::Unlinked => message.is_implied(),
+                // A declared message would get another index if an entry before it became a `map<K, V>`.
+                Style::AsDeclared => scope.declared.is_empty(),
+                Style::Normalized | Style::Canonical => true,
+            };
             if groups.contains(&name) || (may_go && maps.contains(&name) && message.is_map_entry())
             {
                 scope.inline.insert(name, message);
@@ -202,7 +218,7 @@ impl Printer<'_> {
                     _ => format!("default = {it}"),
                 }),
         );
-        if field.json_name != camel_case(&field.name) {
+        if !field.json_name.is_empty() && field.json_name != camel_case(&field.name) {
             options.push(format!(
                 "json_name = \"{}\"",
                 escape(field.json_name.as_bytes())
@@ -213,7 +229,10 @@ impl Printer<'_> {
             &field.name,
             format!("= {}{}", field.number, bracketed(&options)),
         );
-        let may_declare = field.kind == GROUP || field.label == REPEATED;
+        let is_own_entry = |it: &&Message| it.is_map_entry() && it.name == entry_name(name);
+        let may_declare = field.kind == GROUP
+            || (field.label == REPEATED
+                && scope.inline.get(&field.type_name).is_some_and(is_own_entry));
         match may_declare
             .then(|| scope.inline.remove(&field.type_name))
             .flatten()
@@ -310,7 +329,7 @@ impl Printer<'_> {
         key: impl Fn(&T) -> K,
     ) -> Vec<T> {
         let mut items: Vec<_> = items.into_iter().collect();
-        if self.style != Style::AsDeclared {
+        if matches!(self.style, Style::Normalized | Style::Canonical) {
             items.sort_by_key(key);
         }
         items

@@ -1,5 +1,6 @@
 mod pairs;
 mod payloads;
+mod spellings;
 mod texts;
 
 use crate::{Format, Import, Rules, Schema, SchemaError};

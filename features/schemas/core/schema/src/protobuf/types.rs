@@ -28,6 +28,8 @@ pub(super) struct Types {
     pub enums: Vec<Enum>,
     /// The messages that a first index counts.
     pub top: Vec<MessageId>,
+    /// The messages in the order of their full names. Only an `Any` needs it, so it is empty without one.
+    pub by_name: Vec<MessageId>,
 }
 
 #[derive(Debug, Default)]
@@ -68,6 +70,9 @@ pub(super) enum Form {
     Duration,
     /// `confluent.type.Decimal`.
     Decimal,
+    /// Only Protobuf's own JSON has a form for it, and for the next.
+    Any,
+    FieldMask,
 }
 
 #[derive(Debug, Clone)]
@@ -166,6 +171,15 @@ impl Types {
         local.and_then(find).or_else(|| find(name))
     }
 
+    /// The message that the URL of an `Any` names.
+    pub(super) fn of_url(&self, url: &str) -> Option<&Message> {
+        let (_, name) = url.rsplit_once('/')?;
+        let place = self
+            .by_name
+            .binary_search_by(|it| self[*it].name.as_str().cmp(name));
+        self.by_name.get(place.ok()?).map(|it| &self[*it])
+    }
+
     /// The key and the value, if `field` is a map.
     #[inline]
     pub(super) fn entry(&self, field: &Field) -> Option<(&Message, &Field, &Field)> {
@@ -214,6 +228,13 @@ impl Message {
 
     pub(super) fn oneof_name(&self, field: &Field) -> Option<&str> {
         self.oneofs.get(field.oneof?).map(String::as_str)
+    }
+}
+
+impl Form {
+    /// Whether Protobuf's own JSON has a form for it. An `Any` holds such a message under `value`.
+    pub(super) const fn is_well_known(self) -> bool {
+        !matches!(self, Self::Object | Self::Entry | Self::Decimal)
     }
 }
 

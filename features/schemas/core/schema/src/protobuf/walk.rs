@@ -4,6 +4,7 @@
 //! So the records of a message are collected first, and then visited field by field. A field without presence shows its
 //! default, and any other that is absent is left out. Maps are in the order of their keys. Unknown fields are skipped.
 
+mod native;
 mod pick;
 
 use std::collections::BTreeMap;
@@ -47,10 +48,14 @@ pub(super) fn payload(
 
 /// Whether `payload` is a message `root`, and has none but its fields.
 pub(super) fn fits_exactly(types: &Types, root: MessageId, bytes: &[u8]) -> bool {
-    let is_known = |(number, wire)| types[root].find(number).is_some_and(|it| it.1.takes(wire));
     let budget = &mut Budget::for_payload(bytes.len());
-    Reader(bytes).all(|it| it.is_ok_and(is_known))
+    has_only_fields_of(&types[root], bytes)
         && payload(types, root, bytes, budget, &mut Ignore).is_ok()
+}
+
+fn has_only_fields_of(message: &Message, bytes: &[u8]) -> bool {
+    let is_known = |(number, wire)| message.find(number).is_some_and(|it| it.1.takes(wire));
+    Reader(bytes).all(|it| it.is_ok_and(is_known))
 }
 
 struct Walker<'a, 'b, V> {
@@ -88,10 +93,15 @@ impl<'a, V: Visitor> Walker<'a, '_, V> {
             (Form::Timestamp | Form::Duration, _) => self.time(message.form, &run),
             (Form::Decimal, _) if self.visitor.is_native() => Ok(false),
             (Form::Decimal, _) => self.decimal(&run),
-            (Form::Object | Form::Entry | Form::Bare, _) => Ok(false),
+            (Form::Any, _) if self.visitor.is_native() => self.any(&run, depth),
+            (Form::FieldMask, _) if self.visitor.is_native() => self.field_mask(&run),
+            (Form::Object | Form::Entry | Form::Bare | Form::Any | Form::FieldMask, _) => Ok(false),
         }?;
         if !is_done {
-            self.object(message, run, deeper(depth)?)?;
+            let depth = deeper(depth)?;
+            self.visitor.begin_object()?;
+            self.members(message, run, depth)?;
+            self.visitor.end_object()?;
         }
         self.records.truncate(start);
         Ok(())
@@ -161,19 +171,24 @@ impl<'a, V: Visitor> Walker<'a, '_, V> {
     /// Checks a value that is not shown. A consumer's parser reads it all the same.
     #[cold]
     fn check(&mut self, field: &'a Field, at: usize, depth: usize) -> Walked {
+        let checked = self.unseen(|walker| walker.single(field, at..at + 1, deeper(depth)?));
+        checked.map_err(|it| it.in_field(&field.name))
+    }
+
+    /// Walks without the visitor.
+    fn unseen(&mut self, walk: impl FnOnce(&mut Walker<'a, '_, Ignore>) -> Walked) -> Walked {
         let mut walker = Walker {
             types: self.types,
             records: std::mem::take(&mut self.records),
             budget: self.budget,
             visitor: &mut Ignore,
         };
-        let checked = deeper(depth).and_then(|depth| walker.single(field, at..at + 1, depth));
+        let walked = walk(&mut walker);
         self.records = walker.records;
-        checked.map_err(|it| it.in_field(&field.name))
+        walked
     }
 
-    fn object(&mut self, message: &'a Message, mut run: Run, depth: usize) -> Walked {
-        self.visitor.begin_object()?;
+    fn members(&mut self, message: &'a Message, mut run: Run, depth: usize) -> Walked {
         let mut always = message.always.as_slice();
         loop {
             let present = self.slice(&run).first().map_or(REPLACED, |it| it.0);
@@ -185,7 +200,7 @@ impl<'a, V: Visitor> Walker<'a, '_, V> {
                 _ => present,
             };
             let Some(field) = message.fields.get(place) else {
-                return self.visitor.end_object();
+                return Ok(());
             };
             let own = self.take(&mut run, place);
             let is_native = self.visitor.is_native() && !field.is_extension();

@@ -227,6 +227,11 @@ impl Scalar {
         SCALARS.iter().find(|it| it.1 == kind).map(|it| it.0)
     }
 
+    /// The number in a descriptor of the scalar with this name.
+    pub(super) fn kind_of(name: &str) -> Option<i32> {
+        SCALARS.iter().find(|it| it.2 == name).map(|it| it.1)
+    }
+
     pub(super) fn name(self) -> &'static str {
         SCALARS.iter().find(|it| it.0 == self).map_or("", |it| it.2)
     }

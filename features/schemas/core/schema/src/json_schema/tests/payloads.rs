@@ -19,6 +19,8 @@ fn a_text_is_stored_without_spaces_and_normalized_with_sorted_keys() {
 
 #[test]
 fn each_keyword_takes_one_value_and_refuses_another() {
+    // Some of these are no new schemas, but earlier releases have stored them.
+    let schema = |text: &str| parse(text, &[], Rules::Stored).unwrap();
     #[rustfmt::skip]
     let cases = [
         ("{'type': 'integer'}", "1.0", "1.5", "expected integer, and found 1.5"),
@@ -195,6 +197,8 @@ fn what_is_not_checked_refuses_no_value() {
 
 #[test]
 fn classes_mean_what_they_do_in_ecmascript() {
+    // Some of these are no new schemas, but earlier releases have stored them.
+    let schema = |text: &str| parse(text, &[], Rules::Stored).unwrap();
     for (pattern, good, bad) in [
         (r"^[+-\\d]+$", "-1+", "A"),
         (r"^[+--]+$", "+,-", "A"),

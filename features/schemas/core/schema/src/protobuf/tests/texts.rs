@@ -235,7 +235,7 @@ fn every_built_in_file_is_a_schema() {
 
 #[test]
 fn what_protoc_refuses_and_confluent_takes_is_taken() {
-    schema("message A { int32 user_id = 1; int32 userid = 2 [(no.such) = 1, packed = 7]; }");
+    schema("message A { int32 user_id = 1; int32 userid = 2 [(no.such) = 1]; }");
     schema("enum A { UNKNOWN = 0; } enum B { UNKNOWN = 0; }");
     schema(
         "import \"google/protobuf/newer.proto\"; message A { int32 extend = 1; int32 extensions = 2; }",
@@ -282,12 +282,13 @@ fn what_is_no_schema_gets_one_line() {
         ("abcd".to_owned(), "the schema is neither Protobuf text nor a FileDescriptorProto"),
         ("message A {".repeat(10_000), "line 1, column 3"),
         (";".repeat(60_000), "the schema has more than 50000 words and signs"),
-        (format!("option a = \"\n{}", ";".repeat(60_000)), "the schema has more than 50000 words and signs"),
+        (format!("option a = \"\n{}", ";".repeat(60_000)), "line 1, column 12: expected a string between two quotes"),
         (format!("option {}a = 1;", "a.".repeat(200_000)), "the schema has more than 50000 words and signs"),
         ("IgAiACIA".repeat(10_000), "the schema and its imports have more than 20000 fields and types"),
         (format!("package {};", "a".repeat(600)), "aaaa"),
-        (format!("extend {} a {{}}", "a . ".repeat(300)), "a name has more than 512 bytes"),
-        (format!("message A {{ extensions {ranges} 400 [(a) = \"{}\"]; }}", "a".repeat(200)), "the ranges of extensions have too many options"),
+        (format!("extend {} {{\n{}}}", "a".repeat(100_000), "optional M m = 1;\n".repeat(50)), "line 43, column 1: too many fields"),
+        (format!("message A {{ extensions {ranges} 400 [(a) = \"{}\"]\n; }}", "a".repeat(20_000)), "line 2, column 1: too many fields, ranges"),
+        ("option java_package = 5;".to_owned(), "the option java_package takes a string, and has 5"),
     ];
     for (text, start) in cases {
         let reason = refusal(&text);
@@ -325,6 +326,7 @@ fn an_import_and_a_normalized_text_keep_the_limits_of_a_schema() {
 fn options_that_nest_without_end_stay_as_they_were_spelled() {
     let head = "syntax = \"proto2\"; import \"google/protobuf/descriptor.proto\"; message R { optional R r = 1; optional int32 i = 2; }
         extend google.protobuf.FileOptions { optional R o = 5000; }";
+    let schema = |text: &str| parse(text, &[], Rules::Stored).unwrap();
     for levels in [3, 30, 31, 32, 2_000] {
         let dotted = format!("(o){}.i = 1", ".r".repeat(levels));
         let braces = format!(
