@@ -6,6 +6,7 @@ mod lists;
 mod read;
 mod register;
 mod settings;
+pub(crate) mod tags;
 
 use bytes::Bytes;
 use chronik_model::rights::Operation::{self, Describe};
@@ -175,6 +176,7 @@ pub(crate) static ROUTES: &[Route] = &[
     route("DELETE", "subjects/{subject}/versions/{version}", Current, delete::version),
     route("GET", "subjects/{subject}/versions/{version}/schema", Current, read::text_by_version),
     route("GET", "subjects/{subject}/versions/{version}/referencedby", Current, lists::referrers),
+    route("POST", "subjects/{subject}/versions/{version}/tags", Current, tags::change),
     route("POST", "compatibility/subjects/{subject}/versions", Current, register::check),
     route("POST", "compatibility/subjects/{subject}/versions/{version}", Current, register::check),
     route("GET", "config", Current, settings::config),

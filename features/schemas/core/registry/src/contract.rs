@@ -106,6 +106,18 @@ impl RuleSet {
         self
     }
 
+    /// Without the rules of these names.
+    pub(crate) fn without(mut self, names: &BTreeSet<String>) -> Self {
+        for rules in [
+            &mut self.migration_rules,
+            &mut self.domain_rules,
+            &mut self.encoding_rules,
+        ] {
+            rules.retain(|it| !names.contains(&it.name));
+        }
+        self
+    }
+
     /// Refuses rules that a client could not read or run.
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         const OF_VERSIONS: [&str; 3] = ["UPGRADE", "DOWNGRADE", "UPDOWN"];

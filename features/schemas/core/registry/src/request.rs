@@ -114,7 +114,14 @@ impl Request {
     pub fn is_heavy(&self) -> bool {
         matches!(self.route.method, "POST" | "PUT")
             || self.route.path == "schemas"
-            || self.parameter("format") == Some("serialized")
+            || self.parses_schemas()
+    }
+
+    /// Whether each schema of its answer may have to be parsed.
+    pub(crate) fn parses_schemas(&self) -> bool {
+        ["format", "findTags"]
+            .iter()
+            .any(|it| self.parameter(it).is_some())
     }
 
     /// Whether it asks how the registry is, as `doctor` does.

@@ -8,6 +8,7 @@ mod outside;
 mod requests;
 mod rights;
 mod spellings;
+mod tags;
 
 use std::ops::RangeFrom;
 

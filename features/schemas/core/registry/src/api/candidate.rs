@@ -8,6 +8,7 @@ use chronik_schema::{Format, Rules, Schema, SchemaError};
 use serde::Deserialize;
 
 use super::Step;
+use super::tags::TagChanges;
 use crate::contract::VERSION_PROPERTY;
 use crate::settings::Config;
 use crate::{Definition, Image, Metadata, Refusal, RuleSet, Version, subject};
@@ -17,11 +18,13 @@ const MAX_PARSED_BYTES: usize = 128 << 20;
 
 /// The body of a request with a schema.
 #[derive(Deserialize)]
-struct Body {
-    id: Option<i32>,
-    version: Option<i32>,
+pub(super) struct Body {
+    pub(super) id: Option<i32>,
+    pub(super) version: Option<i32>,
     #[serde(flatten)]
-    definition: Definition,
+    pub(super) tags: TagChanges,
+    #[serde(flatten)]
+    pub(super) definition: Definition,
 }
 
 /// A schema that was sent for a subject.
@@ -44,13 +47,18 @@ pub(super) struct Candidate<'a> {
 }
 
 impl<'a> Candidate<'a> {
-    /// Reads the body. Without a text it means that of the latest version, which so gets other metadata or rules.
+    /// Reads the body.
     pub(super) fn read(step: &mut Step<'a>, subject: String) -> Result<Self, Refusal> {
-        let (image, body) = (step.image, step.request.body::<Body>()?);
-        let mut definition = body.definition;
+        Self::new(step, subject, step.request.body()?)
+    }
+
+    /// A body without a text means that of the latest version, which so gets other metadata, rules or tags.
+    pub(super) fn new(step: &mut Step<'a>, subject: String, body: Body) -> Result<Self, Refusal> {
+        let (image, mut definition, names_tags) =
+            (step.image, body.definition, body.tags.names_tags());
         definition.rule_set.iter().try_for_each(RuleSet::check)?;
         if definition.text.trim().is_empty() {
-            let adds = definition.metadata.is_some() || definition.rule_set.is_some();
+            let adds = names_tags || definition.metadata.is_some() || definition.rule_set.is_some();
             let latest = image.live(&subject).next_back().filter(|_| adds);
             let empty = || Refusal::invalid_schema("the field schema is empty");
             definition = Definition {
@@ -61,6 +69,8 @@ impl<'a> Candidate<'a> {
         }
         let (context, config) = (subject::context_of(&subject), image.config(&subject));
         let deleted = settle_references(step, context, &mut definition)?;
+        let tagged = body.tags.apply(image, &subject, &mut definition);
+        tagged.map_err(Refusal::invalid_schema)?;
         let parse = |rules| image.parse(context, &definition, rules);
         let (schema, fault) = match parse(Rules::New) {
             Ok(schema) => (schema, None),
@@ -92,7 +102,10 @@ impl<'a> Candidate<'a> {
             subject,
             config,
             id: body.id.filter(|it| *it >= 0),
-            number: body.version.filter(|it| *it != 0),
+            number: body
+                .version
+                .filter(|it| *it != 0)
+                .or_else(|| names_tags.then_some(-1)),
             definition,
             sent,
             schema,

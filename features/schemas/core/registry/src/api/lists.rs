@@ -54,9 +54,16 @@ pub(super) fn schemas(step: &mut Step<'_>) -> Answer {
         .filter(|it| !request.is_set("latestOnly") || is_latest(it))
         .filter(|it| rule_type.is_none_or(|name| has_rule(it, name)));
     let versions = request.page(versions, USUAL_SCHEMAS)?;
+    let parsed_bytes = |it| {
+        if request.parses_schemas() {
+            image.bytes_to_parse(it)
+        } else {
+            0
+        }
+    };
     let bytes = versions
         .iter()
-        .map(|it| it.subject.len() + it.definition.bytes());
+        .map(|it| it.subject.len() + it.definition.bytes().max(parsed_bytes(it)));
     if bytes.sum::<usize>() > MAX_LISTED_BYTES {
         let why = format!(
             "These schemas have more than {MAX_LISTED_BYTES} bytes: ask for fewer with limit and offset"

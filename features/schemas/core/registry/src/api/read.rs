@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 
 use chronik_model::rights::Operation::Describe;
-use chronik_schema::{Format, Guid};
+use chronik_schema::{Format, Guid, SchemaTags};
 use serde::Serialize;
 
-use super::{Answer, Step, answer};
+use super::{Answer, Step, answer, tags};
 use crate::contract::is_default;
 use crate::{Definition, Refusal, Version, subject};
 
@@ -20,6 +20,8 @@ pub(super) struct Shown<'a> {
     guid: String,
     #[serde(flatten)]
     definition: Cow<'a, Definition>,
+    #[serde(skip_serializing_if = "is_default")]
+    schema_tags: Vec<SchemaTags>,
     ts: i64,
     deleted: bool,
     #[serde(skip_serializing_if = "is_default")]
@@ -86,17 +88,21 @@ pub(super) fn by_metadata(step: &mut Step<'_>) -> Answer {
     )?)
 }
 
-/// A version as the parameters `format` and `referenceFormat` want it.
+/// A version as the parameters `format`, `referenceFormat` and `findTags` want it. A client names a `format` before it
+/// knows the schema's language, so that of another language changes nothing.
 pub(super) fn show<'a>(step: &Step<'_>, version: &'a Version) -> Result<Shown<'a>, Refusal> {
     let mut definition = Cow::Borrowed(&*version.definition);
-    if definition.format == Format::Protobuf
-        && step.request.parameter("format") == Some("serialized")
-    {
-        let schema = step
-            .image
-            .schema(version)
-            .map_err(Refusal::invalid_schema)?;
-        definition.to_mut().text = schema.serialized().unwrap_or_default();
+    let schema = || step.image.schema(version);
+    let text = match (definition.format, step.request.parameter("format")) {
+        (Format::Avro, Some("resolved")) => schema().and_then(|it| it.resolved()),
+        (Format::Protobuf, Some("serialized")) => schema().map(|it| it.serialized()),
+        (Format::Protobuf, Some("ignore_extensions")) => {
+            schema().and_then(|it| it.without_extensions())
+        }
+        _ => Ok(None),
+    };
+    if let Some(text) = text.map_err(Refusal::invalid_schema)? {
+        definition.to_mut().text = text;
     }
     if step.request.parameter("referenceFormat") == Some("qualified") {
         for reference in &mut definition.to_mut().references {
@@ -109,6 +115,7 @@ pub(super) fn show<'a>(step: &Step<'_>, version: &'a Version) -> Result<Shown<'a
         id: version.id,
         guid: version.guid.to_string(),
         definition,
+        schema_tags: tags::found(step, version)?,
         ts: version.timestamp_ms,
         deleted: version.is_deleted,
         max_id: None,

@@ -22,10 +22,15 @@ pub(super) fn register(step: &mut Step<'_>) -> Answer {
         step.require(Write, Some(&subject))?;
     }
     subject::check(&subject)?;
-    let mut candidate = Candidate::read(step, subject)?;
-    if let Some(id) = candidate.id {
-        return import(step, candidate, id);
+    let candidate = Candidate::read(step, subject)?;
+    match candidate.id {
+        Some(id) => import(step, candidate, id),
+        None => find_or_add(step, candidate),
     }
+}
+
+/// Answers with the version that is the same, or else makes the next one.
+pub(super) fn find_or_add<'a>(step: &mut Step<'a>, mut candidate: Candidate<'a>) -> Answer {
     let live: Vec<_> = step.image.live(&candidate.subject).rev().collect();
     let same: Vec<_> = match candidate.number {
         None => live.clone(),

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::Relay;
 use super::fetch::{Told, parsed};
 use crate::api::SURVEY;
+use crate::api::tags::TagChanges;
 use crate::contract::or_default;
 use crate::record::to_json;
 use crate::request::escaped;
@@ -20,6 +21,7 @@ use crate::{Decision, Image, Need, Occasion, Reference, Refusal, Request, Rights
 const PAGING: [&str; 2] = ["offset", "limit"];
 const VERSION: &str = "subjects/{subject}/versions/{version}";
 const TEXT: &str = "subjects/{subject}/versions/{version}/schema";
+const REGISTER: &str = "subjects/{subject}/versions";
 const LOOK_UP: &str = "subjects/{subject}";
 
 impl Relay<'_> {
@@ -70,7 +72,7 @@ impl Relay<'_> {
                 }
                 self.send(&request.call(path, &[])?)
             }
-            ("POST", _) => self.with_schema(rights, request, &scope),
+            ("POST", _) if !path.ends_with("/tags") => self.with_schema(rights, request, &scope),
             _ => Err(read_only()),
         }
     }
@@ -144,10 +146,17 @@ impl Relay<'_> {
         struct Body {
             #[serde(default, deserialize_with = "or_default")]
             references: Vec<Reference>,
+            #[serde(flatten)]
+            tags: TagChanges,
         }
         self.require(rights, Some(subject))?;
+        let body: Body = request.body()?;
+        // A registration is passed on as a look-up, which would ignore the tags.
+        if body.tags != TagChanges::default() && request.route.path == REGISTER {
+            return Err(read_only());
+        }
         let mut has_latest = false;
-        for reference in request.body::<Body>()?.references {
+        for reference in body.references {
             let other = subject::within(subject::context_of(subject), &reference.subject);
             let is_readable = |it: &Self| {
                 rights.sees(&other) || it.is_readable(rights, &other, reference.version)

@@ -48,8 +48,8 @@ const SCHEMA: Shape = Open(&[
     ("ruleSet", RULE_SET),
     ("id", Scalar),
     ("version", Scalar),
-    ("schemaTagsToAdd", Unchecked),
-    ("schemaTagsToRemove", Unchecked),
+    ("schemaTagsToAdd", TAGGED),
+    ("schemaTagsToRemove", TAGGED),
     ("propagateSchemaTags", Scalar),
     (
         "compatibility",
@@ -59,13 +59,17 @@ const SCHEMA: Shape = Open(&[
 ]);
 const TAGS: Shape = Closed(&[
     ("newVersion", Scalar),
-    ("tagsToAdd", Unchecked),
-    ("tagsToRemove", Unchecked),
+    ("tagsToAdd", TAGGED),
+    ("tagsToRemove", TAGGED),
     ("metadata", METADATA),
     ("ruleSet", RULE_SET),
     ("rulesToMerge", RULE_SET),
     ("rulesToRemove", List(&Text)),
 ]);
+const TAGGED: Shape = List(&Closed(&[
+    ("schemaEntity", Unchecked),
+    ("tags", List(&Text)),
+]));
 const METADATA: Shape = Closed(&[
     ("tags", Map(&List(&Text))),
     ("properties", Map(&Text)),
