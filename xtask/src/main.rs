@@ -1,5 +1,6 @@
 //! Chores of this repository, in plain Rust so that nothing else has to be installed:
-//! `cargo xtask test`, `cargo xtask check`, `cargo xtask tidy`, `cargo xtask fix`, `cargo xtask mutants`, `cargo xtask race`.
+//! `cargo xtask test`, `cargo xtask check`, `cargo xtask tidy`, `cargo xtask fix`, `cargo xtask mutants`,
+//! `cargo xtask fuzz`, `cargo xtask race`.
 #![expect(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -7,6 +8,7 @@
 )]
 
 mod check;
+mod fuzz;
 mod mutants;
 mod test;
 mod tidy;
@@ -23,6 +25,9 @@ usage: cargo xtask <command>
   mutants [NAME...]   whether the simulator finds every deliberate bug; all of them takes a while
     --quick           begin with the seeds in tools/sim/mutants.md, and do not look far
     --write           put the table into tools/sim/mutants.md
+  fuzz [GROUP...]     libFuzzer on the parsers: schemas, keys, stored, requests; needs a C++ compiler
+    --seconds N       for each group; 600 if not given
+    --no-build        run the fuzzer that was built last
   race [OPTION...]    Chronik beside Apache Kafka on this machine; `race --help` has the options";
 
 /// The race is a program of its own, so that this one stays quick to compile.
@@ -39,6 +44,7 @@ fn main() -> ExitCode {
         ["mutants", options @ ..] => {
             mutants::Options::parse(options).and_then(|options| mutants::run(&options))
         }
+        ["fuzz", arguments @ ..] => fuzz::run(arguments),
         ["race", options @ ..] => check::cargo(&[RACE, options].concat()),
         ["help" | "--help" | "-h"] => {
             println!("{USAGE}");

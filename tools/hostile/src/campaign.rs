@@ -1,7 +1,7 @@
 //! Many inputs, over several threads, with counters.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use chronik_model::rng::Rng;
 
 use crate::case::Case;
 use crate::reduce::{reduce, replay, run};
-use crate::target::{Failure, Target};
+use crate::target::{Failure, Handled, Target};
 use crate::targets::{Share, all};
 
 /// Inputs after which a target that remembers begins anew.
@@ -147,18 +147,17 @@ fn work(plan: &Plan, number: u64, inputs: u64, done: &AtomicU64) -> Report {
             break;
         };
         let count = report.counts.entry(life.target.name()).or_default();
-        if let Err((failure, case)) = life.step(&mut rng, count) {
-            let target = life.target.name();
-            let case = reduce(&mut *life.target, case);
-            let path = case.save(&plan.corpus, target);
-            let path =
-                path.map_or_else(|error| error.to_string(), |path| path.display().to_string());
-            report.found.push(Found {
-                target,
-                failure,
-                path,
-            });
-            break;
+        let input = life.generate(&mut rng);
+        match life.run(input, &plan.corpus) {
+            Ok(handled) => {
+                count.accepted += u64::from(handled.accepted);
+                count.refused += u64::from(!handled.accepted);
+                count.most_held = count.most_held.max(handled.held);
+            }
+            Err(found) => {
+                report.found.push(found);
+                break;
+            }
         }
         done.fetch_add(1, Ordering::Relaxed);
     }
@@ -174,14 +173,14 @@ fn choose(lives: &mut [Life], mut ticket: u64) -> Option<&mut Life> {
 }
 
 /// A target and what it may remember.
-struct Life {
+pub(crate) struct Life {
     share: Share,
     target: Box<dyn Target>,
     past: Vec<Vec<u8>>,
 }
 
 impl Life {
-    fn new((share, target): (Share, Box<dyn Target>)) -> Self {
+    pub(crate) fn new((share, target): (Share, Box<dyn Target>)) -> Self {
         Self {
             share,
             target,
@@ -189,34 +188,38 @@ impl Life {
         }
     }
 
-    fn step(&mut self, rng: &mut Rng, count: &mut Count) -> Result<(), (Failure, Case)> {
+    pub(crate) fn generate(&mut self, rng: &mut Rng) -> Vec<u8> {
+        self.target.generate(rng)
+    }
+
+    pub(crate) fn seal(&self, input: &mut [u8]) {
+        self.target.seal(input);
+    }
+
+    /// A case that fails is shrunk, and saved below `folder`.
+    pub(crate) fn run(&mut self, input: Vec<u8>, folder: &Path) -> Result<Handled, Found> {
+        let handled = run(&mut *self.target, &input);
+        let handled = handled.map_err(|failure| self.found(failure, &input, folder))?;
+        if self.target.remembers() {
+            self.past.push(input);
+        }
         if self.past.len() >= LIFE {
             self.target.reset();
             self.past.clear();
         }
-        let input = self.target.generate(rng);
-        let handled = run(&mut *self.target, &input);
-        if self.target.remembers() {
-            self.past.push(input.clone());
+        Ok(handled)
+    }
+
+    fn found(&mut self, failure: Failure, input: &[u8], folder: &Path) -> Found {
+        let (target, mut case) = (self.target.name(), Case::of(input));
+        if replay(&mut *self.target, &case).is_ok() {
+            case.inputs.splice(..0, self.past.drain(..));
         }
-        match handled {
-            Ok(handled) => {
-                count.accepted += u64::from(handled.accepted);
-                count.refused += u64::from(!handled.accepted);
-                count.most_held = count.most_held.max(handled.held);
-                Ok(())
-            }
-            Err(failure) => {
-                let alone = Case::of(&input);
-                let fails_alone = replay(&mut *self.target, &alone).is_err();
-                let inputs = std::mem::take(&mut self.past);
-                let case = if fails_alone || inputs.is_empty() {
-                    alone
-                } else {
-                    Case { inputs }
-                };
-                Err((failure, case))
-            }
+        let saved = reduce(&mut *self.target, case).save(folder, target);
+        Found {
+            target,
+            failure,
+            path: saved.map_or_else(|error| error.to_string(), |path| path.display().to_string()),
         }
     }
 }

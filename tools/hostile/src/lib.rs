@@ -15,6 +15,7 @@ pub mod allocator;
 pub mod campaign;
 pub mod case;
 pub mod chance;
+pub mod guided;
 pub mod live;
 pub mod mutate;
 pub mod node;

@@ -72,6 +72,13 @@ pub fn last_four(bytes: &mut [u8]) {
     }
 }
 
+/// The same in big-endian, as an object of a bucket has it.
+pub fn object(bytes: &mut [u8]) {
+    if let Some((content, place)) = bytes.split_last_chunk_mut::<4>() {
+        *place = crc32c::crc32c(content).to_be_bytes();
+    }
+}
+
 /// CRC-32C of all that follows in four bytes at `at`, little-endian.
 pub fn ahead(bytes: &mut [u8], at: usize) {
     let checksum = crc32c::crc32c(bytes.get(at + 4..).unwrap_or_default());

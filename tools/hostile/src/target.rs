@@ -24,6 +24,9 @@ pub trait Target {
     /// Makes an input: something valid, damaged mostly.
     fn generate(&mut self, rng: &mut Rng) -> Vec<u8>;
 
+    /// Makes the checksums of an input right, so that damage gets past them.
+    fn seal(&self, _input: &mut [u8]) {}
+
     /// Handles an input.
     ///
     /// # Errors

@@ -78,6 +78,7 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
         (1, Box::new(schemas::Schemas::new(schemas::Input::Text))),
         (4, Box::new(schemas::Schemas::new(schemas::Input::Payload))),
         (2, Box::new(schemas::Schemas::new(schemas::Input::Value))),
+        (1, Box::new(schemas::Schemas::new(schemas::Input::Record))),
         (
             1,
             Box::new(registry::Registry::new(registry::Input::Record)),

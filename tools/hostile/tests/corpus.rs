@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use chronik_hostile::allocator::{Counting, measure};
 use chronik_hostile::campaign::{Plan, carry_out};
 use chronik_hostile::case::load;
+use chronik_hostile::guided::group_of;
 use chronik_hostile::reduce::{note_panics, replay};
 use chronik_hostile::targets::all;
 use chronik_schema::{Format, Rules, Schema};
@@ -24,6 +25,11 @@ fn former_failures_stay_away() {
     note_panics();
     let mut seen = 0;
     for (_, mut target) in all() {
+        assert!(
+            group_of(target.name()).is_some(),
+            "add {} to groups.txt",
+            target.name()
+        );
         for (path, case) in load(&corpus(), target.name()).unwrap() {
             assert_eq!(replay(&mut *target, &case), Ok(()), "{path}");
             seen += 1;

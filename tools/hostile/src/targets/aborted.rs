@@ -40,6 +40,10 @@ impl Target for Aborted {
         bytes
     }
 
+    fn seal(&self, bytes: &mut [u8]) {
+        seal::last_four(bytes);
+    }
+
     fn run(&mut self, input: &[u8]) -> Result<Handled, Failure> {
         handled(
             || match AbortedList::decode(input, SEGMENT, SEGMENT_BYTES) {

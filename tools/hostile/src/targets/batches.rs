@@ -8,6 +8,7 @@ use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 use chronik_model::rng::Rng;
 
 use super::samples;
+use crate::seal;
 use crate::target::{CONSTANT_BYTES, Failure, Handled, Target, four_times, handled};
 
 const LIMITS: DecompressLimits = DecompressLimits {
@@ -53,6 +54,10 @@ impl Target for Batches {
 
     fn generate(&mut self, rng: &mut Rng) -> Vec<u8> {
         samples::damaged_batch(rng, &self.samples)
+    }
+
+    fn seal(&self, bytes: &mut [u8]) {
+        seal::batch(bytes);
     }
 
     fn run(&mut self, input: &[u8]) -> Result<Handled, Failure> {

@@ -21,6 +21,7 @@ use chronik_tier::manifest::{
 
 use crate::chance::{index, one_in, pick};
 use crate::mutate::mutate;
+use crate::seal;
 use crate::target::{CONSTANT_BYTES, Failure, Handled, Target, handled};
 
 /// The smallest elements of a list become structs, in a vector that has just grown, and the value is read twice.
@@ -67,6 +68,10 @@ impl Target for Objects {
         damaged(rng, &self.samples)
     }
 
+    fn seal(&self, bytes: &mut [u8]) {
+        seal::object(bytes);
+    }
+
     fn run(&mut self, input: &[u8]) -> Result<Handled, Failure> {
         let input = Bytes::copy_from_slice(input);
         handled(|| {
@@ -98,10 +103,8 @@ pub(super) fn damaged(rng: &mut Rng, samples: &[Bytes]) -> Vec<u8> {
         mutate(rng, &mut rest, other);
     }
     bytes.extend(rest);
-    if !one_in(rng, 8)
-        && let Some((content, place)) = bytes.split_last_chunk_mut::<4>()
-    {
-        *place = crc32c::crc32c(content).to_be_bytes();
+    if !one_in(rng, 8) {
+        seal::object(&mut bytes);
     }
     bytes
 }

@@ -272,6 +272,10 @@ impl Target for Snapshot {
         bytes
     }
 
+    fn seal(&self, bytes: &mut [u8]) {
+        seal::ahead(bytes, CHECKSUM_AT);
+    }
+
     fn run(&mut self, input: &[u8]) -> Result<Handled, Failure> {
         let input = Bytes::copy_from_slice(input);
         handled(|| {

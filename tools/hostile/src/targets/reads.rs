@@ -62,6 +62,10 @@ impl Target for Reads {
         bytes
     }
 
+    fn seal(&self, bytes: &mut [u8]) {
+        seal::batches(bytes);
+    }
+
     fn run(&mut self, input: &[u8]) -> Result<Handled, Failure> {
         let segment = Bytes::copy_from_slice(input);
         let mut cuts = Rng::new(u64::from(crc32c::crc32c(input)));
@@ -193,6 +197,10 @@ impl Target for Index {
             seal::last_four(&mut bytes);
         }
         bytes
+    }
+
+    fn seal(&self, bytes: &mut [u8]) {
+        seal::last_four(bytes);
     }
 
     fn run(&mut self, input: &[u8]) -> Result<Handled, Failure> {

@@ -125,15 +125,6 @@ impl Recovery {
         Ok(outcome(&recovered) == self.undamaged)
     }
 
-    /// Makes the checksums of a file right.
-    fn seal(&self, bytes: &mut [u8]) {
-        match self.kind {
-            Kind::Journal | Kind::TieredJournal => seal::journal(bytes, &DIRECTORY_ID),
-            Kind::Rebuild | Kind::MetadataLog => seal::batches(bytes),
-            Kind::Checkpoint | Kind::TieredCheckpoint | Kind::Marker => seal::last_four(bytes),
-        }
-    }
-
     /// Whether a file is not what was written although its checksums say so. No disk does that; such
     /// a file may say anything, and only must not take the process with it.
     fn is_forged(&self, input: &[u8]) -> bool {
@@ -171,6 +162,14 @@ impl Target for Recovery {
             self.seal(&mut bytes);
         }
         bytes
+    }
+
+    fn seal(&self, bytes: &mut [u8]) {
+        match self.kind {
+            Kind::Journal | Kind::TieredJournal => seal::journal(bytes, &DIRECTORY_ID),
+            Kind::Rebuild | Kind::MetadataLog => seal::batches(bytes),
+            Kind::Checkpoint | Kind::TieredCheckpoint | Kind::Marker => seal::last_four(bytes),
+        }
     }
 
     fn run(&mut self, input: &[u8]) -> Result<Handled, Failure> {

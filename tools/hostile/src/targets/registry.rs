@@ -36,7 +36,7 @@ const RECORDS: [&str; 14] = [
 ];
 
 /// Each is a method, a path and a body.
-const CALLS: [&str; 20] = [
+const CALLS: [&str; 23] = [
     "GET /schemas/ids/2?subject=a&fetchMaxId=true&format=serialized ",
     "GET /schemas/ids/4/schema?subject=shut ",
     "GET /schemas/ids/1/versions?deleted=true&offset=0&limit=1 ",
@@ -57,6 +57,9 @@ const CALLS: [&str; 20] = [
     "DELETE /subjects/a/versions/2?permanent=true ",
     "DELETE /subjects/a ",
     "DELETE /mode/:.new:?recursive=true ",
+    "GET /subjects/a/versions/1?format=resolved&findTags=* ",
+    r#"POST /subjects/a/versions/1/tags {"newVersion":3,"tagsToAdd":[],"rulesToRemove":["r"]}"#,
+    r#"POST /subjects/p/versions?format=ignore_extensions {"schemaType":"PROTOBUF","schema":"message M {}","propagateSchemaTags":true,"schemaTagsToAdd":[{"schemaEntity":{"entityPath":"M","entityType":"sr_record"},"tags":["PII"]}]}"#,
 ];
 
 /// What an outside registry says: for a schema, for a list, and when it refuses.

@@ -12,6 +12,10 @@ use crate::target::{Failure, Handled, Target, handled};
 pub(super) const TREE_FACTOR: u64 = 256;
 /// A Protobuf schema brings the descriptors of the files that every schema may import.
 pub(super) const TREE_BYTES: u64 = 4 << 20;
+/// A longer output is not parsed again: the tree of that check would count as memory of the input.
+const MAX_REREAD_BYTES: usize = 64 << 10;
+/// No UTF-8 has this byte.
+const END_OF_TEXT: u8 = 0xff;
 /// Put in place of a word, these damage a text and keep its syntax.
 const WORDS: [&str; 16] = [
     "null",
@@ -33,7 +37,7 @@ const WORDS: [&str; 16] = [
 ];
 
 /// Each format with a schema, and a value that fits it.
-const SAMPLES: [(Format, &str, &str); 3] = [
+const SAMPLES: [(Format, &str, &str); 6] = [
     (
         Format::Avro,
         r#"{"type":"record","name":"Order","namespace":"shop","aliases":["Old"],"fields":[
@@ -63,6 +67,31 @@ const SAMPLES: [(Format, &str, &str); 3] = [
         "state":{"enum":["NEW","PAID"]},"parts":{"type":"array","maxItems":3,"items":{"$ref":"#"}}}}"##,
         r#"{"id":7,"note":"a","state":"PAID","parts":[{"id":8,"note":null}]}"#,
     ),
+    (
+        Format::Avro,
+        r#"{"type":"array","items":["null","bytes","string","float",{"type":"int","logicalType":"date"},{"type":"map","values":"long"},
+        {"type":"record","name":"A","fields":[{"name":"id","type":["long","A"],"confluent:tags":["PII"]}]},
+        {"type":"fixed","name":"D","size":12,"logicalType":"duration"},{"type":"array","items":{"type":"bytes","logicalType":"big-decimal"}}]}"#,
+        r#"[null,{"@bytes":"/wA="},"a",1.5,{"@int":"2026-12-24"},{"k":1},{"@A":{"id":7}},[0.050]]"#,
+    ),
+    (
+        Format::Protobuf,
+        r#"package my-db.t; import "google/protobuf/any.proto"; import "google/protobuf/field_mask.proto";
+        import "google/protobuf/struct.proto"; option (a).b.(c) = { d < e: [-0x1, 1e+5] > };
+        message M { optional google.protobuf.Any any = 1 [(confluent.field_meta).tags = ["PII"]]; extensions 9 to max;
+        optional google.protobuf.FieldMask mask = 2; repeated group G = 3 { required bytes b = 1 [default = "\0"]; }
+        optional google.protobuf.Value v = 4; } extend M { repeated float f = 9 [packed = true]; }
+        service S { rpc R(M) returns (stream M); }"#,
+        r#"{"any":{"@type":"x/my-db.t.M","mask":"a,userId"},"g":[{"b":"AA=="}],"v":{"a":[1,null]},"[my-db.t.f]":[1.5]}"#,
+    ),
+    (
+        Format::Json,
+        r##"{"$schema":"https://json-schema.org/draft/2020-12/schema","$dynamicAnchor":"n","unevaluatedProperties":false,
+        "properties":{"a":{"prefixItems":[{"multipleOf":0.5}],"contains":{"$dynamicRef":"#n"},"confluent:tags":["PII"]},
+        "b":{"$id":"b","$schema":"http://json-schema.org/draft-07/schema#","required":["c"],"properties":{"c":{"default":1}}}},
+        "patternProperties":{"^(?<x>[x-z]\\d{1,2})$":{"if":{"const":1},"else":{"not":{"type":["null","string"]}}}}}"##,
+        r#"{"a":[1.5,{}],"b":{},"x1":2}"#,
+    ),
 ];
 
 /// What follows the first byte of an input, which chooses a sample.
@@ -71,6 +100,8 @@ pub(super) enum Input {
     Text,
     Payload,
     Value,
+    /// The text of a schema, the byte [`END_OF_TEXT`], and a payload for that schema.
+    Record,
 }
 
 /// The target for one kind of input.
@@ -94,6 +125,10 @@ impl Schemas {
                 Input::Text => text.into(),
                 Input::Payload => payload,
                 Input::Value => value.into(),
+                Input::Record => {
+                    let text = schema.serialized().unwrap_or_else(|| schema.text());
+                    [text.into(), vec![END_OF_TEXT], payload].concat()
+                }
             };
             (schema, valid)
         };
@@ -108,6 +143,7 @@ impl Target for Schemas {
             Input::Text => "schema-texts",
             Input::Payload => "schema-payloads",
             Input::Value => "schema-values",
+            Input::Record => "schema-records",
         }
     }
 
@@ -138,6 +174,14 @@ impl Target for Schemas {
             Input::Text => parse(schema, &text, SAMPLES[which].2),
             Input::Payload => decode(schema, rest),
             Input::Value => encode(schema, &text),
+            Input::Record => {
+                let mut parts = rest.splitn(2, |it| *it == END_OF_TEXT);
+                let text = String::from_utf8_lossy(parts.next().unwrap_or_default());
+                let own = Schema::parse(schema.format(), &text, &[], Rules::Stored);
+                own.map_or(Ok(false), |it| {
+                    decode(&it, parts.next().unwrap_or_default())
+                })
+            }
         })
     }
 }
@@ -145,7 +189,8 @@ impl Target for Schemas {
 /// What a registry stores of a schema is that schema again. It can be compared, and used.
 fn parse(sample: &Schema, text: &str, value: &str) -> Result<bool, Failure> {
     let parse = |text: &str, rules| Schema::parse(sample.format(), text, &[], rules);
-    let is_new = parse(text, Rules::New).is_ok();
+    let new = parse(text, Rules::New).ok();
+    let is_new = new.is_some();
     let schema = match parse(text, Rules::Stored) {
         Ok(schema) => schema,
         Err(error) if is_new => {
@@ -153,12 +198,19 @@ fn parse(sample: &Schema, text: &str, value: &str) -> Result<bool, Failure> {
         }
         Err(_) => return Ok(false),
     };
-    let again = parse(&schema.text(), Rules::Stored).map_err(|it| format!("its text: {it}"))?;
+    let stored = new.map_or_else(|| schema.text(), |it| it.text());
+    let again = parse(&stored, Rules::Stored).map_err(|it| format!("its text: {it}"))?;
     if again.identity() != schema.identity() {
-        return Err(format!("its text is another schema: {}", schema.text()));
+        return Err(format!("its text is another schema: {stored}"));
     }
     if is_new {
         parse(&schema.normalized(), Rules::Stored).map_err(|it| format!("normalized: {it}"))?;
+        if let Ok(untagged) = schema.own_tags().and_then(|it| schema.with_tags(&[], &it)) {
+            let left = parse(&untagged, Rules::Stored).and_then(|it| it.own_tags());
+            if left != Ok(Vec::new()) {
+                return Err(format!("without its tags: {left:?}"));
+            }
+        }
     }
     for direction in [Direction::Backward, Direction::Forward] {
         drop(schema.refusals(sample, direction, Policy::Strict));
@@ -177,11 +229,34 @@ fn decode(schema: &Schema, payload: &[u8]) -> Result<bool, Failure> {
         (Ok(()), Err(error)) if !error.is_over_budget() => Err(format!("valid, and yet: {error}")),
         (valid, Ok(())) => {
             let text = String::from_utf8(out).map_err(|it| it.to_string())?;
-            Json::parse(&text).map_err(|it| format!("{text}: {it}"))?;
+            if text.len() <= MAX_REREAD_BYTES {
+                Json::parse(&text).map_err(|it| format!("{text}: {it}"))?;
+            }
+            native(schema, payload)?;
             Ok(valid.is_ok())
         }
         (_, Err(_)) => Ok(false),
     }
+}
+
+/// The format's own JSON is JSON too, and so is the text with wrappers. What is made of them is valid.
+fn native(schema: &Schema, payload: &[u8]) -> Result<(), Failure> {
+    let mut out = Vec::new();
+    let own = schema.decode_native(&[0], payload, &mut out);
+    let own = own.map(|()| Some(String::from_utf8_lossy(&out).into_owned()));
+    for printed in [own, schema.decode_wrapped(payload, usize::MAX)] {
+        match printed {
+            Err(error) if !error.is_over_budget() => {
+                return Err(format!("decoded, and yet: {error}"));
+            }
+            Ok(Some(text)) if text.len() <= MAX_REREAD_BYTES => {
+                Json::parse(&text).map_err(|it| format!("{text}: {it}"))?;
+                encode(schema, &text)?;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// What is encoded is valid.

@@ -20,6 +20,7 @@ use chronik_tier::manifest::{Base, SentBase};
 use super::bucket;
 use super::samples::NOW_MS;
 use crate::node::{DIRECTORY_ID, JOURNAL_FILES, MemoryDisk, shape};
+use crate::seal;
 use crate::target::{CONSTANT_BYTES, Failure, Handled, Target, handled};
 
 const RING_FILE_BYTES: u64 = 1 << 20;
@@ -219,6 +220,10 @@ impl Target for Bases {
 
     fn generate(&mut self, rng: &mut Rng) -> Vec<u8> {
         bucket::damaged(rng, &self.samples)
+    }
+
+    fn seal(&self, bytes: &mut [u8]) {
+        seal::object(bytes);
     }
 
     fn run(&mut self, input: &[u8]) -> Result<Handled, Failure> {
