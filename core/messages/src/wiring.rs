@@ -102,7 +102,7 @@ impl DirectoryWrite {
     /// # Errors
     /// The disk fails or is full. The checkpoint before this one still holds.
     pub fn carry_out(&self, disk: &mut dyn Disk) -> Result<(), DiskError> {
-        replace_file(disk, self.checkpoint.path(), &self.checkpoint.encode())?;
+        self.checkpoint.write(disk)?;
         match &self.marker {
             Some(marker) => replace_file(disk, CLEAN_SHUTDOWN_PATH, marker),
             None => Ok(()),

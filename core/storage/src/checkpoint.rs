@@ -2,12 +2,16 @@
 //!
 //! `docs/internals/formats/checkpoint.md` draws the bytes.
 
+mod piece_reader;
+
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use chronik_model::{LeaderEpoch, LogId, Offset, PartitionIndex, TopicId, TopicPartition, mutant};
 
+use self::piece_reader::PieceReader;
 use crate::codec::{Reader, Truncated, put_count, put_string};
+use crate::disk::{Disk, DiskError, replace_in_pieces};
 use crate::journal::format::{ChainLink, MAX_COUNTER};
 use crate::journal::ring::JournalStart;
 use crate::log::cuts::CutState;
@@ -27,6 +31,8 @@ pub const CHECKPOINT_MAGIC: u32 = 0x4B43_4843;
 pub(crate) const MAX_OFFSET: Offset = Offset(i64::MAX / 2);
 /// The two generations; a new checkpoint replaces the older one.
 pub const CHECKPOINT_PATHS: [&str; 2] = ["checkpoint.0", "checkpoint.1"];
+/// The file is written and read in pieces of about this size. With millions of producers it is larger than their tables.
+const PIECE_BYTES: usize = 4 << 20;
 
 /// Raft's hard state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -211,9 +217,21 @@ impl Checkpoint {
         }
     }
 
+    /// Replaces its file, and syncs that.
+    ///
+    /// # Errors
+    /// The disk fails or is full. The old file is then still in place.
+    pub fn write(&self, disk: &mut dyn Disk) -> Result<(), DiskError> {
+        replace_in_pieces(disk, self.path(), self.pieces(PIECE_BYTES))
+    }
+
     /// Bytes of the file.
     #[must_use]
     pub fn encode(&self) -> Bytes {
+        self.pieces(usize::MAX).next().unwrap_or_default()
+    }
+
+    fn pieces(&self, piece_bytes: usize) -> impl Iterator<Item = Bytes> {
         let mut out = BytesMut::new();
         let versions = self.logs.iter().map(LogCheckpoint::version);
         let version = versions.fold(CHECKPOINT_FORMAT_VERSION, u16::max);
@@ -231,27 +249,61 @@ impl Checkpoint {
         out.put_u64_le(self.vote.commit);
         out.put_u64_le(self.next_log_id);
         put_count(&mut out, self.logs.len());
-        for log in &self.logs {
-            encode_log(log, &mut out, version);
-        }
-        let checksum = crc32c::crc32c(&out);
-        out.put_u32_le(checksum);
-        out.freeze()
+        let (mut logs, mut checksum) = (self.logs.iter(), 0);
+        std::iter::from_fn(move || {
+            while out.len() < piece_bytes
+                && let Some(log) = logs.next()
+            {
+                encode_log(log, &mut out, version);
+            }
+            if out.is_empty() {
+                return None;
+            }
+            checksum = crc32c::crc32c_append(checksum, &out);
+            if logs.as_slice().is_empty() {
+                out.put_u32_le(checksum);
+            }
+            Some(out.split().freeze())
+        })
     }
 
     /// Reads a checkpoint back, of whichever directory; `None` for anything that is not whole and of
     /// this version.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let (content, checksum) = bytes.split_last_chunk::<4>()?;
-        if crc32c::crc32c(content) != u32::from_le_bytes(*checksum) {
-            return None;
-        }
-        Self::read(content).ok().flatten()
+        Self::from_pieces(std::iter::once(bytes))
     }
 
-    fn read(content: &[u8]) -> Result<Option<Self>, Truncated> {
-        let mut reader = Reader::new(content);
+    /// The same from a file of `length` bytes.
+    pub(crate) fn read(
+        disk: &mut dyn Disk,
+        path: &str,
+        length: u64,
+    ) -> Result<Option<Self>, DiskError> {
+        let mut failure = None;
+        let pieces = (0..length).step_by(PIECE_BYTES).map_while(|position| {
+            let left = usize::try_from(length - position).unwrap_or(usize::MAX);
+            let read = disk.read(path, position, left.min(PIECE_BYTES));
+            read.map_err(|error| failure = Some(error)).ok()
+        });
+        let found = Self::from_pieces(pieces.fuse());
+        failure.map_or(Ok(found), Err)
+    }
+
+    fn from_pieces(pieces: impl Iterator<Item: AsRef<[u8]>>) -> Option<Self> {
+        let mut file = PieceReader::new(pieces);
+        let (mut checkpoint, version) = file.read(Self::read_head)??;
+        for _ in 0..file.read(|reader| reader.u32())? {
+            let log = file.read(|reader| decode_log(reader, version));
+            checkpoint
+                .logs
+                .push(log.filter(LogCheckpoint::is_possible)?);
+        }
+        file.ends_with_checksum().then_some(checkpoint)
+    }
+
+    /// What stands before the logs, and the version of the file.
+    fn read_head(reader: &mut Reader<'_>) -> Result<Option<(Self, u16)>, Truncated> {
         let magic = reader.u32()?;
         let version = reader.u16()?;
         let _flags = reader.u16()?;
@@ -276,22 +328,16 @@ impl Checkpoint {
         if counters.iter().any(|counter| *counter > MAX_COUNTER) {
             return Ok(None);
         }
-        let count = reader.count(64)?;
-        let logs: Vec<LogCheckpoint> = (0..count)
-            .map(|_| decode_log(&mut reader, version))
-            .collect::<Result<_, _>>()?;
-        if !logs.iter().all(LogCheckpoint::is_possible) {
-            return Ok(None);
-        }
         let start = JournalStart { file, link };
-        Ok(Some(Self {
+        let head = Self {
             generation,
             directory_id,
             start,
             vote,
             next_log_id,
-            logs,
-        }))
+            logs: Vec::new(),
+        };
+        Ok(Some((head, version)))
     }
 }
 
@@ -530,6 +576,20 @@ mod tests {
         let checksum = crc32c::crc32c(&out);
         out.put_u32_le(checksum);
         out.freeze()
+    }
+
+    #[test]
+    fn pieces_of_any_size_are_the_same_file() {
+        let mut checkpoint = sample();
+        checkpoint.logs = vec![checkpoint.logs[0].clone(); 5];
+        let whole = checkpoint.encode();
+        for size in [1, 3, 100, 500, whole.len() - 2] {
+            assert_eq!(Vec::from_iter(checkpoint.pieces(size)).concat(), whole);
+            let read = |bytes: &[u8]| Checkpoint::from_pieces(bytes.chunks(size));
+            assert_eq!(read(&whole).as_ref(), Some(&checkpoint));
+            assert_eq!(read(&whole[..whole.len() - 1]), None);
+            assert_eq!(read(&[&whole[..], &[0]].concat()), None);
+        }
     }
 
     #[test]

@@ -124,9 +124,22 @@ pub trait Disk {
 /// # Errors
 /// Any of the steps failed; the old content is then still in place.
 pub fn replace_file(disk: &mut dyn Disk, path: &str, bytes: &[u8]) -> Result<(), DiskError> {
+    replace_in_pieces(disk, path, [bytes])
+}
+
+/// The same for a file that is too large to be in memory at once.
+pub(crate) fn replace_in_pieces(
+    disk: &mut dyn Disk,
+    path: &str,
+    pieces: impl IntoIterator<Item: AsRef<[u8]>>,
+) -> Result<(), DiskError> {
     let temporary = format!("{path}.tmp");
     disk.remove(&temporary)?;
-    disk.write(&temporary, 0, bytes)?;
+    let mut position = 0;
+    for piece in pieces {
+        disk.write(&temporary, position, piece.as_ref())?;
+        position += piece.as_ref().len() as u64;
+    }
     if mutant!(SkipCheckpointSync) {
         return disk.rename(&temporary, path);
     }

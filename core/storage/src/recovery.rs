@@ -129,7 +129,7 @@ pub fn recover(disk: &mut dyn Disk, shape: &DirectoryShape) -> Result<Recovered,
     remove_stale_files(disk)?;
     upgrade_directory(disk)?;
     let checkpoint = next_checkpoint(&checkpoint, &outcome, end, shape);
-    replace_file(disk, checkpoint.path(), &checkpoint.encode())?;
+    checkpoint.write(disk)?;
     Ok(Recovered {
         logs: outcome.logs,
         checkpoint,
@@ -213,10 +213,10 @@ fn load_checkpoint(
 ) -> Result<Option<Checkpoint>, ReplayError> {
     let mut newest: Option<Checkpoint> = None;
     for path in CHECKPOINT_PATHS {
-        let Some(bytes) = read_whole(disk, path)? else {
+        let Some(file) = disk.list("")?.into_iter().find(|it| it.name == path) else {
             continue;
         };
-        let Some(found) = Checkpoint::decode(&bytes) else {
+        let Some(found) = Checkpoint::read(&mut Steady(disk), path, file.bytes)? else {
             continue;
         };
         if found.directory_id != *directory_id {
