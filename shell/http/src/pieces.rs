@@ -11,7 +11,6 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use bytes::BytesMut;
 use http_body::{Body as _, Frame, SizeHint};
 use tokio::time::timeout;
 
@@ -40,7 +39,10 @@ struct Exchange {
     /// `None` once it has ended.
     body: Option<Body>,
     is_cut_off: bool,
-    arrived: BytesMut,
+    /// The next piece, as far as it has arrived.
+    arrived: Vec<u8>,
+    /// What has arrived beyond that.
+    excess: Bytes,
     running: Option<Pin<Box<dyn Future<Output = Answered> + Send>>>,
     /// No further piece is begun.
     is_over: bool,
@@ -66,7 +68,8 @@ impl Pieces {
             seat,
             body: Some(body),
             is_cut_off: false,
-            arrived: BytesMut::new(),
+            arrived: Vec::new(),
+            excess: Bytes::new(),
             running: None,
             is_over: false,
             unsent: Bytes::new(),
@@ -93,10 +96,17 @@ impl Exchange {
         while let Some(body) = &mut self.body
             && self.arrived.len() < PIECE_BYTES
         {
+            if !self.excess.is_empty() {
+                let room = PIECE_BYTES - self.arrived.len();
+                let coming = usize::try_from(body.size_hint().lower()).unwrap_or(room);
+                self.arrived
+                    .reserve(room.min(coming.saturating_add(self.excess.len())));
+                self.arrived
+                    .extend_from_slice(&self.excess.split_to(room.min(self.excess.len())));
+                continue;
+            }
             match Pin::new(&mut *body).poll_frame(context) {
-                Poll::Ready(Some(Ok(frame))) => {
-                    (self.arrived).extend_from_slice(&frame.into_data().unwrap_or_default());
-                }
+                Poll::Ready(Some(Ok(frame))) => self.excess = frame.into_data().unwrap_or_default(),
                 Poll::Ready(end) => (self.body, self.is_cut_off) = (None, end.is_some()),
                 Poll::Pending if self.arrived.is_empty() || body.size_hint().exact().is_some() => {
                     return Poll::Pending;
@@ -108,8 +118,8 @@ impl Exchange {
     }
 
     fn begin(&mut self) {
-        let piece = self.arrived.split_to(self.arrived.len().min(PIECE_BYTES));
-        self.is_over = self.body.is_none() && self.arrived.is_empty();
+        let piece = std::mem::take(&mut self.arrived);
+        self.is_over = self.body.is_none();
         if self.is_cut_off {
             let cut_off = Problem::new(400, "the body was cut off");
             self.running = Some(Box::pin(std::future::ready(Err(cut_off))));
@@ -117,7 +127,7 @@ impl Exchange {
         }
         self.seat.set_handled(true);
         let work = (self.pieces.0)(self.is_over);
-        let piece = Body::from(piece.freeze());
+        let piece = Body::from(piece);
         self.running = Some(Box::pin(work.run(self.caller.clone(), piece)));
     }
 

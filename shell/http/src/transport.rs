@@ -59,10 +59,15 @@ impl Transport {
             plain,
             principal,
         } = self;
-        let Some((channel, port)) = tls else {
-            return Pin::new(stream).poll_read(context, buffer);
-        };
+        // hyper doubles its buffer whenever a read fills it, up to 400 KB for each connection.
         let most = buffer.remaining().min(RECORD_BYTES);
+        let Some((channel, port)) = tls else {
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(most));
+            ready!(Pin::new(stream).poll_read(context, &mut part))?;
+            let length = part.filled().len();
+            buffer.advance(length);
+            return Poll::Ready(Ok(()));
+        };
         plain.clear();
         loop {
             // A flight of the handshake that the socket did not take at once.
