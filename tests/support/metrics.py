@@ -2,9 +2,26 @@
 
 import urllib.request
 
+from support.deadline import watch
 from support.harness import ChronikBroker
+from support.proc import memory_mib
 
 DEADLINE_S = 20.0
+
+
+def state_of(broker: ChronikBroker, kind: str, measure: str = "entries") -> float:
+    """`entries`, `bytes` or `limit_bytes` of a kind of state, as of the server's last count."""
+    return scrape(broker)[f'chronik_state_{measure}{{kind="{kind}"}}']
+
+
+def true_account(broker: ChronikBroker) -> tuple[float, float]:
+    """The MiB that the metrics add up to, and those of the process, once they are within a fifth of each other.
+
+    A scrape takes memory for a moment, so there is only one.
+    """
+    told = scrape(broker)["chronik_memory_accounted_bytes"] / (1 << 20)
+    held = lambda: memory_mib(broker.pid, "VmRSS")
+    return told, watch(f"about {told:.0f} MiB", held, lambda it: abs(it - told) < it / 5)
 
 
 def scrape(broker: ChronikBroker) -> dict[str, float]:

@@ -8,6 +8,7 @@ use chronik_model::config::{
     group_key, is_one_for_a_cluster, max_request_bytes, subscription_key, topic_key,
     validate_group, validate_topic,
 };
+use chronik_model::usage::{REPLICA_BYTES, STATE_LIMIT_KEY};
 use chronik_model::{ErrorCode, Level, NodeId};
 
 use crate::{
@@ -285,6 +286,9 @@ pub fn controller_settings(static_broker: &BTreeMap<String, String>) -> Controll
     let broker = BrokerConfig::resolve(&layers);
     let initial = static_broker.get("chronik.version.initial");
     let initial = initial.and_then(|level| level.trim().parse().ok());
+    let limit_bytes = static_broker
+        .get(STATE_LIMIT_KEY)
+        .and_then(|it| it.parse::<usize>().ok());
     ControllerSettings {
         initial_level: initial.map_or(Level::NEWEST, Level).min(Level::NEWEST),
         num_partitions: broker.num_partitions,
@@ -294,6 +298,7 @@ pub fn controller_settings(static_broker: &BTreeMap<String, String>) -> Controll
         shares_replication_factor: broker.shares.topic_replication_factor,
         delete_topic_enable: broker.delete_topic_enable,
         registry_topic: RegistrySettings::topic(static_broker).to_owned(),
+        max_replicas_per_broker: limit_bytes.map(|it| it / REPLICA_BYTES),
         is_registry_deletable: broker.registry.is_topic_deletable,
         ..Default::default()
     }

@@ -323,6 +323,15 @@ impl MetadataImage {
         self.topics.len()
     }
 
+    /// Number of replicas, if all partitions of a topic have as many as its first.
+    pub(crate) fn replica_count(&self) -> usize {
+        let factor = |it: &TopicImage| it.partitions.first().map_or(0, |it| it.replicas.len());
+        self.topics
+            .values()
+            .map(|it| it.partitions.len() * factor(it))
+            .sum()
+    }
+
     /// One partition by identity.
     #[must_use]
     pub fn partition(&self, partition: TopicPartition) -> Option<&PartitionImage> {

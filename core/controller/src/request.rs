@@ -328,6 +328,8 @@ pub struct ControllerSettings {
     pub initial_level: Level,
     /// Bytes of an entry, at most: it has to fit in one frame of the journal.
     pub max_entry_bytes: usize,
+    /// Replicas that the brokers may have on average, by `chronik.memory.state.bytes`.
+    pub max_replicas_per_broker: Option<usize>,
     /// `None` for a broker that is alone: it has no sessions and no elections.
     pub failover: Option<FailoverSettings>,
 }
@@ -345,6 +347,7 @@ impl Default for ControllerSettings {
             is_registry_deletable: false,
             initial_level: Level::NEWEST,
             max_entry_bytes: MAX_ENTRY_BYTES,
+            max_replicas_per_broker: None,
             failover: None,
         }
     }

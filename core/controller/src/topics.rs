@@ -14,7 +14,9 @@ use crate::request::{
     ControllerReply, CreatePartitions, DeleteTopics, DeletedTopic, NewPartitions, RequestError,
     TopicRef,
 };
-use crate::topics_create::{MAX_PARTITIONS_PER_REQUEST, check_partition_limit, once_each};
+use crate::topics_create::{
+    MAX_PARTITIONS_PER_REQUEST, ReplicaRoom, check_partition_limit, once_each,
+};
 
 /// Deletes what can be deleted; each topic succeeds or fails on its own.
 pub(crate) fn delete_topics(context: &Context<'_>, request: &DeleteTopics) -> Outcome {
@@ -92,6 +94,7 @@ pub(crate) fn create_partitions(
 ) -> Outcome {
     let (mut records, mut partitions) = (Vec::new(), 0);
     let mut results = Vec::with_capacity(request.topics.len());
+    let mut room = ReplicaRoom::of(context);
     for (topic, is_repeated) in once_each(&request.topics, |topic| &topic.name) {
         let added = if is_repeated {
             let message = format!("topic {} is named more than once", topic.name);
@@ -100,11 +103,15 @@ pub(crate) fn create_partitions(
             check_own(context, &topic.name)
                 .and_then(|()| add_partitions(context, rng, topic, partitions))
         };
-        let result = added.map(|added| {
+        let result = added.and_then(|added| {
+            let known = context.image.topic_by_name(&topic.name);
+            let first = known.and_then(|it| it.partitions.first());
+            room.take(added.len() * first.map_or(1, |it| it.target().len()))?;
             partitions += added.len();
             if !request.validate_only {
                 records.extend(added);
             }
+            Ok(())
         });
         results.push((topic.name.clone(), result));
     }

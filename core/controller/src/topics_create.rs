@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::rng::Rng;
+use chronik_model::usage::STATE_LIMIT_KEY;
 use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 
 use crate::controller::{Context, Outcome};
@@ -24,6 +25,7 @@ pub(crate) fn create_topics(
     request: &CreateTopics,
 ) -> Outcome {
     let mut batch = Batch::new(context, rng, request.validate_only);
+    batch.room = ReplicaRoom::of(context);
     let mut results = Vec::with_capacity(request.topics.len());
     for (topic, is_repeated) in once_each(&request.topics, |topic| &topic.name) {
         let result = if is_repeated {
@@ -71,11 +73,34 @@ pub(crate) fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSe
     items.filter(|item| !seen.insert(*item)).collect()
 }
 
+/// How many more replicas a client's request may create. What mirrors and recoveries bring is not limited.
+pub(crate) struct ReplicaRoom(usize);
+
+impl ReplicaRoom {
+    pub(crate) fn of(context: &Context<'_>) -> Self {
+        let (image, each) = (context.image, context.settings.max_replicas_per_broker);
+        let all = each.map(|it| it.saturating_mul(image.brokers().count()));
+        Self(all.map_or(usize::MAX, |it| it.saturating_sub(image.replica_count())))
+    }
+
+    pub(crate) fn take(&mut self, replicas: usize) -> Result<(), RequestError> {
+        let left = self.0;
+        self.0 = left.checked_sub(replicas).ok_or_else(|| {
+            let message = format!(
+                "the brokers have memory for {left} more partition replicas, not for {replicas}: delete topics, add brokers or memory, or raise {STATE_LIMIT_KEY}"
+            );
+            RequestError::new(ErrorCode::PolicyViolation, message)
+        })?;
+        Ok(())
+    }
+}
+
 struct Batch<'a> {
     context: &'a Context<'a>,
     rng: &'a mut Rng,
     /// Names of this request, as in the image.
     collisions: BTreeMap<String, TopicName>,
+    room: ReplicaRoom,
     partitions: i32,
     validate_only: bool,
     records: Vec<MetadataRecord>,
@@ -87,6 +112,7 @@ impl<'a> Batch<'a> {
             context,
             rng,
             collisions: BTreeMap::new(),
+            room: ReplicaRoom(usize::MAX),
             partitions: 0,
             validate_only,
             records: Vec::new(),
@@ -102,6 +128,9 @@ impl<'a> Batch<'a> {
         let partitions = i32::try_from(assignments.len()).unwrap_or(i32::MAX);
         assert!(partitions > 0, "a topic has a partition");
         let replicas = assignments.first().map_or(0, Vec::len);
+        if !name.is_internal() {
+            self.room.take(assignments.len() * replicas)?;
+        }
         let is_short = may_be_short && replicas < Factors::new(self.context.settings).of(&name);
         self.partitions = self.partitions.saturating_add(partitions);
         assert!(

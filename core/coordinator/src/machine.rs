@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chronik_model::batch::ControlKind;
+use chronik_model::usage::{StateKind, StateUsage};
 use chronik_model::{Mono, Now, ProducerId};
 
 use crate::outcome::{Outcome, Record, Waiter};
@@ -70,6 +71,15 @@ pub trait Coordinator {
     /// Sets the time, in ms since the Unix epoch, by which state expires where it is earlier than the wall clock of a
     /// step: one that has leapt ahead may be wrong.
     fn expire_by(&mut self, wall_ms: i64);
+
+    /// Counts what it keeps in memory.
+    fn add_usage(&self, usage: &mut StateUsage);
+
+    /// Whether a client's request would add state of this kind. The host refuses it while the kind is at its limit.
+    /// What a mirror brings is never refused, like what is loaded.
+    fn adds(&self, _request: &Self::Request, _kind: StateKind) -> bool {
+        false
+    }
 
     /// Whom a request is about: its reply tells of the records of that subject, or of all that there
     /// are; see [`Outcome::subjects`].

@@ -390,6 +390,7 @@ impl Frontend {
         );
         leader_hints::note_departed(now, &self.env.view, &view, &mut self.connections);
         self.sessions.set_slots(session_slots(&view));
+        self.observations.extend(self.sessions.take_change());
         self.throttles.apply_view(&view, &mut self.connections);
         self.producer_ids.apply_view(&self.env.view, &view);
         // Some calls above compare with the old view. Those below may serve requests, which need the new one.

@@ -26,6 +26,7 @@ pub mod spelling;
 pub mod streams;
 pub mod tier;
 pub mod time;
+pub mod usage;
 
 pub use error_code::ErrorCode;
 pub use ids::{

@@ -28,6 +28,7 @@ use std::sync::Arc;
 use chronik_controller::MetadataDelta;
 use chronik_coordinator::{Coordinator, GroupCoordinator, TransactionCoordinator, Waiter};
 use chronik_messages::{Asker, ClusterView, PartitionAnswer, Permissions};
+use chronik_model::usage::StateKind;
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicId, TopicPartition};
 use chronik_share::state::StateCoordinator;
 use chronik_storage::LogSlot;
@@ -146,6 +147,8 @@ struct Host<C: Kind> {
     next_waiter: u64,
     /// How many there were so far.
     started: u64,
+    /// The kinds of state that are at their limits on this node.
+    full: Vec<StateKind>,
     shared: C::Shared,
 }
 
@@ -191,6 +194,7 @@ impl<C: Kind> Default for Host<C> {
             waiters: BTreeMap::new(),
             next_waiter: 0,
             started: 0,
+            full: Vec::new(),
             shared: C::Shared::default(),
         }
     }

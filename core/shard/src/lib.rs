@@ -38,6 +38,7 @@ mod tests;
 mod throttle;
 mod tiering;
 mod transactions;
+mod usage;
 mod wall_clock;
 
 use std::sync::Arc;
@@ -78,6 +79,7 @@ use state_calls::StateCalls;
 use stopwatch::Stopwatch;
 use tiering::Tiering;
 use transactions::TxnTraffic;
+pub use usage::UsageCursor;
 
 /// How a shard is set up.
 #[derive(Debug, Clone, Copy)]

@@ -5,6 +5,7 @@ mod produce;
 mod traffic;
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use chronik_controller::TopicImage;
@@ -159,6 +160,17 @@ impl Replicas {
     /// All replicas, in the order of their partitions.
     pub(crate) fn held(&self) -> impl Iterator<Item = (TopicPartition, LogSlot)> {
         self.logs.iter().map(|(key, open)| (*key, open.slot))
+    }
+
+    /// Those behind a partition.
+    pub(crate) fn held_after(
+        &self,
+        after: Option<TopicPartition>,
+    ) -> impl Iterator<Item = (TopicPartition, LogSlot)> {
+        let logs = self
+            .logs
+            .range((after.map_or(Unbounded, Excluded), Unbounded));
+        logs.map(|(key, open)| (*key, open.slot))
     }
 
     /// The partitions of a topic that have a replica here.

@@ -4,6 +4,7 @@
 //! `ShareAcknowledge` on different connections.
 
 use chronik_messages::{SessionReply, SessionRequest, ShardReply, ShareMember, Ticket};
+use chronik_model::usage::Usage;
 use chronik_share::session::{Sessions, Step};
 
 use crate::ShardOutputs;
@@ -13,6 +14,10 @@ use crate::ShardOutputs;
 pub(crate) struct ShareSessions(Sessions<(ShareMember, bool), Ticket>);
 
 impl ShareSessions {
+    pub(crate) fn add_usage(&self, usage: &mut Usage) {
+        self.0.add_usage(usage);
+    }
+
     /// A waiting fetch hears of the end of its session first. Otherwise it would acquire the records that are released.
     pub(crate) fn request(&mut self, request: SessionRequest, out: &mut ShardOutputs) {
         let mut tell = |ticket, reply| {

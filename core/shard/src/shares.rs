@@ -20,6 +20,7 @@ use chronik_controller::MetadataDelta;
 use chronik_messages::{
     DescribedShare, PartitionAnswer, ShardReply, ShareMember, ShareReply, ShareRequest, Ticket,
 };
+use chronik_model::usage::tree_bytes;
 use chronik_model::{ErrorCode, Mono, Offset, TopicPartition, mutant};
 use chronik_share::partition::{Counters, SharePartition};
 use chronik_share::state::{ShareKey, StateEpoch};
@@ -132,6 +133,12 @@ struct Rest {
 }
 
 impl Shares {
+    /// About what the share-partitions take while no record is in flight.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let each = size_of::<Loaded>() + tree_bytes::<(Arc<str>, Mono)>(1);
+        tree_bytes::<(ShareKey, Hosted)>(self.hosted.len()) + self.hosted.len() * each
+    }
+
     /// Whether [`Self::settle`] has anything to look at.
     #[inline]
     pub(crate) fn has_work(&self) -> bool {

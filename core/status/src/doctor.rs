@@ -87,7 +87,7 @@ impl Finding {
     }
 }
 
-/// The findings about peers, versions, quorum, replicas, transactions, disks, tiered storage, clocks and open files.
+/// The findings about peers, versions, quorum, replicas, transactions, disks, memory, tiered storage, clocks and open files.
 #[must_use]
 pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings: Vec<Finding> = status.healed.blocked_by.iter().map(of_blocker).collect();
@@ -113,6 +113,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
                 .flat_map(|it| machine(node.id, it.vitals)),
         );
     }
+    findings.extend(crate::memory::findings(status));
     findings.extend(crate::versions::finding(status));
     findings.extend(crate::remote::findings(status));
     findings.extend(clocks(status));
@@ -125,6 +126,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
         "transactions",
         "sync",
         "disk",
+        "memory",
         "remote",
         "clocks",
         "files",

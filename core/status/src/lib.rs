@@ -15,6 +15,7 @@ mod freeze;
 mod hanging;
 pub mod lag;
 mod layout;
+mod memory;
 mod mirrors;
 mod remote;
 mod report;
@@ -33,6 +34,7 @@ pub use doctor::{Finding, Level, examine};
 pub use freeze::{LOOK_INTERVAL, Stillness};
 pub use hanging::{Hanging, HangingTransaction, MOST_HANGING};
 pub use layout::{Layout, NodeLayout, PartitionLayout};
+pub use memory::StateReport;
 pub use mirrors::{MOST_MIRRORS, MirrorStatus};
 pub use remote::{
     BadObject, Gap, HeldBack, MOST_NAMED, OtherOwner, RemoteStatus, RemoteTopic, StoreRequests,

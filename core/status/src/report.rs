@@ -50,6 +50,9 @@ pub struct Report {
     pub frozen: Vec<Frozen>,
     /// Its disk and its files.
     pub vitals: Vitals,
+    /// What clients keep in its memory, without the kinds of which it has nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub state: Vec<crate::StateReport>,
     /// Its share of each mirror; at most [`crate::MOST_MIRRORS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mirrors: Vec<MirrorStatus>,

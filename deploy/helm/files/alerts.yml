@@ -139,6 +139,14 @@ groups:
           summary: "Clients of {{ $labels.instance }} wait for memory"
           description: Raise chronik.memory.bytes.
 
+      - alert: ChronikStateNearLimit
+        expr: chronik_state_bytes / chronik_state_limit_bytes > 0.75
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} of {{ $labels.instance }} are near their memory limit"
+          description: Run "chronik doctor", which says whose they are.
+
       - alert: ChronikOpenFiles
         expr: process_open_fds{job=~"chronik.*"} / process_max_fds > 0.9
         for: 5m

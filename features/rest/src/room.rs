@@ -32,7 +32,7 @@ impl Share {
         Self {
             room: Arc::clone(room),
             held_bytes: 0,
-            lease: node.lease(0),
+            lease: node.lease_for_body(),
         }
     }
 

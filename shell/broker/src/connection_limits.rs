@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use chronik_model::config::NetworkSettings;
+use chronik_model::usage::Usage;
 use chronik_node::Client;
 use chronik_runtime::sync::lock;
 
@@ -47,6 +48,18 @@ impl OpenConnections {
     /// What the clients of all connections have used of their quotas.
     pub(crate) fn quotas(&self) -> Arc<QuotaLedger> {
         Arc::clone(&self.quotas)
+    }
+
+    /// Counts the connections. Their buffers are a part of the budget.
+    pub(crate) fn add_usage(&self, usage: &mut Usage) {
+        /// Of an idle one without TLS, in the event loop and the frontend.
+        const EACH_BYTES: usize = 800;
+        let counts = lock(&self.counts);
+        let all = counts.all + counts.brokers;
+        usage.add(all, all * EACH_BYTES);
+        if let Some((host, count)) = counts.by_host.iter().max_by_key(|it| (it.1, it.0)) {
+            usage.attribute(host, count * EACH_BYTES);
+        }
     }
 
     /// Lets one more in from `host`. It takes so many `files` of the `most` that all may have.

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use chronik_disk::pool::DiskPool;
 use chronik_http::Service;
 use chronik_metrics::ClusterCounters;
+use chronik_model::usage::StateUsage;
 use chronik_node::{
     Client, ClusterView, ConnectionId, DirectoryInput, FrontendId, FrontendInput, Message, Order,
     Quorum, QuorumInput, RemoteInput, Shard, ShardOutputs, ShardReply,
@@ -87,6 +88,8 @@ pub(crate) struct Hub {
     /// What each shard wants.
     wishes: Vec<Wishes>,
     pub(crate) memory: Arc<Memory>,
+    /// What clients keep in memory, as of the last count. No other lock is taken under it.
+    pub(crate) state: Mutex<StateUsage>,
     pub(crate) connections: Arc<OpenConnections>,
     /// The metrics that clients have pushed.
     pub(crate) clients: Arc<crate::clients::Clients>,
@@ -173,6 +176,7 @@ impl Hub {
                 })
                 .collect(),
             memory,
+            state: Mutex::default(),
             connections: Arc::default(),
             clients: Arc::default(),
             cluster: ClusterCounters::default(),

@@ -4,6 +4,7 @@
 //! **Invariant**: no thread polls. A standalone server without connections does not wake, and one
 //! with idle connections wakes only to close them.
 
+mod allocator;
 mod audit;
 mod clients;
 mod connection_limits;
@@ -23,7 +24,3 @@ mod server;
 
 pub use server::recover::run as recover;
 pub use server::{Program, Ready, run};
-
-/// Here, and not in `main`: without LTO only the crate that declares it can inline its calls.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

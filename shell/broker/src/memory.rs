@@ -1,5 +1,5 @@
-//! The memory budget of the process (`chronik.memory.bytes`): one accountant, from which everything
-//! draws that clients can make large.
+//! The memory budget of the process (`chronik.memory.bytes`): one accountant, from which all requests,
+//! replies and caches draw. State that outlives a request has limits of its own, in `server/state.rs`.
 //!
 //! Whoever holds memory has a [`Lease`] for it, which gives it back when the last user of the bytes is
 //! gone; a batch that a slow consumer still waits for stays accounted after the tail has let it go.
@@ -153,13 +153,17 @@ impl Memory {
         self.requests()
             + self.held(Kind::SetAside)
             + self.held(Kind::Forwarded)
-            + self.held(Kind::Searches)
+            + self.services()
             + self.held(Kind::Handshakes)
             + self.open()
             + self.held(Kind::Journal)
             + self.held(Kind::Batches).max(self.resident())
             + self.held(Kind::ColdReads)
             + self.held(Kind::Replies)
+    }
+
+    fn services(&self) -> u64 {
+        self.held(Kind::Searches) + self.held(Kind::HttpBodies)
     }
 
     fn requests(&self) -> u64 {
@@ -232,7 +236,7 @@ impl Memory {
     /// Bytes that one shard may keep in its tail.
     pub(crate) fn tail_bytes(&self) -> usize {
         let appended = self.open() + self.held(Kind::Journal);
-        let others = self.requests() + appended + self.replying() + self.held(Kind::Searches);
+        let others = self.requests() + appended + self.replying() + self.services();
         let all = (self.data() / 8 * 7)
             .saturating_sub(others)
             .min(self.data() / 4);

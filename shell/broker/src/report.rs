@@ -9,7 +9,7 @@ use chronik_metrics::JournalCounters;
 use chronik_model::{Mono, NodeId};
 use chronik_runtime::freeze;
 use chronik_runtime::sync::lock;
-use chronik_status::{RaftReport, Report, ShardsReport, Vitals};
+use chronik_status::{RaftReport, Report, ShardsReport, StateReport, Vitals};
 
 use crate::hub::Hub;
 
@@ -54,6 +54,7 @@ impl Reporter {
                 committed: applied,
                 ..RaftReport::default()
             });
+        let state = StateReport::all_of(&lock(&hub.state));
         Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: Some(self.commit.to_owned()),
@@ -70,6 +71,7 @@ impl Reporter {
             shards,
             frozen: freeze::frozen(),
             vitals,
+            state,
             mirrors: hub.services.all().flat_map(|it| it.mirrors()).collect(),
             // The survey adds the rest.
             ..Report::default()

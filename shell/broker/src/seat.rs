@@ -130,6 +130,10 @@ impl Node for OwnNode {
         Box::new(self.hub.memory.take(Kind::Searches, bytes))
     }
 
+    fn lease_for_body(&self) -> Box<dyn chronik_http::Lease> {
+        Box::new(self.hub.memory.take(Kind::HttpBodies, 0))
+    }
+
     fn memory_limit_bytes(&self) -> u64 {
         self.hub.memory.limit()
     }

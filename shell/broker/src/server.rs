@@ -17,6 +17,7 @@ pub(crate) mod recover;
 mod retirement;
 mod service;
 mod startup;
+mod state;
 
 use std::fmt;
 use std::io::{self, Read};

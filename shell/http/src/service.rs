@@ -9,6 +9,7 @@ use std::sync::{Arc, MutexGuard};
 use chronik_client::Login;
 use chronik_metrics::{Sources, StoreSample};
 use chronik_model::NodeId;
+use chronik_model::usage::StateUsage;
 use chronik_node::{
     Client, ClusterView, Identity, PartitionAnswer, RegistryQuestion, SchemaQuestion, Shard, Ticket,
 };
@@ -62,6 +63,9 @@ pub trait Service: Debug + Send + Sync {
     /// Adds its figures to a scrape. This call may wait for the locks of shards.
     fn add_metrics(&self, _sample: &mut StoreSample) {}
 
+    /// Counts what clients keep in its memory.
+    fn add_usage(&self, _usage: &mut StateUsage) {}
+
     /// Its part of [`Report::mirrors`].
     fn mirrors(&self) -> Vec<MirrorStatus> {
         Vec::new()
@@ -111,6 +115,9 @@ pub trait Node: Debug + Send + Sync {
 
     /// Takes bytes of the memory budget, without waiting.
     fn lease(&self, bytes: usize) -> Box<dyn Lease>;
+
+    /// An empty lease for the body of an HTTP request or answer.
+    fn lease_for_body(&self) -> Box<dyn Lease>;
 
     /// The memory budget.
     fn memory_limit_bytes(&self) -> u64;

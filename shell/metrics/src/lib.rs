@@ -129,6 +129,8 @@ pub struct StoreSample {
     pub memory_limit_bytes: u64,
     /// What memory is held for. Some of it under two names: batches are in the tail and in replies.
     pub memory_by_kind: Vec<(&'static str, u64)>,
+    /// What clients keep in memory, as of the last count.
+    pub state: chronik_model::usage::StateUsage,
     /// Bytes of the journal that can not be trimmed yet.
     pub journal_used_bytes: u64,
     /// Size of the journal ring.

@@ -16,6 +16,8 @@ pub(super) struct ProcessSample {
     pub(super) start_seconds: f64,
     pub(super) virtual_bytes: u64,
     pub(super) resident_bytes: u64,
+    /// The resident pages of the program and its libraries.
+    pub(super) code_bytes: u64,
     pub(super) open_files: u64,
     pub(super) most_files: u64,
     /// From and to disks, caches left out.
@@ -28,11 +30,13 @@ impl ProcessSample {
         let read = |path| fs::read_to_string(path).unwrap_or_default();
         let io = read("/proc/self/io");
         let boot = field(&read("/proc/stat"), "btime ");
+        let shared_pages: u64 = read("/proc/self/statm").split(' ').nth(2).map_or(0, parsed);
         let files = fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
         Self {
             // The one that reads the directory is not there any more.
             open_files: (files as u64).saturating_sub(1),
             most_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
+            code_bytes: shared_pages * page_size() as u64,
             disk_read_bytes: field(&io, "read_bytes: "),
             disk_written_bytes: field(&io, "write_bytes: "),
             ..Self::of_stat(&read("/proc/self/stat"), boot)

@@ -43,6 +43,14 @@ pub(super) fn memory_limit(read_file: ReadFile<'_>) -> Option<MemoryLimit> {
     limits.min_by_key(|it| it.bytes)
 }
 
+/// The memory of the machine, if the kernel tells it.
+pub(super) fn machine_bytes(read_file: ReadFile<'_>) -> Option<u64> {
+    let text = read_file(Path::new("/proc/meminfo")).ok()?;
+    let text = String::from_utf8_lossy(&text);
+    let kib = text.split_once("MemTotal:")?.1.split_whitespace().next()?;
+    kib.parse::<u64>().ok()?.checked_mul(1 << 10)
+}
+
 /// By the lines `id:controllers:path`. A machine with both versions has the memory controller in the first.
 fn own_group(groups: &str) -> Option<(Version, &Path)> {
     let path_with = |controller: &str| {

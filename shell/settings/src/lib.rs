@@ -122,7 +122,8 @@ fn load_from(
     failure.unless_any(())?;
 
     let limit = cgroup::memory_limit(read_file);
-    let sizing = Sizing::of(&settings, limit, remote.memory_bytes());
+    let machine_bytes = cgroup::machine_bytes(read_file);
+    let sizing = Sizing::of(&settings, limit, machine_bytes, remote.memory_bytes());
     let static_broker = static_broker(&settings, &data_dir, &sizing, &remote);
     let search_port = flags.search_port.or(environment.search_port);
     let registry_port = flags.registry_port.or(environment.registry_port);
@@ -212,7 +213,7 @@ impl Given<'_> {
     /// The one place that makes a [`ServerConfig`]. Each feature reads its own keys.
     fn build(&self, peers: Peers) -> Result<ServerConfig, ConfigFailure> {
         let settings = self.settings;
-        let limits = limits::resolve(settings, &self.broker, self.sizing.cores)?;
+        let limits = limits::resolve(settings, &self.broker, &self.sizing)?;
         let network = Network::of(self, peers)?;
         let (tls, logins) = (
             tls::resolve(self, &network)?,

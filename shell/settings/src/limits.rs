@@ -7,6 +7,7 @@ use chronik_model::config::BrokerConfig;
 
 use super::failure::ConfigFailure;
 use super::settings::Settings;
+use super::sizing::Sizing;
 
 pub(super) const MEMORY: &str = "chronik.memory.bytes";
 pub(super) const REQUEST: &str = "socket.request.max.bytes";
@@ -21,6 +22,8 @@ pub struct Limits {
     pub cores: usize,
     /// Memory budget of the process, `chronik.memory.bytes`.
     pub memory_bytes: u64,
+    /// Memory for each kind of state that clients create, `chronik.memory.state.bytes`.
+    pub state_bytes: usize,
     /// Largest request that is taken.
     pub max_request_bytes: usize,
     /// Size of the journal ring, `chronik.journal.bytes`; 0 to choose by the size of the disk.
@@ -34,7 +37,7 @@ pub struct Limits {
 pub(super) fn resolve(
     settings: &Settings,
     broker: &BrokerConfig,
-    cores: usize,
+    sizing: &Sizing,
 ) -> Result<Limits, ConfigFailure> {
     let mut failure = ConfigFailure::default();
     let asked = broker.network.socket_request_max_bytes;
@@ -58,7 +61,8 @@ pub(super) fn resolve(
         )));
     }
     failure.unless_any(Limits {
-        cores,
+        cores: sizing.cores,
+        state_bytes: sizing.state_bytes,
         memory_bytes: broker.memory_bytes,
         max_request_bytes: most,
         journal_bytes: broker.journal_bytes,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use chronik_model::config::MEMORY_IS_DERIVED;
+use chronik_model::usage::STATE_LIMIT_KEY;
 
 use crate::cgroup::MemoryLimit;
 use crate::limits::{MEMORY, REQUEST};
@@ -15,6 +16,8 @@ const REMOTE: &str = "chronik.remote.memory.bytes";
 const MIB: u64 = 1 << 20;
 /// The budget is one part in so many of a memory limit. The page cache and the buffers of sockets count towards the limit too.
 const LIMIT_SHARE: u64 = 4;
+/// Each kind of state may take one part in so many of the memory. A job like Flink's fills two kinds, which fit beside the budget.
+const STATE_SHARE: u64 = 3;
 /// The default of the key, and the least that is derived from a limit with room for it.
 const USUAL_BUDGET_BYTES: u64 = 96 * MIB;
 /// The most that is derived from a limit.
@@ -36,23 +39,35 @@ pub(super) struct Sizing {
     budget_origin: Option<Origin>,
     /// `chronik.remote.memory.bytes`, which comes on top of the budget; 0 without a bucket.
     remote_bytes: u64,
+    pub(super) state_bytes: usize,
     limit: Option<MemoryLimit>,
 }
 
 impl Sizing {
     /// Of settings that were checked.
-    pub(super) fn of(settings: &Settings, limit: Option<MemoryLimit>, remote_bytes: u64) -> Self {
+    pub(super) fn of(
+        settings: &Settings,
+        limit: Option<MemoryLimit>,
+        machine_bytes: Option<u64>,
+        remote_bytes: u64,
+    ) -> Self {
         let cores = parsed(settings, CORES).filter(|cores: &usize| *cores > 0);
         let budget: Option<u64> = parsed(settings, MEMORY);
         let derived = limit.as_ref().map(|it| budget_for(it.bytes));
         let origin = |key| Some(settings.get(key)?.origin.clone());
         let allowed = || std::thread::available_parallelism().map_or(1, usize::from);
+        let memory = limit.iter().map(|it| it.bytes).chain(machine_bytes).min();
+        let state = parsed(settings, STATE_LIMIT_KEY).filter(|bytes: &u64| *bytes > 0);
+        let state = state.or_else(|| Some(memory? / STATE_SHARE));
         Self {
             cores: cores.unwrap_or_else(allowed),
             cores_origin: cores.and_then(|_| origin(CORES)),
             budget_bytes: budget.or(derived).unwrap_or(USUAL_BUDGET_BYTES),
             budget_origin: budget.and_then(|_| origin(MEMORY)),
             remote_bytes,
+            state_bytes: state
+                .and_then(|it| it.try_into().ok())
+                .unwrap_or(usize::MAX),
             limit,
         }
     }
@@ -60,6 +75,7 @@ impl Sizing {
     /// Puts a derived budget among the values of the start. Unlike one that was set, it does not limit requests: the nodes
     /// of a cluster have to take the same ones, whatever their limits.
     pub(super) fn add_budget(&self, values: &mut BTreeMap<String, String>) {
+        values.insert(STATE_LIMIT_KEY.to_owned(), self.state_bytes.to_string());
         if self.budget_origin.is_none() && self.budget_bytes != USUAL_BUDGET_BYTES {
             values.insert(MEMORY.to_owned(), self.budget_bytes.to_string());
             values.insert(MEMORY_IS_DERIVED.to_owned(), String::new());

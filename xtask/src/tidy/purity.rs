@@ -61,6 +61,8 @@ const UNSAFE_FILES: &[&str] = &[
     "shell/disk/src/lease.rs",
     "shell/disk/src/pacing.rs",
     "shell/server/src/static_libc.rs",
+    // Has mimalloc give free memory back.
+    "shell/broker/src/allocator.rs",
     // Fills memory that was not zeroed first.
     "shell/broker/src/event_loop/receive.rs",
     // Asks for ids that are 0 in a PID namespace, where rustix panics.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use chronik_model::batch::ControlKind;
 use chronik_model::rng::Rng;
+use chronik_model::usage::{StateKind, StateUsage};
 use chronik_model::{ErrorCode, Mono, Now, ProducerId, mutant};
 
 use super::classic::ClassicGroup;
@@ -209,6 +210,14 @@ impl Coordinator for GroupCoordinator {
 
     fn expire_by(&mut self, wall_ms: i64) {
         self.groups.expiry_ms = wall_ms;
+    }
+
+    fn add_usage(&self, usage: &mut StateUsage) {
+        self.groups.add_usage(usage);
+    }
+
+    fn adds(&self, request: &GroupRequest, kind: StateKind) -> bool {
+        self.groups.adds(request, kind)
     }
 
     fn subject(request: &GroupRequest) -> Option<Arc<str>> {

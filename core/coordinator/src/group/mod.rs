@@ -24,6 +24,7 @@ mod step;
 pub(crate) mod streams;
 mod sweep;
 mod timers;
+mod usage;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -56,6 +57,12 @@ pub(crate) trait Group: OffsetRules + Any + Debug + Send + Sync {
 
     /// Number of members.
     fn member_count(&self) -> usize;
+
+    /// About what its members take in memory, with their subscriptions, assignments and timers.
+    fn member_bytes(&self) -> usize;
+
+    /// Whether it has a member with this id, or a static member that one with this instance id would replace.
+    fn knows(&self, member_id: &str, instance_id: Option<&str>) -> bool;
 
     /// Whether it has no members and waits for none.
     fn is_empty(&self) -> bool;

@@ -1,12 +1,16 @@
 //! The transactional ids of one partition, their timers, and the requests that wait.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
+use chronik_model::usage::{StateKind, StateUsage};
 use chronik_model::{ErrorCode, Mono, Now, ProducerEpoch, mutant};
 
 use super::decide::{Decider, Hindrance};
+use super::expiry::Expiry;
+use super::ids::TransactionalIds;
 use super::record;
 use super::request::{Joining, ListTransactions, NO_TIMEOUT, TxnRequest};
 use super::response::{ListedTransaction, Markers, TxnDescription, TxnResponse};
@@ -58,13 +62,14 @@ pub struct TransactionCounts {
 pub struct TransactionCoordinator {
     config: TransactionConfig,
     /// What the records say. It changes in [`Self::apply`] only.
-    pub(super) stored: BTreeMap<Arc<str>, Transaction>,
+    pub(super) stored: TransactionalIds,
     /// For each id in a Prepare state, the partitions that lack their marker.
     unmarked: BTreeMap<Arc<str>, BTreeSet<TxnPartition>>,
     /// Markers that the host has not taken yet.
     markers: Vec<Markers>,
-    /// By id, when its state ends by itself: by a timeout, by expiry, or because all markers are written.
+    /// By id, when its transaction ends by itself: by a timeout, or because all markers are written.
     timers: Deadlines,
+    expiry: Expiry,
     waiting: BTreeMap<Arc<str>, VecDeque<Waiting>>,
     /// By id, when its waiting requests are looked at again.
     waits: Deadlines,
@@ -106,10 +111,11 @@ impl TransactionCoordinator {
     pub fn new(config: TransactionConfig) -> Self {
         Self {
             config,
-            stored: BTreeMap::new(),
+            stored: TransactionalIds::default(),
             unmarked: BTreeMap::new(),
             markers: Vec::new(),
             timers: Deadlines::default(),
+            expiry: Expiry::default(),
             waiting: BTreeMap::new(),
             waits: Deadlines::default(),
             ids: 0..0,
@@ -165,18 +171,12 @@ impl TransactionCoordinator {
     }
 
     fn apply(&mut self, id: &Arc<str>, value: Option<Transaction>) {
-        let is_open = |value: &Option<Transaction>| {
-            u64::from(value.as_ref().is_some_and(|it| it.state.is_open()))
-        };
-        self.counts.open += is_open(&value);
-        let before = match value {
-            Some(value) => {
-                value.invariants();
-                self.stored.insert(Arc::clone(id), value)
-            }
-            None => self.stored.remove(id),
-        };
-        self.counts.open -= is_open(&before);
+        if let Some(value) = &value {
+            value.invariants();
+            self.counts.open += u64::from(value.state.is_open());
+        }
+        let before = self.stored.set(id, value);
+        self.counts.open -= u64::from(before.is_some_and(TxnState::is_open));
     }
 
     /// Checks that something will move a transactional id on. That holds between two steps, whatever records were loaded.
@@ -187,11 +187,17 @@ impl TransactionCoordinator {
         let waits = self.waiting.get(id).is_some_and(|queue| !queue.is_empty());
         assert_eq!(waits, self.waits.has(id), "a wait has a deadline");
         let (value, unmarked) = (self.stored.get(id), self.unmarked.get(id));
+        let value = value.as_deref();
+        let is_idle = value.is_some_and(|it| !it.state.is_open());
+        assert!(
+            !is_idle || self.expiry.deadline().is_some(),
+            "it never expires"
+        );
         let is_finishing = value.is_some_and(|it| it.state.is_finishing());
         assert_eq!(unmarked.is_some(), is_finishing, "markers need a decision");
         let ends_by_itself = value.is_some_and(|it| match unmarked {
             Some(left) => left.is_empty(),
-            None => it.state != TxnState::Ongoing || it.timeout_ms != NO_TIMEOUT,
+            None => it.state == TxnState::Ongoing && it.timeout_ms != NO_TIMEOUT,
         });
         assert_eq!(self.timers.has(id), ends_by_itself, "{value:?}");
     }
@@ -234,6 +240,7 @@ impl TransactionCoordinator {
         out: &mut Outcome<TxnResponse>,
     ) -> Result<TxnResponse, Hindrance> {
         let (stored, mut decider) = self.decider(now, id);
+        let stored = stored.as_deref();
         let (next, response) = match request {
             TxnRequest::Init(request) => decider.init(stored, request)?,
             TxnRequest::AddPartitions(request) => decider.add(stored, request)?,
@@ -254,7 +261,7 @@ impl TransactionCoordinator {
         Ok(response)
     }
 
-    fn decider(&mut self, now: Now, id: &str) -> (Option<&Transaction>, Decider<'_>) {
+    fn decider(&mut self, now: Now, id: &str) -> (Option<Cow<'_, Transaction>>, Decider<'_>) {
         let decider = Decider {
             now_ms: now.wall_ms,
             level: self.config.transaction_version,
@@ -300,20 +307,26 @@ impl TransactionCoordinator {
         // A clock that was set back does not lengthen a wait.
         let after = |since_ms: i64, span_ms: i64, clock_ms: i64| {
             let left = since_ms.saturating_add(span_ms).saturating_sub(clock_ms);
-            Some(now.mono.plus_ms(left.min(span_ms)))
+            now.mono.plus_ms(left.min(span_ms))
         };
         let due = match value.state {
             TxnState::Ongoing if value.timeout_ms == NO_TIMEOUT => None,
-            TxnState::Ongoing => after(value.started_ms, value.timeout_ms.into(), now.wall_ms),
+            TxnState::Ongoing => Some(after(
+                value.started_ms,
+                value.timeout_ms.into(),
+                now.wall_ms,
+            )),
             TxnState::PrepareCommit | TxnState::PrepareAbort => {
                 self.unmarked
                     .insert(Arc::clone(id), value.partitions.clone());
-                self.markers.extend(markers(id, value));
+                self.markers.extend(markers(id, &value));
                 value.partitions.is_empty().then_some(now.mono)
             }
             TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort => {
                 let clock_ms = now.wall_ms.min(self.expiry_ms);
-                after(value.updated_ms, self.config.id_expiration_ms, clock_ms)
+                let due = after(value.updated_ms, self.config.id_expiration_ms, clock_ms);
+                self.expiry.look_at(due);
+                None
             }
         };
         self.timers.set(id, due);
@@ -321,8 +334,6 @@ impl TransactionCoordinator {
 
     /// The timer of an id is due.
     fn move_on(&mut self, now: Now, id: &Arc<str>, out: &mut Outcome<TxnResponse>) {
-        let clock_ms = now.wall_ms.min(self.expiry_ms);
-        let expired_ms = clock_ms.saturating_sub(self.config.id_expiration_ms);
         let (stored, mut decider) = self.decider(now, id);
         let stored = stored.expect("an id with a timer is stored");
         let next = if stored.state.is_finishing() {
@@ -333,22 +344,28 @@ impl TransactionCoordinator {
                 "a partition would never get its marker"
             );
             next
-        } else if stored.state == TxnState::Ongoing {
-            let Ok(next) = decider.fence(stored) else {
+        } else {
+            assert_eq!(stored.state, TxnState::Ongoing, "an idle id has no timer");
+            let Ok(next) = decider.fence(&stored) else {
                 return self.timers.set(id, Some(now.mono.plus_ms(RETRY_MS)));
             };
             self.counts.timed_out += 1;
             next
-        } else if stored.updated_ms <= expired_ms {
-            out.emit(id, record::encode(id, None));
-            return self.apply(id, None);
-        } else {
-            // The wall clock is behind the time that has passed.
-            return self.enter(now, id);
         };
         let record = record::encode(id, Some(&next));
         self.write(now, id, next, record, out);
         self.serve_waiting(now, id, out);
+    }
+
+    fn expire(&mut self, now: Now, out: &mut Outcome<TxnResponse>) {
+        let (clock_ms, span_ms) = (
+            now.wall_ms.min(self.expiry_ms),
+            self.config.id_expiration_ms,
+        );
+        for id in self.expiry.step(now.mono, clock_ms, span_ms, &self.stored) {
+            out.emit(&id, record::encode(&id, None));
+            self.apply(&id, None);
+        }
     }
 
     fn describe(&self, id: &str) -> TxnResponse {
@@ -373,7 +390,7 @@ impl TransactionCoordinator {
                 && (ids.is_empty() || ids.contains(&value.producer.id))
                 && filters.older_than_ms.is_none_or(|least| age_ms > least)
         };
-        let passed = self.stored.iter().filter(|(_, value)| passes(value));
+        let passed = self.stored.iter(None).filter(|(_, value)| passes(value));
         let listed = passed.map(|(id, value)| ListedTransaction {
             transactional_id: Arc::clone(id),
             producer_id: value.producer.id,
@@ -400,7 +417,7 @@ impl Coordinator for TransactionCoordinator {
 
     /// Nobody knows which markers a predecessor has delivered, so all are sent again.
     fn loaded(&mut self, now: Now, _topics: &dyn Topics) {
-        let ids: Vec<Arc<str>> = self.stored.keys().cloned().collect();
+        let ids: Vec<Arc<str>> = self.stored.iter(None).map(|it| Arc::clone(it.0)).collect();
         for id in &ids {
             self.enter(now, id);
         }
@@ -436,7 +453,7 @@ impl Coordinator for TransactionCoordinator {
             return out.replies.push((waiter, refusal));
         }
         if let TxnRequest::Import(import) = &request
-            && let Some(refusal) = import.refusal(self.stored.get(&id), topics)
+            && let Some(refusal) = import.refusal(self.stored.get(&id).as_deref(), topics)
         {
             return out.replies.push((waiter, refusal));
         }
@@ -458,18 +475,32 @@ impl Coordinator for TransactionCoordinator {
                 self.serve_waiting(now, &id, out);
                 self.invariants(&id);
             } else {
-                return;
+                break;
             }
+        }
+        if self.expiry.deadline().is_some_and(|due| due <= now.mono) {
+            self.expire(now, out);
         }
     }
 
     fn deadline(&self) -> Option<Mono> {
         let next = self.timers.next().into_iter();
-        next.chain(self.waits.next()).min()
+        next.chain(self.waits.next())
+            .chain(self.expiry.deadline())
+            .min()
     }
 
     fn expire_by(&mut self, wall_ms: i64) {
         self.expiry_ms = wall_ms;
+    }
+
+    fn add_usage(&self, usage: &mut StateUsage) {
+        self.stored.add_usage(usage.of(StateKind::TransactionalIds));
+    }
+
+    fn adds(&self, request: &TxnRequest, kind: StateKind) -> bool {
+        kind == StateKind::TransactionalIds
+            && matches!(request, TxnRequest::Init(it) if self.stored.get(&it.transactional_id).is_none())
     }
 
     fn subject(request: &TxnRequest) -> Option<Arc<str>> {

@@ -14,6 +14,8 @@
 
 mod coordinator;
 mod decide;
+mod expiry;
+mod ids;
 mod import;
 mod record;
 mod request;

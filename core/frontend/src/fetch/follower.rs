@@ -152,11 +152,9 @@ impl Frontend {
         let by_id = version >= TOPIC_ID_VERSION;
         let is_follower = fetch.is_from_follower() && self.is_from_broker(id);
         if !(is_follower && by_id) || fetch.session_epoch == FINAL {
-            return Ok((
-                self.sessions
-                    .open(now.mono, fetch, by_id, &self.env.view.image)?,
-                None,
-            ));
+            let opened = (self.sessions).open(now.mono, fetch, by_id, &self.env.view.image);
+            self.observations.extend(self.sessions.take_change());
+            return Ok((opened?, None));
         }
         let shard_count = self.env.config.shard_count;
         let connection = self.connections.of_request(id);

@@ -10,12 +10,15 @@ use std::time::Duration;
 use chronik_controller::MetadataImage;
 use chronik_messages::FetchedPart;
 use chronik_model::rng::Rng;
+use chronik_model::usage::tree_bytes;
 use chronik_model::{
     ErrorCode, LeaderEpoch, Mono, Offset, PartitionIndex, TopicId, TopicName, TopicPartition,
 };
 use chronik_protocol::TopicRef;
 use chronik_protocol::fetch::{FetchPartition, FetchRequest, replica};
 use rustc_hash::FxHashMap;
+
+use crate::Observation;
 
 /// Epoch of a request that opens a session.
 pub(super) const OPEN: i32 = 0;
@@ -170,6 +173,10 @@ struct Known {
 #[derive(Debug)]
 pub(crate) struct FetchSessions {
     sessions: BTreeMap<i32, Session>,
+    /// Partitions of all sessions.
+    kept: usize,
+    /// Sessions and partitions at the last [`Self::take_change`].
+    reported: (usize, usize),
     most: usize,
     ids: Rng,
 }
@@ -178,6 +185,8 @@ impl FetchSessions {
     pub(crate) fn new(seed: u64, most: usize) -> Self {
         Self {
             sessions: BTreeMap::new(),
+            kept: 0,
+            reported: (0, 0),
             most,
             ids: Rng::new(seed),
         }
@@ -195,7 +204,7 @@ impl FetchSessions {
                 .collect();
             by_use.sort_unstable();
             for (_, id) in by_use.into_iter().take(excess) {
-                self.sessions.remove(&id);
+                self.remove(id);
             }
         }
     }
@@ -220,7 +229,7 @@ impl FetchSessions {
     ) -> Result<Opened, ErrorCode> {
         match (fetch.session_id, fetch.session_epoch) {
             (id, FINAL) => {
-                self.sessions.remove(&id);
+                self.remove(id);
                 Ok(Opened {
                     session_id: 0,
                     incremental: false,
@@ -228,7 +237,7 @@ impl FetchSessions {
                 })
             }
             (id, OPEN) => {
-                self.sessions.remove(&id);
+                self.remove(id);
                 let wanted = named(fetch, image);
                 let session_id = self.remember(now, &wanted, by_id);
                 Ok(Opened {
@@ -255,7 +264,7 @@ impl FetchSessions {
         if wanted.is_empty() || !has_room || !wanted.iter().all(|it| it.topic.may_exist()) {
             return 0;
         }
-        while self.sessions.len() >= self.most || self.kept() + wanted.len() > MAX_KEPT_PARTITIONS {
+        while self.sessions.len() >= self.most || self.kept + wanted.len() > MAX_KEPT_PARTITIONS {
             if !self.drop_idle(now) {
                 return 0;
             }
@@ -272,6 +281,7 @@ impl FetchSessions {
         for wanted in wanted {
             session.put(wanted.clone());
         }
+        self.kept += session.parts.len();
         let replaced = self.sessions.insert(id, session);
         assert!(replaced.is_none(), "two clients have fetch session {id}");
         assert!(
@@ -281,12 +291,19 @@ impl FetchSessions {
         id
     }
 
-    /// Partitions of all sessions.
-    fn kept(&self) -> usize {
-        self.sessions
-            .values()
-            .map(|session| session.parts.len())
-            .sum()
+    /// Their number and size, if that has changed since the last call.
+    pub(crate) fn take_change(&mut self) -> Option<Observation> {
+        // Lists and maps have spare room.
+        const PARTITION_BYTES: usize = size_of::<(Known, TopicKey, i32, usize)>() * 3 / 2;
+        let (count, kept) = (self.sessions.len(), self.kept);
+        (std::mem::replace(&mut self.reported, (count, kept)) != (count, kept)).then(|| {
+            let bytes = tree_bytes::<Session>(count) + kept * PARTITION_BYTES;
+            Observation::Sessions { count, bytes }
+        })
+    }
+
+    fn remove(&mut self, id: i32) -> Option<Session> {
+        (self.sessions.remove(&id)).inspect(|it| self.kept -= it.parts.len())
     }
 
     /// Makes room by the session that was not used for longest, if that is long enough.
@@ -297,7 +314,7 @@ impl FetchSessions {
             .min_by_key(|(_, session)| session.last_used);
         let idle = oldest.filter(|(_, session)| now.since(session.last_used) >= IDLE_AFTER);
         let idle = idle.map(|(id, _)| *id);
-        idle.is_some_and(|id| self.sessions.remove(&id).is_some())
+        idle.is_some_and(|id| self.remove(id).is_some())
     }
 
     fn continue_session(
@@ -316,17 +333,19 @@ impl FetchSessions {
         }
         session.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
         session.last_used = now;
+        self.kept -= session.parts.len();
         let may_be_kept = session.change(fetch);
+        self.kept += session.parts.len();
         assert_eq!(
             session.places.len(),
             session.parts.len(),
             "each partition of a session has one place"
         );
         if fetch.topics.len() > 0 {
-            while self.kept() > MAX_KEPT_PARTITIONS && self.drop_idle(now) {}
-            if !may_be_kept || self.kept() > MAX_KEPT_PARTITIONS {
+            while self.kept > MAX_KEPT_PARTITIONS && self.drop_idle(now) {}
+            if !may_be_kept || self.kept > MAX_KEPT_PARTITIONS {
                 // Its client begins anew.
-                self.sessions.remove(&id);
+                self.remove(id);
             }
         }
         let session = self

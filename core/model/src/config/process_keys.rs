@@ -23,6 +23,8 @@ const MOST_MS: i64 = u32::MAX as i64;
 config_keys! { PROCESS:
     "chronik.cores" Int ["0"] between(0, 1024), ReadOnly Honoured
         "Cores for which the server starts threads. 0 means all that its CPU affinity and the CPU limit of its cgroup allow.";
+    "chronik.memory.state.bytes" Long ["0"] at_least(0), ReadOnly Honoured
+        "Memory in bytes that producers, transactional ids, groups, members and partitions may each take, beside chronik.memory.bytes. 0 means a third of the memory of the container or machine.";
     "chronik.mirror.config.dir" String [] ANY, ReadOnly Honoured
         "Directory with the files of client properties, for TLS and authentication, that mirrors may name. If it is unset, mirrors reach only sources without either.";
     "chronik.remote.attach.urls" List [""] ANY, ReadOnly Honoured

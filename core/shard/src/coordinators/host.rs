@@ -133,8 +133,11 @@ impl<C: Kind> Host<C> {
             .led_slot(partition)
             .ok_or(ErrorCode::NotCoordinator)?;
         let hosted = self.hosted.get(&slot);
-        let state = hosted.ok_or(ErrorCode::NotCoordinator)?.state;
+        let Hosted { state, machine, .. } = hosted.ok_or(ErrorCode::NotCoordinator)?;
         match state {
+            State::Ready if self.full.iter().any(|kind| machine.adds(request, *kind)) => {
+                Err(ErrorCode::PolicyViolation)
+            }
             State::Loading { .. } if !mutant!(AnswersBeforeLoaded) => {
                 Err(ErrorCode::CoordinatorLoadInProgress)
             }

@@ -1,6 +1,8 @@
 //! What a shard tells its coordinators, whichever their kind is.
 
 use chronik_controller::MetadataDelta;
+use chronik_coordinator::Coordinator;
+use chronik_model::usage::{StateKind, StateUsage};
 use chronik_model::{Mono, Now};
 use chronik_storage::LogSlot;
 
@@ -40,6 +42,19 @@ impl Coordinators {
     #[inline]
     pub(crate) fn can_load(&self, slot: LogSlot) -> bool {
         each_kind!(self, |host| host.can_load(slot)).contains(&true)
+    }
+
+    /// Counts the coordinator with this number, of each kind. Returns whether there is any.
+    pub(crate) fn add_usage(&self, number: usize, usage: &mut StateUsage) -> bool {
+        let counted = each_kind!(self, |host| {
+            let hosted = host.hosted.values().nth(number);
+            hosted.inspect(|it| it.machine.add_usage(usage)).is_some()
+        });
+        counted.contains(&true)
+    }
+
+    pub(crate) fn refuse_more_of(&mut self, full: &[StateKind]) {
+        each_kind!(self, |host| full.clone_into(&mut host.full));
     }
 
     #[cfg(test)]

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use chronik_model::usage::{Usage, tree_bytes};
 use chronik_model::{ErrorCode, TopicPartition};
 
 /// Partitions of one session.
@@ -81,6 +82,16 @@ impl<K, C> Default for Sessions<K, C> {
 }
 
 impl<K: Ord + Clone, C: Ord + Copy> Sessions<K, C> {
+    /// Counts the sessions and their memory.
+    pub fn add_usage(&self, usage: &mut Usage) {
+        let maps =
+            tree_bytes::<(K, Session<C>)>(self.open.len()) + self.owned.len() * tree_bytes::<K>(1);
+        usage.add(
+            self.open.len(),
+            maps + self.partitions * size_of::<TopicPartition>(),
+        );
+    }
+
     /// Takes a request that came on `connection`. The node keeps at most `limit` sessions.
     ///
     /// # Errors

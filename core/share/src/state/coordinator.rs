@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_coordinator::{Appends, Coordinator, Outcome, Record, Topics, Waiter};
+use chronik_model::usage::{StateKind, StateUsage, pattern_of, text_bytes};
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, mutant};
 
 use super::ranges::{FEW_RANGES, MAX_RANGES, count_finished, merge_finished, overlay};
@@ -122,6 +123,17 @@ impl Coordinator for StateCoordinator {
     }
 
     fn expire_by(&mut self, _wall_ms: i64) {}
+
+    fn add_usage(&self, usage: &mut StateUsage) {
+        for (key, entry) in &self.entries {
+            let ranges = entry.changes.capacity() + entry.value.state.ranges.capacity();
+            // The nodes of the map are about half full.
+            let bytes = 2 * size_of::<(ShareKey, Entry)>()
+                + text_bytes(&key.group)
+                + ranges * size_of::<StoredRange>();
+            (usage.of(StateKind::Offsets)).add_owned(&pattern_of(&key.group), 1, bytes);
+        }
+    }
 
     fn subject(request: &StateRequest) -> Option<Arc<str>> {
         Some(Arc::clone(&request.key.group))

@@ -99,6 +99,15 @@ pub struct PartitionLog {
 }
 
 impl PartitionLog {
+    /// About what its segments, their indexes and its transactions take in memory.
+    #[must_use]
+    pub fn index_bytes(&self) -> usize {
+        let indexes: usize = self.segments.iter().map(|it| it.index.size_bytes()).sum();
+        indexes
+            + self.segments.capacity() * size_of::<Segment>()
+            + self.transactions.ledger.memory_bytes()
+    }
+
     /// A log without records.
     #[must_use]
     pub fn new(

@@ -7,10 +7,13 @@ mod check;
 mod checkpoint;
 mod entry;
 mod forgotten;
+mod idle;
+mod packed;
 mod producer;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use chronik_model::{Offset, ProducerEpoch, ProducerId};
@@ -20,13 +23,23 @@ pub use self::base::BASE_FORMAT_VERSION;
 pub use self::check::{MarkerError, SequenceCheck, SequenceError};
 pub use self::entry::{Entry, RememberedBatch, Unsequenced};
 use self::forgotten::Forgotten;
-use self::producer::Producer;
+use self::idle::{Bounds, IdleProducers};
+use self::producer::{Activity, Producer};
 
 /// Batches remembered per producer, as many as a client may have in flight. Older ones stay until these are durable and
 /// below the high watermark, so that the state is exact after a crash or a truncation.
 pub const BATCHES_REMEMBERED: usize = 5;
 /// Producers remembered per partition; the longest idle ones give way, unless they have an open transaction.
 pub const MAX_PRODUCERS: usize = 100_000;
+/// So many producers of a partition stay, even if the node is short of memory.
+pub const MIN_PRODUCERS: usize = 1_000;
+/// Producers of a partition that are unpacked at most.
+const MAX_ACTIVE: usize = 2_048;
+/// It takes at least so many new producers until all are packed.
+const MIN_ARRIVALS: usize = 16;
+/// The most that a start adds to the life of a producer, in ms. Clients repeat a batch for minutes. With the whole
+/// expiration, a broker that is started daily would forget nobody.
+const GRACE_AFTER_START_MS: i64 = 3_600_000;
 /// Sequences wrap. One that seems further behind than this is taken to lie ahead.
 const MAX_DISTANCE: i32 = 1 << 30;
 
@@ -64,13 +77,27 @@ pub struct ProducerSummary {
     pub transaction_start: Option<Offset>,
 }
 
-/// Producers of one partition.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+/// Producers of one partition. Each is either active or idle, which changes only what it costs.
+#[derive(Debug, Clone, Default)]
 pub struct ProducerTable {
-    producers: FxHashMap<i64, Producer>,
+    /// Those that have written lately, in a form that is quick to change.
+    active: FxHashMap<i64, Producer>,
+    idle: IdleProducers,
+    /// New producers since all were packed.
+    arrivals: usize,
+    /// Until when those from a checkpoint count as active. The first check for idle producers decides it.
+    restored_ms: Option<i64>,
     /// The markers below are of another cluster's coordinators. No checkpoint has this.
     pub(crate) foreign_end: Offset,
 }
+
+impl PartialEq for ProducerTable {
+    fn eq(&self, other: &Self) -> bool {
+        self.foreign_end == other.foreign_end && self.by_id().eq(other.by_id())
+    }
+}
+
+impl Eq for ProducerTable {}
 
 /// Sequences wrap to 0 behind `i32::MAX`.
 const fn following(sequence: i32) -> i32 {
@@ -109,29 +136,28 @@ impl ProducerTable {
     /// Takes in what a producer wrote. Entries that are known already, as replay meets them, change nothing.
     #[inline]
     pub(crate) fn remember(&mut self, producer_id: ProducerId, entry: Entry, final_end: Offset) {
-        // Open transactions may keep the table above its limit. Then it is not searched for each new producer.
-        let excess = self.producers.len().checked_sub(MAX_PRODUCERS);
-        if excess.is_some_and(|excess| excess.is_multiple_of(MAX_PRODUCERS / 8))
-            && !self.producers.contains_key(&producer_id.0)
-        {
-            self.forget_idle();
-        }
-        let producer = self.producers.entry(producer_id.0).or_default();
+        let producer = match self.active.get_mut(&producer_id.0) {
+            Some(producer) => producer,
+            None => self.activate(producer_id.0),
+        };
         producer.insert(entry);
         producer.forget_old(final_end);
     }
 
     /// Forgets the batches that were kept for a crash or a truncation below `final_end`.
     pub fn settle(&mut self, final_end: Offset) {
-        self.producers.values_mut().for_each(|producer| {
+        let has_backlog = |block: Bounds| block.has_backlog;
+        self.retain(has_backlog, |_, producer| {
             producer.forget_old(final_end);
             producer.shrink();
+            true
         });
     }
 
     /// Forgets entries at and behind `end`, as their records are gone.
     pub fn truncate_end(&mut self, end: Offset) {
-        self.producers.retain(|_, producer| {
+        let reaches_end = |block: Bounds| block.last_offset >= end;
+        self.retain(reaches_end, |_, producer| {
             producer.batches.retain(|batch| batch.last_offset < end);
             producer.unsequenced.retain(|it| it.last_offset < end);
             producer.newest().is_some()
@@ -140,27 +166,31 @@ impl ProducerTable {
 
     /// Forgets the batches below `start` of the chosen producers, and those of them that have no others.
     pub(crate) fn forget_before(&mut self, start: Offset, is_chosen: impl Fn(ProducerId) -> bool) {
-        self.producers.retain(|id, producer| {
-            if !is_chosen(ProducerId(*id)) {
-                return true;
-            }
-            let gone = producer
-                .batches
-                .partition_point(|it| it.last_offset < start);
-            if gone > 0 {
-                producer.batches.drain(..gone);
-                producer.forgotten = Forgotten::default();
-            }
-            producer.unsequenced.retain(|it| it.last_offset >= start);
-            producer.newest().is_some()
-        });
+        self.retain(
+            |_| true,
+            |id, producer| {
+                if !is_chosen(ProducerId(id)) {
+                    return true;
+                }
+                let gone = producer
+                    .batches
+                    .partition_point(|it| it.last_offset < start);
+                if gone > 0 {
+                    producer.batches.drain(..gone);
+                    producer.forgotten = Forgotten::default();
+                }
+                producer.unsequenced.retain(|it| it.last_offset >= start);
+                producer.newest().is_some()
+            },
+        );
     }
 
     /// Whether all entries lie below `end`.
     #[must_use]
     pub fn lie_below(&self, end: Offset) -> bool {
-        let mut newest = self.producers.values().filter_map(Producer::newest);
-        newest.all(|entry| entry.last_offset() < end)
+        let mut newest = self.active.values().filter_map(Producer::newest);
+        let mut idle = self.idle.iter(|block| block.last_offset >= end);
+        newest.all(|entry| entry.last_offset() < end) && idle.all(|it| it.last_offset < end)
     }
 
     /// Forgets producers that have been idle since `before_ms`, unless they are needed.
@@ -170,11 +200,14 @@ impl ProducerTable {
         before_ms: i64,
         is_needed: impl Fn(ProducerId) -> bool,
     ) {
-        self.producers.retain(|id, producer| {
-            producer.check_activity(now_ms, before_ms) || is_needed(ProducerId(*id))
+        let grace_ms = now_ms.min(before_ms.saturating_add(GRACE_AFTER_START_MS));
+        let restored_ms = *self.restored_ms.get_or_insert(grace_ms);
+        self.pack(|producer| producer.activity != Activity::Recent);
+        let may_expire = |block: Bounds| block.active_until_ms <= before_ms;
+        self.retain(may_expire, |id, producer| {
+            producer.note_check(now_ms, restored_ms);
+            producer.active_until_ms() >= before_ms || is_needed(ProducerId(id))
         });
-        // A map keeps the room of its largest burst. It also doubles when many keys have come and gone.
-        self.producers.shrink_to_fit();
     }
 
     /// Last offsets of the entries below `end` that compaction keeps, a batch at least without records. In order.
@@ -194,7 +227,7 @@ impl ProducerTable {
             let offsets = batches.map(|it| it.last_offset).chain(other);
             offsets.collect::<Vec<_>>()
         };
-        let mut offsets: Vec<Offset> = self.producers.values().flat_map(kept).collect();
+        let mut offsets: Vec<Offset> = self.by_id().flat_map(|(_, it)| kept(&it)).collect();
         offsets.sort_unstable();
         offsets
     }
@@ -213,20 +246,20 @@ impl ProducerTable {
     /// Whether a batch with sequences is known of this producer.
     #[must_use]
     pub fn has_batches(&self, producer_id: ProducerId) -> bool {
-        let producer = self.producers.get(&producer_id.0);
+        let producer = self.get(producer_id);
         producer.is_some_and(|it| !it.batches.is_empty())
     }
 
     /// The epoch of what this producer wrote last.
     #[must_use]
     pub fn epoch(&self, producer_id: ProducerId) -> Option<ProducerEpoch> {
-        self.producers.get(&producer_id.0).map(Producer::epoch)
+        self.get(producer_id).map(|it| it.epoch())
     }
 
     /// Epoch of the newest coordinator that has written a marker for this producer.
     #[must_use]
     pub fn coordinator_epoch(&self, producer_id: ProducerId) -> Option<i32> {
-        let producer = self.producers.get(&producer_id.0)?;
+        let producer = self.get(producer_id)?;
         Some(producer.coordinator_epoch(self.foreign_end)).filter(|epoch| *epoch >= 0)
     }
 
@@ -235,7 +268,7 @@ impl ProducerTable {
         &self,
         start_of: impl Fn(ProducerId) -> Option<Offset>,
     ) -> Vec<ProducerSummary> {
-        let summary = |(producer_id, producer): (ProducerId, &Producer)| {
+        let summary = |(producer_id, producer): (ProducerId, Cow<'_, Producer>)| {
             let epoch = producer.epoch();
             let last = producer.batches.back().filter(|it| it.epoch == epoch);
             ProducerSummary {
@@ -247,43 +280,106 @@ impl ProducerTable {
                 transaction_start: start_of(producer_id),
             }
         };
-        self.by_id().into_iter().map(summary).collect()
+        self.by_id().map(summary).collect()
     }
 
     /// Number of producers remembered.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.producers.len()
+        self.active.len() + self.idle.len()
     }
 
     /// Whether no producer is remembered.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.producers.is_empty()
+        self.active.is_empty() && self.idle.len() == 0
     }
 
-    /// Forgets the eighth that is idle for longest: a search for the longest idle one alone, with each new producer,
-    /// would cost as much each time.
-    fn forget_idle(&mut self) {
-        let producers = self.producers.iter();
-        let mut idle: Vec<(Offset, i64)> = producers
-            .filter_map(|(id, producer)| Some((producer.newest()?, *id)))
-            .filter(|(newest, _)| !newest.is_in_transaction())
-            .map(|(newest, id)| (newest.last_offset(), id))
-            .collect();
-        let count = idle.len().div_ceil(8);
-        if count < idle.len() {
-            idle.select_nth_unstable(count);
-        }
-        for (_, id) in idle.into_iter().take(count) {
-            self.producers.remove(&id);
-        }
+    /// About what the table takes.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        let entries: usize = self.active.values().map(Producer::memory_bytes).sum();
+        entries + self.active.capacity() * size_of::<(i64, Producer)>() + self.idle.memory_bytes()
     }
 
-    fn by_id(&self) -> Vec<(ProducerId, &Producer)> {
-        let producers = self.producers.iter();
-        let mut sorted: Vec<_> = producers.map(|(id, it)| (ProducerId(*id), it)).collect();
-        sorted.sort_unstable_by_key(|(id, _)| *id);
-        sorted
+    /// Forgets the eighth that is idle for longest, except those with an open transaction and the newest [`MIN_PRODUCERS`].
+    /// A search for the longest idle one alone would cost as much. Returns how many are forgotten.
+    pub(crate) fn forget_longest_idle(&mut self) -> usize {
+        if self.len() <= MIN_PRODUCERS {
+            return 0;
+        }
+        self.pack(|_| true);
+        let ended = self.idle.iter(|_| true).filter(|it| !it.is_in_transaction);
+        let mut ended = Vec::from_iter(ended.map(|it| (it.last_offset, it.id)));
+        let count = (ended.len().div_ceil(8)).min(ended.len().saturating_sub(MIN_PRODUCERS));
+        if count > 0 {
+            let kept = *ended.select_nth_unstable(count).1;
+            (self.idle).remove_where(|it| !it.is_in_transaction && (it.last_offset, it.id) < kept);
+        }
+        count
+    }
+
+    /// Unpacks a producer, or adds one. Only new producers displace the others, so a steady set of them stays unpacked.
+    #[cold]
+    fn activate(&mut self, id: i64) -> &mut Producer {
+        let known = self.idle.remove(id);
+        if known.is_none() {
+            self.arrivals += 1;
+            // Open transactions may keep the table above its limit. Then it is not searched for each new producer.
+            let excess = self.len().checked_sub(MAX_PRODUCERS);
+            if excess.is_some_and(|excess| excess.is_multiple_of(MAX_PRODUCERS / 8)) {
+                self.forget_longest_idle();
+            }
+        }
+        if self.arrivals > MIN_ARRIVALS.max(self.active.len() / 4)
+            || self.active.len() >= MAX_ACTIVE
+        {
+            self.arrivals = 0;
+            self.pack(|_| true);
+        }
+        self.active
+            .entry(id)
+            .or_insert_with(|| known.unwrap_or_default())
+    }
+
+    fn pack(&mut self, is_chosen: impl Fn(&Producer) -> bool) {
+        let mut chosen = Vec::from_iter(self.active.extract_if(|_, it| is_chosen(it)));
+        chosen.sort_unstable_by_key(|(id, _)| *id);
+        for (id, producer) in chosen {
+            self.idle.insert(id, &producer);
+        }
+        self.active.shrink_to_fit();
+    }
+
+    /// Lets `keep` change or drop each producer. It must have nothing to do in a block that `concerns` rules out.
+    fn retain(
+        &mut self,
+        concerns: impl Fn(Bounds) -> bool,
+        mut keep: impl FnMut(i64, &mut Producer) -> bool,
+    ) {
+        self.active.retain(|id, producer| keep(*id, producer));
+        self.idle.retain(concerns, keep);
+    }
+
+    #[inline]
+    fn get(&self, id: ProducerId) -> Option<Cow<'_, Producer>> {
+        let active = self.active.get(&id.0).map(Cow::Borrowed);
+        active.or_else(|| self.idle.get(id.0).map(Cow::Owned))
+    }
+
+    /// Unpacks one at a time.
+    fn by_id(&self) -> impl Iterator<Item = (ProducerId, Cow<'_, Producer>)> {
+        let mut active = Vec::from_iter(&self.active);
+        active.sort_unstable_by_key(|(id, _)| **id);
+        let (mut active, mut idle) = (
+            active.into_iter().peekable(),
+            self.idle.iter(|_| true).peekable(),
+        );
+        std::iter::from_fn(move || {
+            match active.next_if(|(id, _)| idle.peek().is_none_or(|it| **id < it.id)) {
+                Some((id, producer)) => Some((ProducerId(*id), Cow::Borrowed(producer))),
+                None => (idle.next()).map(|it| (ProducerId(it.id), Cow::Owned(it.unpack()))),
+            }
+        })
     }
 }

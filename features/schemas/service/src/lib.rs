@@ -16,6 +16,7 @@ use chronik_http::{
     Begun, ClientQuestion, Guard, Node, Problem, Request, Response, Route, Service,
 };
 use chronik_metrics::StoreSample;
+use chronik_model::usage::{StateKind, StateUsage};
 use chronik_node::{Identity, Ticket};
 use chronik_runtime::log;
 use chronik_settings::ServerConfig;
@@ -87,6 +88,14 @@ impl Service for Registry {
     fn add_metrics(&self, sample: &mut StoreSample) {
         sample.registry = self.calls.sample();
         sample.validated = self.validation.sample();
+    }
+
+    fn add_usage(&self, usage: &mut StateUsage) {
+        let (sample, schemas) = (self.calls.sample(), usage.of(StateKind::Schemas));
+        let size = |number| usize::try_from(number).unwrap_or(0);
+        schemas.add(size(sample.versions), size(sample.bytes));
+        // The cache of an outside registry refuses nothing.
+        schemas.limit_bytes = (sample.outside_answers == 0).then(|| size(sample.limit_bytes));
     }
 
     fn ask(&self, ticket: Ticket, question: ClientQuestion<'_>) -> bool {

@@ -121,6 +121,7 @@ fn observe(counters: &LoopCounters, observation: Observation) {
             }
         }
         Observation::ProduceForwarded { took } => counters.produce_forwarded(took),
+        Observation::Sessions { count, bytes } => counters.set_sessions(count, bytes),
         Observation::ForwardingFailed => counters.forwarding_failed(),
         Observation::Malformed => counters.error(),
     }

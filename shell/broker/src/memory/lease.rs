@@ -32,10 +32,12 @@ pub(crate) enum Kind {
     Searches,
     /// Handshakes of TLS that are not over, and frames of clients that have not logged in.
     Handshakes,
+    /// Requests and answers of the REST port.
+    HttpBodies,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Requests,
         Self::LargeRequests,
         Self::SetAside,
@@ -46,6 +48,7 @@ impl Kind {
         Self::Forwarded,
         Self::Searches,
         Self::Handshakes,
+        Self::HttpBodies,
     ];
 
     /// The label of metrics.
@@ -61,6 +64,7 @@ impl Kind {
             Self::Forwarded => "forwarded",
             Self::Searches => "searches",
             Self::Handshakes => "handshakes",
+            Self::HttpBodies => "http_bodies",
         }
     }
 

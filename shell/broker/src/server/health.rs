@@ -1,6 +1,7 @@
 //! What metrics and health say of a running broker.
 
 use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
 
 use chronik_disk::filesystem::{free_bytes, total_bytes};
 use chronik_http::Service;
@@ -84,6 +85,7 @@ pub(super) fn store_sampler(
         let mut transactions = TransactionGauges::default();
         shards().for_each(|shard| shard.add_transaction_gauges(hub.clock.now(), &mut transactions));
         let raft = lock(&hub.cluster.raft).sample();
+        let state = lock(&hub.state).clone();
         let mut sample = StoreSample {
             mirrored: Vec::new(),
             mirrors: Vec::new(),
@@ -94,6 +96,7 @@ pub(super) fn store_sampler(
             memory_used_bytes: memory.used(),
             memory_limit_bytes: memory.limit(),
             memory_by_kind,
+            state,
             search: IndexSample::default(),
             throttled: hub.connections.quotas().throttled(hub.clock.mono()),
             clients: hub.clients.sample(hub.clock.mono()),
@@ -139,8 +142,8 @@ fn quorum(hub: &Hub) -> QuorumSample {
     }
 }
 
-/// A node of a cluster tells its quorum, and never lets the detector sleep.
-pub(super) fn detect_freezes(hub: &Hub) -> ! {
+/// A node of a cluster tells its quorum, and never lets the detector sleep. Each look is told to `activity`.
+pub(super) fn detect_freezes(hub: &Hub, activity: &SyncSender<()>) -> ! {
     let on_change = |is_frozen| {
         if hub.links().is_some() {
             hub.step_quorum(QuorumInput::Frozen(is_frozen));
@@ -148,6 +151,7 @@ pub(super) fn detect_freezes(hub: &Hub) -> ! {
     };
     freeze::detect(on_change, || {
         hub.services.all().for_each(Service::on_look);
+        let _told_already = activity.try_send(());
         hub.links().inspect(|_| hub.probe_loops()).is_none()
     })
 }

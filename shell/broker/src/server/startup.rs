@@ -31,6 +31,7 @@ use super::open_files::OpenFiles;
 use super::ports::own_files;
 use super::process::{Process, spawn};
 use super::retirement::Retirement;
+use super::state::StateCounter;
 use super::{
     Failure, Program, Running, cluster, disk_failure, health, logins, obstacles, overruled, ports,
 };
@@ -95,7 +96,7 @@ impl Startup<'_> {
         process.set_retirement(Retirement::of(config, identity.node_id.0, &self.sockets));
         let all = ports::seat(&hub, config, program, metrics, identity.node_id, seed);
         let (early, late) = all.into_iter().partition(|it| it.is_early);
-        start_freeze_detector(Arc::clone(&hub))?;
+        start_monitors(Arc::clone(&hub), &counters, config)?;
         let mut bound = ports::open(&hub, early, &identity)?;
         let has_joined = if config.cluster.is_some() {
             let quorum = (started.quorum, started.messages);
@@ -152,8 +153,15 @@ fn start_remote(
     Ok(())
 }
 
-fn start_freeze_detector(hub: Arc<Hub>) -> Result<(), Failure> {
-    spawn("freeze", move || health::detect_freezes(&hub)).map(drop)
+fn start_monitors(
+    hub: Arc<Hub>,
+    loops: &[Arc<LoopCounters>],
+    config: &ServerConfig,
+) -> Result<(), Failure> {
+    let counter = StateCounter::new(Arc::clone(&hub), loops.to_vec(), config.limits.state_bytes);
+    let (looks, activity) = std::sync::mpsc::sync_channel(1);
+    spawn("memory", move || counter.run(&activity))?;
+    spawn("freeze", move || health::detect_freezes(&hub, &looks)).map(drop)
 }
 
 fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, shards: usize) -> Start {

@@ -1,6 +1,14 @@
 //! What is used of the disk, the journal and the memory.
 
+use chronik_model::usage::{StateKind, Usage};
+
 use crate::family::{Family, gauge, gauges, partitions};
+use crate::scrape::Scrape;
+use crate::text::Series;
+
+/// Stacks, buffers and the allocator's pages of the threads that every server has, and of each event loop.
+const FIXED_BYTES: u64 = 11 << 20;
+const LOOP_BYTES: u64 = 2 << 20;
 
 pub(super) const SPACE: &[Family] = &[
     gauge(
@@ -64,6 +72,29 @@ pub(super) const SPACE: &[Family] = &[
             kinds.for_each(|(kind, bytes)| out.put(&[(*kind).into()], *bytes));
         },
     ),
+    gauges(
+        "chronik_state_entries",
+        "State that clients create: producers, transactional_ids, groups, offsets, members, partitions, sessions, connections and schemas",
+        &["kind"],
+        |s, out| put_state(s, out, |it| Some(it.count)),
+    ),
+    gauges(
+        "chronik_state_bytes",
+        "Estimated memory of that state",
+        &["kind"],
+        |s, out| put_state(s, out, |it| Some(it.bytes)),
+    ),
+    gauges(
+        "chronik_state_limit_bytes",
+        "Limit of that memory; groups and offsets share one",
+        &["kind"],
+        |s, out| put_state(s, out, |it| it.limit_bytes),
+    ),
+    gauge(
+        "chronik_memory_accounted_bytes",
+        "Sum of the budget in use, that state, the cache of tiered storage, and the program itself",
+        accounted_bytes,
+    ),
     gauge(
         "chronik_search_index_bytes",
         "Files of the search index",
@@ -83,3 +114,21 @@ pub(super) const SPACE: &[Family] = &[
         s.store.journal_limit_bytes
     }),
 ];
+
+fn put_state(scrape: &Scrape, out: &mut Series<'_>, value: fn(&Usage) -> Option<usize>) {
+    for (kind, usage) in scrape.store.state.iter() {
+        if let Some(value) = value(usage) {
+            out.put(&[kind.name().into()], value as u64);
+        }
+    }
+}
+
+fn accounted_bytes(scrape: &Scrape) -> u64 {
+    let store = &scrape.store;
+    // Schemas are a part of the budget.
+    let state = store.state.iter().filter(|it| it.0 != StateKind::Schemas);
+    let state: usize = state.map(|(_, it)| it.bytes).sum();
+    let cache = store.remote.as_ref().map_or(0, |it| it.cache_bytes);
+    let own = scrape.process.code_bytes + FIXED_BYTES + LOOP_BYTES * scrape.loops.len() as u64;
+    store.memory_used_bytes + state as u64 + cache + own
+}

@@ -26,11 +26,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_model::ErrorCode;
+use chronik_model::usage::tree_bytes;
 
 pub(crate) use member::{Member, Protocols};
 pub(crate) use state::ClassicState;
 pub(crate) use timers::ClassicTimer;
 
+use super::usage::member_bytes;
 use crate::group::classic::record::GroupMetadataValue;
 use crate::group::{ClassicApi, CoordinatorRecord, Group, GroupTimer, Step, Timers};
 use rebalance::InitialWait;
@@ -91,6 +93,28 @@ impl Group for ClassicGroup {
 
     fn member_count(&self) -> usize {
         self.members.len()
+    }
+
+    fn member_bytes(&self) -> usize {
+        /// The protocols, the subscribed topics and the timers of a group that has members.
+        const SHARED_BYTES: usize = 900;
+        let members = self.members.iter().map(|(id, it)| {
+            let protocols = it
+                .protocols
+                .iter()
+                .map(|(name, said)| name.len() + said.len());
+            member_bytes(id, &it.client_id) + protocols.sum::<usize>() + it.assignment.len()
+        });
+        let pending = self.pending.iter().map(|id| member_bytes(id, ""));
+        members.chain(pending).sum::<usize>()
+            + tree_bytes::<(Arc<str>, Member)>(self.members.len())
+            + usize::from(!self.members.is_empty()) * SHARED_BYTES
+    }
+
+    fn knows(&self, member_id: &str, instance_id: Option<&str>) -> bool {
+        self.members.contains_key(member_id)
+            || self.pending.contains(member_id)
+            || instance_id.is_some_and(|it| self.static_members.contains_key(it))
     }
 
     fn is_empty(&self) -> bool {

@@ -30,6 +30,8 @@ mod validate;
 
 use std::sync::Arc;
 
+use chronik_model::usage::tree_bytes;
+
 pub(crate) use group::ConsumerGroup;
 use member::{ClassicMetadata, CurrentAssignment, MemberMetadata, MemberState};
 use partitions::Owned;
@@ -37,6 +39,7 @@ use record::{ConsumerChange, ConsumerRecord};
 
 use super::epochs::Target;
 use super::response::Refusal;
+use super::usage::{member_bytes, subscription_bytes};
 use super::{ClassicApi, CoordinatorRecord, Group, GroupTimer, Step, Timers};
 
 const TYPE_NAME: &str = "consumer";
@@ -70,6 +73,25 @@ impl Group for ConsumerGroup {
 
     fn member_count(&self) -> usize {
         self.members.len()
+    }
+
+    fn member_bytes(&self) -> usize {
+        /// In the maps of owners, targets and current assignments.
+        const PARTITION_BYTES: usize = 90;
+        let members = self.members.iter().map(|(id, it)| {
+            let protocols = it.metadata.classic.iter().flat_map(|it| &it.protocols);
+            member_bytes(id, &it.metadata.client_id)
+                + subscription_bytes(&it.metadata.topic_names)
+                + protocols.map(|(_, said)| said.len()).sum::<usize>()
+        });
+        members.sum::<usize>()
+            + tree_bytes::<(Arc<str>, member::Member)>(self.members.len())
+            + self.owners.len() * PARTITION_BYTES
+    }
+
+    fn knows(&self, member_id: &str, instance_id: Option<&str>) -> bool {
+        self.members.contains_key(member_id)
+            || instance_id.is_some_and(|it| self.static_members.contains_key(it))
     }
 
     fn is_empty(&self) -> bool {

@@ -18,11 +18,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_model::ErrorCode;
+use chronik_model::usage::tree_bytes;
 
 use super::epochs::heartbeat::{LEAVE_EPOCH, MemberTimer};
 use super::epochs::{Epochs, GroupEpoch, Target, TargetEpoch};
 use super::request::{CommitOffsets, OffsetsFence};
 use super::response::{GroupResponse, Refusal};
+use super::usage::{member_bytes, subscription_bytes};
 use super::{CoordinatorRecord, Group, GroupTimer, Groups, OffsetRules, Step, Timers};
 use crate::outcome::Waiter;
 use api::{ShareGroupRequest, ShareGroupResponse};
@@ -206,6 +208,17 @@ impl Group for ShareGroup {
 
     fn member_count(&self) -> usize {
         self.members.len()
+    }
+
+    fn member_bytes(&self) -> usize {
+        let members = self.members.iter().map(|(id, it)| {
+            member_bytes(id, &it.metadata.client_id) + subscription_bytes(&it.metadata.topic_names)
+        });
+        members.sum::<usize>() + tree_bytes::<(Arc<str>, Member)>(self.members.len())
+    }
+
+    fn knows(&self, member_id: &str, _instance_id: Option<&str>) -> bool {
+        self.members.contains_key(member_id)
     }
 
     fn is_empty(&self) -> bool {

@@ -22,12 +22,14 @@ use std::sync::Arc;
 
 use chronik_model::ErrorCode;
 use chronik_model::streams::{DescribedGroup, Heartbeat, HeartbeatReply, InternalTopic};
+use chronik_model::usage::tree_bytes;
 
 pub(crate) use group::StreamsGroup;
 use record::StreamsChange;
 
 use super::epochs::heartbeat::MemberTimer;
 use super::response::Refusal;
+use super::usage::member_bytes;
 use super::{CoordinatorRecord, Group, GroupTimer, Groups, Step, Timers};
 use crate::machine::Appends;
 
@@ -137,6 +139,22 @@ impl Group for StreamsGroup {
 
     fn member_count(&self) -> usize {
         self.members.len()
+    }
+
+    fn member_bytes(&self) -> usize {
+        /// In the maps of holders, targets, current assignments and offsets.
+        const TASK_BYTES: usize = 400;
+        let members = self
+            .members
+            .iter()
+            .map(|(id, it)| member_bytes(id, &it.metadata.client_id));
+        members.sum::<usize>()
+            + tree_bytes::<(Arc<str>, group::Member)>(self.members.len())
+            + self.holders.len() * TASK_BYTES
+    }
+
+    fn knows(&self, member_id: &str, _instance_id: Option<&str>) -> bool {
+        self.members.contains_key(member_id)
     }
 
     fn is_empty(&self) -> bool {

@@ -193,6 +193,27 @@ fn an_idle_id_expires_and_its_producer_may_begin_anew() {
 }
 
 #[test]
+fn each_of_many_ids_expires_within_an_hour_of_its_time() {
+    const MINUTE_MS: i64 = 60_000;
+    let mut bench = Bench::new();
+    for number in 0..1_000 {
+        bench.ask(init(&format!("sink-{}-{number}", number % 16), None));
+        bench.pass(MINUTE_MS);
+    }
+    bench.pass(WEEK_MS - 1_000 * MINUTE_MS - 1);
+    for minute in 0..=1_060 {
+        let expired = bench.log.len() - 1_000;
+        assert!(
+            (expired..=expired + 60).contains(&minute),
+            "{expired} after {minute}"
+        );
+        bench.pass(MINUTE_MS);
+    }
+    assert_eq!(bench.machine.stored, Bench::new().machine.stored);
+    assert_eq!(bench.machine.deadline(), None);
+}
+
+#[test]
 fn a_list_has_the_ids_that_pass_all_filters() {
     let mut bench = Bench::new();
     bench.open();

@@ -89,7 +89,7 @@ fn run(seed: u64) -> BTreeSet<TxnState> {
             }
         }
         seen.check(&mut bench);
-        states.extend(bench.machine.stored.values().map(|value| value.state));
+        states.extend(bench.machine.stored.iter(None).map(|(_, it)| it.state));
     }
     for _ in 0..4 {
         bench.pass(200_000);
@@ -97,7 +97,11 @@ fn run(seed: u64) -> BTreeSet<TxnState> {
     }
     seen.check(&mut bench);
     assert!(seen.asked.is_empty(), "seed {seed}: a request still waits");
-    assert!(bench.machine.stored.is_empty(), "seed {seed}: an id stays");
+    assert_eq!(
+        bench.machine.stored.iter(None).next(),
+        None,
+        "seed {seed}: an id stays"
+    );
     assert_eq!(bench.machine.deadline(), None);
     states
 }

@@ -23,32 +23,32 @@ impl ProducerTable {
             let offsets = producer.entries().map(|entry| entry.last_offset());
             offsets.filter(is_below).max()
         };
-        let producers = self.producers.iter();
+        let producers = self.by_id();
         let mut newest: Vec<_> = producers
-            .filter_map(|(id, producer)| Some((last_of(producer)?, *id, producer)))
+            .filter_map(|(id, producer)| Some((last_of(&producer)?, id)))
             .collect();
         if most < newest.len() {
-            newest.select_nth_unstable_by_key(most, |(last, id, _)| Reverse((*last, *id)));
+            newest.select_nth_unstable_by_key(most, |it| Reverse(*it));
             newest.truncate(most);
         }
         let mut table = Self::default();
-        for (_, id, known) in newest {
-            let producer = table.producers.entry(id).or_default();
+        newest.sort_unstable_by_key(|(_, id)| *id);
+        for (_, id) in newest {
+            let (known, mut producer) = (self.get(id).expect("it was listed"), Producer::default());
             for entry in known.entries().filter(|it| is_below(&it.last_offset())) {
                 producer.insert(entry);
                 producer.forget_old(end);
             }
+            table.idle.insert(id.0, &producer);
         }
         table
     }
 
     /// The producers whose newest entry is a batch of a transaction, by id, each with the last offset of that batch.
     pub(crate) fn in_transaction(&self) -> Vec<(ProducerId, Offset)> {
-        let open = self.producers.iter().filter(|it| it.1.is_in_transaction());
-        let lasts = open.filter_map(|(id, it)| Some((ProducerId(*id), it.newest()?.last_offset())));
-        let mut lasts = Vec::from_iter(lasts);
-        lasts.sort_unstable();
-        lasts
+        let open = self.by_id().filter(|it| it.1.is_in_transaction());
+        let lasts = open.filter_map(|(id, it)| Some((id, it.newest()?.last_offset())));
+        lasts.collect()
     }
 
     /// The bytes for a base.

@@ -72,33 +72,16 @@ impl ProducerTable {
     /// # Errors
     /// The sequence does not follow or is reused, the epoch is fenced, or the batch leaves an open transaction.
     pub fn check(&self, batch: &Sequenced) -> Result<SequenceCheck, SequenceError> {
-        let Some(producer) = self.producers.get(&batch.producer_id.0) else {
-            return Ok(SequenceCheck::New);
-        };
-        let current = producer.epoch();
-        if batch.epoch < current {
-            if mutant!(OldProducerEpochAccepted) {
-                return Ok(SequenceCheck::New);
-            }
-            let (current, found) = (current.0, batch.epoch.0);
-            return Err(SequenceError::FencedEpoch { current, found });
+        match self.active.get(&batch.producer_id.0) {
+            Some(producer) => producer.check(batch),
+            None => self.check_idle(batch),
         }
-        if batch.is_transactional && producer.is_reused(batch) && !mutant!(AbortedBatchRepeated) {
-            return Err(SequenceError::Reused(batch.first_sequence));
-        }
-        if let Some(known) = producer.original_of(batch) {
-            return Ok(SequenceCheck::Duplicate(*known));
-        }
-        let last = producer.batches.back().filter(|it| it.epoch == batch.epoch);
-        let expected = last.map_or(0, |last| following(last.last_sequence));
-        let found = batch.first_sequence;
-        if found != expected && !(found > expected && mutant!(SequenceGapAccepted)) {
-            return Err(SequenceError::OutOfOrder { expected, found });
-        }
-        if !batch.is_transactional && producer.is_in_transaction() {
-            return Err(SequenceError::OpenTransaction);
-        }
-        Ok(SequenceCheck::New)
+    }
+
+    #[cold]
+    fn check_idle(&self, batch: &Sequenced) -> Result<SequenceCheck, SequenceError> {
+        let producer = self.idle.get(batch.producer_id.0);
+        producer.map_or(Ok(SequenceCheck::New), |it| it.check(batch))
     }
 
     /// Whether the producer's newest entry belongs to a transaction of this epoch.
@@ -107,7 +90,7 @@ impl ProducerTable {
         producer_id: ProducerId,
         epoch: ProducerEpoch,
     ) -> Result<bool, SequenceError> {
-        let Some(producer) = self.producers.get(&producer_id.0) else {
+        let Some(producer) = self.get(producer_id) else {
             return Ok(false);
         };
         let (current, found) = (producer.epoch().0, epoch.0);
@@ -119,7 +102,7 @@ impl ProducerTable {
 
     /// Decides about a marker that a leader is about to append (rule X4).
     pub(crate) fn check_marker(&self, marker: &Marker) -> Result<(), MarkerError> {
-        let Some(producer) = self.producers.get(&marker.producer_id.0) else {
+        let Some(producer) = self.get(marker.producer_id) else {
             return Ok(());
         };
         let (current, found) = (producer.epoch().0, marker.producer_epoch.0);
@@ -141,6 +124,34 @@ impl ProducerTable {
 }
 
 impl Producer {
+    #[inline]
+    fn check(&self, batch: &Sequenced) -> Result<SequenceCheck, SequenceError> {
+        let current = self.epoch();
+        if batch.epoch < current {
+            if mutant!(OldProducerEpochAccepted) {
+                return Ok(SequenceCheck::New);
+            }
+            let (current, found) = (current.0, batch.epoch.0);
+            return Err(SequenceError::FencedEpoch { current, found });
+        }
+        if batch.is_transactional && self.is_reused(batch) && !mutant!(AbortedBatchRepeated) {
+            return Err(SequenceError::Reused(batch.first_sequence));
+        }
+        if let Some(known) = self.original_of(batch) {
+            return Ok(SequenceCheck::Duplicate(*known));
+        }
+        let last = self.batches.back().filter(|it| it.epoch == batch.epoch);
+        let expected = last.map_or(0, |last| following(last.last_sequence));
+        let found = batch.first_sequence;
+        if found != expected && !(found > expected && mutant!(SequenceGapAccepted)) {
+            return Err(SequenceError::OutOfOrder { expected, found });
+        }
+        if !batch.is_transactional && self.is_in_transaction() {
+            return Err(SequenceError::OpenTransaction);
+        }
+        Ok(SequenceCheck::New)
+    }
+
     /// Whether the batch begins with a sequence that was written before the last marker (rule X8).
     ///
     /// At an abort, librdkafka takes back the sequences of its unanswered batches, although they may be stored.

@@ -13,7 +13,7 @@ const MIN_PRODUCER_BYTES: usize = 12;
 impl ProducerTable {
     /// Appends the table to a checkpoint.
     pub fn encode(&self, out: &mut BytesMut) {
-        put_count(out, self.producers.len());
+        put_count(out, self.len());
         for (id, producer) in self.by_id() {
             out.put_i64_le(id.0);
             put_count(out, producer.entries().count());
@@ -49,7 +49,7 @@ impl ProducerTable {
                 }
             }
             if producer.newest().is_some() {
-                table.producers.insert(id, producer);
+                table.idle.insert(id, &producer);
             }
         }
         Ok(table)

@@ -10,7 +10,7 @@ use super::{MAX_DISTANCE, ProducerTable, RememberedBatch, Sequenced, distance, f
 /// How many records a producer is known to have written right before its oldest remembered batch, without a gap or a marker.
 /// A low sequence alone proves nothing, as a producer may begin with any. A start counts from 0 again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Forgotten(i32);
+pub(super) struct Forgotten(pub(super) i32);
 
 impl Forgotten {
     /// `gone` is no longer remembered, and `oldest` came next.
@@ -32,7 +32,7 @@ impl ProducerTable {
     /// Whether all records of the batch are known to have been written below `end`.
     #[must_use]
     pub fn has_written(&self, batch: &Sequenced, end: Offset) -> bool {
-        let Some(producer) = self.producers.get(&batch.producer_id.0) else {
+        let Some(producer) = self.get(batch.producer_id) else {
             return false;
         };
         let counts =

@@ -12,9 +12,6 @@ use super::forgotten::Forgotten;
 const MAX_ENTRIES: usize = 64;
 /// Batches that a producer at rest has room for: its window, and a few that are not final yet.
 const ROOM_AT_REST: usize = 8;
-/// The most that a start adds to the life of a producer, in ms. Clients repeat a batch for minutes. With the whole
-/// expiration, a broker that is started daily would forget nobody.
-const GRACE_AFTER_START_MS: i64 = 3_600_000;
 
 /// The newest batches and markers of one producer. The two sorts are kept apart, so that markers do not push batches out of the window.
 #[derive(Debug, Clone, Default, Eq)]
@@ -22,12 +19,12 @@ pub(super) struct Producer {
     pub(super) batches: VecDeque<RememberedBatch>,
     pub(super) unsequenced: Vec<Unsequenced>,
     pub(super) forgotten: Forgotten,
-    activity: Activity,
+    pub(super) activity: Activity,
 }
 
 /// When a producer wrote last, by the broker's clock. Timestamps do not tell: a client may date its records back.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Activity {
+pub(super) enum Activity {
     /// It comes from a checkpoint, which has timestamps only.
     #[default]
     Unknown,
@@ -113,16 +110,35 @@ impl Producer {
         }
     }
 
-    /// Whether it has written since `before_ms`, by the broker's clock or by its own timestamps. Notes the time of this check.
-    pub(super) fn check_activity(&mut self, now_ms: i64, before_ms: i64) -> bool {
-        let until_ms = match self.activity {
-            Activity::Unknown => now_ms.min(before_ms.saturating_add(GRACE_AFTER_START_MS)),
+    /// It was active at this time or later, by the broker's clock or by its own timestamps. For one whose activity the next
+    /// check has to note, that is the beginning of time.
+    pub(super) fn active_until_ms(&self) -> i64 {
+        let own_ms = self.newest().map_or(i64::MIN, |it| it.timestamp_ms());
+        match self.activity {
+            Activity::Unknown => own_ms,
+            Activity::Recent => i64::MIN,
+            Activity::Until(until_ms) => own_ms.max(until_ms),
+        }
+    }
+
+    /// Notes the time of a check for idle producers. One from a checkpoint counts as active until `restored_ms`.
+    pub(super) const fn note_check(&mut self, now_ms: i64, restored_ms: i64) {
+        self.activity = Activity::Until(match self.activity {
+            Activity::Unknown => restored_ms,
             Activity::Recent => now_ms,
             Activity::Until(until_ms) => until_ms,
-        };
-        self.activity = Activity::Until(until_ms);
-        let newest = self.newest();
-        newest.is_some_and(|it| it.timestamp_ms().max(until_ms) >= before_ms)
+        });
+    }
+
+    /// Whether [`Self::forget_old`] may find something.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.batches.len() > BATCHES_REMEMBERED || self.unsequenced.len() > 1
+    }
+
+    /// What its entries take.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.batches.capacity() * size_of::<RememberedBatch>()
+            + self.unsequenced.capacity() * size_of::<Unsequenced>()
     }
 
     /// Gives back the memory that a backlog took, such as that of a follower that caught up.

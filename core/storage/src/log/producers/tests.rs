@@ -1,5 +1,8 @@
+use std::collections::BTreeMap;
+
 use bytes::{BufMut, BytesMut};
 use chronik_model::batch::{ControlKind, Marker};
+use chronik_model::rng::Rng;
 
 use super::*;
 use crate::codec::{Reader, put_count};
@@ -60,7 +63,7 @@ fn a_backlog_leaves_no_memory_behind() {
         table.record(&batch(0, sequence, sequence), (offset, offset), Offset(0));
     }
     table.settle(Offset(100));
-    let batches = &table.producers[&7].batches;
+    let batches = &table.active[&7].batches;
     assert_eq!(batches.len(), BATCHES_REMEMBERED);
     assert!(batches.capacity() < 2 * BATCHES_REMEMBERED);
 }
@@ -336,7 +339,7 @@ fn producers_that_have_expired_leave_no_memory_behind() {
     }
     assert!(outlives(&mut table, 0));
     assert!(!outlives(&mut table, 25));
-    assert_eq!(table.producers.capacity(), 0);
+    assert_eq!(table.memory_bytes(), 0);
 }
 
 #[test]
@@ -347,4 +350,107 @@ fn a_start_keeps_a_producer_with_old_timestamps_for_an_hour() {
     assert!(outlives(&mut table, 0));
     assert!(outlives(&mut table, 1));
     assert!(!outlives(&mut table, 2));
+}
+
+#[test]
+fn an_idle_producer_with_a_full_window_takes_less_than_the_170_bytes_of_kafka() {
+    let (mut table, mut offset) = (ProducerTable::default(), Offset(1 << 40));
+    for id in 0..2_000 {
+        for first in (1 << 20..).step_by(500).take(8) {
+            let batch = Sequenced {
+                producer_id: ProducerId(id * 7_919 % 2_003 * 1_000),
+                timestamp_ms: offset.0,
+                ..batch(0, first, first + 499)
+            };
+            table.record(&batch, (offset, offset + 499), offset);
+            offset = offset + 10_000;
+        }
+    }
+    let each = table.memory_bytes() / table.len();
+    assert!(each < 170, "{each}");
+}
+
+#[test]
+fn a_steady_set_of_producers_stays_unpacked_and_is_never_forgotten_for_memory() {
+    let mut table = ProducerTable::default();
+    for offset in 0..3_300 {
+        let batch = Sequenced {
+            producer_id: ProducerId(offset % 1_100),
+            ..batch(0, 0, 0)
+        };
+        table.record(&batch, (Offset(offset), Offset(offset)), Offset(0));
+    }
+    assert_eq!(table.idle.len(), 0);
+    assert_eq!([(); 2].map(|()| table.forget_longest_idle()), [100, 0]);
+    assert!(!table.has_batches(ProducerId(99)) && table.has_batches(ProducerId(100)));
+}
+
+fn random_entry(rng: &mut Rng, offset: i64) -> Entry {
+    let mut pick = || usize::try_from(rng.below(4)).unwrap();
+    let (last_offset, flag) = (Offset(offset), pick() < 2);
+    let epoch = ProducerEpoch([0, 0, i16::MIN, i16::MAX][pick()]);
+    let timestamp_ms = [offset, offset - 900, i64::MIN, i64::MAX][pick()];
+    let [first_sequence, last_sequence] = [pick(), pick()].map(|it| [0, 1, -1, i32::MAX][it]);
+    if pick() == 0 {
+        let coordinator_epoch = last_sequence;
+        return Entry::Unsequenced(Unsequenced {
+            epoch,
+            is_marker: flag,
+            coordinator_epoch,
+            last_offset,
+            timestamp_ms,
+        });
+    }
+    Entry::Batch(RememberedBatch {
+        epoch,
+        is_transactional: flag,
+        first_sequence,
+        last_sequence,
+        base_offset: last_offset,
+        last_offset,
+        timestamp_ms,
+    })
+}
+
+#[test]
+fn packing_changes_nothing_that_is_known_of_a_producer() {
+    let (mut table, mut rng) = (ProducerTable::default(), Rng::new(1));
+    let mut plain: BTreeMap<i64, Producer> = BTreeMap::new();
+    for now in 0..6_000 {
+        let among = 1 + rng.below(500);
+        let id = (rng.below(among).cast_signed() - 50) << 50;
+        let entry = random_entry(&mut rng, now);
+        table.remember(ProducerId(id), entry, Offset(now - 500));
+        plain.entry(id).or_default().insert(entry);
+        plain.entry(id).or_default().forget_old(Offset(now - 500));
+        let end = Offset(now - 20);
+        match rng.below(300) {
+            0 => {
+                table.settle(end);
+                plain.values_mut().for_each(|it| it.forget_old(end));
+            }
+            1 => {
+                table.truncate_end(end);
+                plain.retain(|_, producer| {
+                    producer.batches.retain(|it| it.last_offset < end);
+                    producer.unsequenced.retain(|it| it.last_offset < end);
+                    producer.newest().is_some()
+                });
+            }
+            2 => {
+                table.expire(now, now - 600, |_| false);
+                plain.values_mut().for_each(|it| it.note_check(now, now));
+                plain.retain(|_, it| it.active_until_ms() >= now - 600);
+            }
+            _ => continue,
+        }
+        let whole = |id, it: &Producer| (id, it.clone(), it.activity, it.forgotten);
+        let found = table.by_id().map(|(id, it)| whole(id.0, &it));
+        assert!(
+            found.eq(plain.iter().map(|(id, it)| whole(*id, it))),
+            "{now}"
+        );
+        assert_eq!(table.len(), plain.len());
+    }
+    assert!(table.idle.len() > 100);
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{BufMut, BytesMut};
 use chronik_model::batch::{BatchHeader, ControlKind, EndTxnMarker};
+use chronik_model::usage::tree_bytes;
 use chronik_model::{Offset, ProducerId, mutant};
 
 use super::aborted::{ABORTED_BYTES, AbortedTransaction, overlapping};
@@ -83,6 +84,13 @@ impl Event {
 }
 
 impl Ledger {
+    /// About what it takes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        tree_bytes::<(Offset, OpenTransaction, ProducerId, Offset)>(self.open.len())
+            + self.ended.capacity() * size_of::<(OpenTransaction, Offset)>()
+            + self.aborted.capacity() * size_of::<AbortedTransaction>()
+    }
+
     /// Takes in the next batch of the log. A marker without an open transaction changes nothing.
     pub(super) fn apply(&mut self, event: &Event) {
         let (producer_id, offset) = (event.producer_id, event.base_offset);

@@ -1,0 +1,103 @@
+//! What groups take in memory, and which requests add to that.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use chronik_model::TopicId;
+use chronik_model::usage::{StateKind, StateUsage, pattern_of, text_bytes, tree_bytes};
+
+use super::Groups;
+use super::offsets::record::OffsetValue;
+use super::request::GroupRequest;
+use super::share::api::ShareGroupRequest;
+use super::streams::StreamsRequest;
+
+/// What each member takes for its timers, its host and its places in the maps of its group.
+const MEMBER_BYTES: usize = 500;
+/// What a subscribed topic takes for the maps of the member's target and current assignment.
+const TOPIC_BYTES: usize = 200;
+/// What a group takes in a map of all groups.
+const ENTRY_BYTES: usize = 64;
+
+impl Groups {
+    /// Looks at each group, member and offset.
+    pub(super) fn add_usage(&self, usage: &mut StateUsage) {
+        for (id, group) in &self.by_id {
+            let owner = pattern_of(id);
+            let bytes = ENTRY_BYTES + text_bytes(id) + size_of_val(&**group);
+            usage.of(StateKind::Groups).add_owned(&owner, 1, bytes);
+            (usage.of(StateKind::Members)).add_owned(
+                &owner,
+                group.member_count(),
+                group.member_bytes(),
+            );
+            let Some(topics) = self.offsets.of_group(id) else {
+                continue;
+            };
+            let (mut count, mut bytes) = (
+                0,
+                ENTRY_BYTES + tree_bytes::<(Arc<str>, BTreeSet<i32>)>(topics.len()),
+            );
+            for (topic, offsets) in topics {
+                count += offsets.len();
+                bytes += text_bytes(topic) + tree_bytes::<(i32, OffsetValue)>(offsets.len());
+                bytes += offsets.values().map(|it| it.metadata.len()).sum::<usize>();
+            }
+            usage.of(StateKind::Offsets).add_owned(&owner, count, bytes);
+        }
+    }
+
+    /// See [`crate::Coordinator::adds`]. A group that exists may always commit: its consumers would otherwise repeat records.
+    pub(super) fn adds(&self, request: &GroupRequest, kind: StateKind) -> bool {
+        use GroupRequest::{CommitOffsets, CommitTransactional, Share};
+        let (group, joiner) = (
+            request.group_id().and_then(|id| self.get(id)),
+            joiner(request),
+        );
+        if kind == StateKind::Members {
+            return joiner
+                .is_some_and(|(id, instance)| group.is_none_or(|it| !it.knows(id, instance)));
+        }
+        let commits = matches!(request, CommitOffsets(_) | CommitTransactional(_))
+            || matches!(
+                request,
+                Share {
+                    request: ShareGroupRequest::AlterOffsets(_),
+                    ..
+                }
+            );
+        kind == StateKind::Groups && group.is_none() && (commits || joiner.is_some())
+    }
+}
+
+/// About what a member of any protocol takes outside the map of members.
+pub(super) const fn member_bytes(member_id: &str, client_id: &str) -> usize {
+    MEMBER_BYTES + text_bytes(member_id) + text_bytes(client_id)
+}
+
+/// What a member takes for the topics of which the broker assigns it partitions.
+pub(super) fn subscription_bytes(topics: &BTreeSet<String>) -> usize {
+    let names: usize = topics.iter().map(|it| text_bytes(it) + TOPIC_BYTES).sum();
+    names
+        + tree_bytes::<String>(topics.len())
+        + 2 * tree_bytes::<(TopicId, BTreeSet<i32>)>(topics.len())
+}
+
+/// Member id and instance id of a request that joins a group.
+fn joiner(request: &GroupRequest) -> Option<(&str, Option<&str>)> {
+    if let GroupRequest::Join(it) = request {
+        Some((&it.member_id, it.group_instance_id.as_deref()))
+    } else if let GroupRequest::ConsumerHeartbeat(it) = request {
+        (it.member_epoch == 0).then_some((&it.member_id, it.instance_id.as_deref()))
+    } else if let GroupRequest::Share {
+        request: ShareGroupRequest::Heartbeat(it),
+        ..
+    } = request
+    {
+        (it.member_epoch == 0).then_some((&it.member_id, None))
+    } else if let GroupRequest::Streams(StreamsRequest::Heartbeat(it)) = request {
+        (it.said.member_epoch == 0).then_some((&it.said.member_id, None))
+    } else {
+        None
+    }
+}

@@ -1,0 +1,223 @@
+//! The state that clients can make grow: how much a node has of each kind, and whose it is.
+//!
+//! Bytes are estimated from counts and lengths. `tests/server/test_state_memory.py` compares them with the process.
+
+use std::collections::BTreeMap;
+
+/// The key with the limit of each kind. The values of a server's start have it also if it is derived.
+pub const STATE_LIMIT_KEY: &str = "chronik.memory.state.bytes";
+/// What an empty replica takes, with its metadata.
+pub const REPLICA_BYTES: usize = 2_000;
+/// Owners that are tracked for each kind. Small ones are dropped.
+const MAX_OWNERS: usize = 64;
+/// Names are cut to this length.
+const MAX_OWNER_BYTES: usize = 249;
+
+/// A kind of state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StateKind {
+    /// Idempotent and transactional producers, once for each replica that knows them.
+    Producers,
+    /// Transactional ids.
+    TransactionalIds,
+    /// Groups of any protocol.
+    Groups,
+    /// Committed offsets, and the partitions of share groups.
+    Offsets,
+    /// Members of groups.
+    Members,
+    /// Replicas, with their indexes.
+    Partitions,
+    /// Fetch sessions and share sessions.
+    Sessions,
+    /// Connections in Kafka's protocol.
+    Connections,
+    /// Versions in the schema registry.
+    Schemas,
+}
+
+/// What a node has of all kinds.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StateUsage([Usage; StateKind::ALL.len()]);
+
+/// What a node has of one kind.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// How many there are.
+    pub count: usize,
+    /// About what they take.
+    pub bytes: usize,
+    /// `None` for a kind whose number is limited instead.
+    pub limit_bytes: Option<usize>,
+    /// Bytes by topic, address or [`pattern_of`] the id.
+    owners: BTreeMap<String, usize>,
+}
+
+impl StateKind {
+    /// In the order of their numbers.
+    pub const ALL: [Self; 9] = [
+        Self::Producers,
+        Self::TransactionalIds,
+        Self::Groups,
+        Self::Offsets,
+        Self::Members,
+        Self::Partitions,
+        Self::Sessions,
+        Self::Connections,
+        Self::Schemas,
+    ];
+
+    /// Its name in metrics and in the status.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Producers => "producers",
+            Self::TransactionalIds => "transactional_ids",
+            Self::Groups => "groups",
+            Self::Offsets => "offsets",
+            Self::Members => "members",
+            Self::Partitions => "partitions",
+            Self::Sessions => "sessions",
+            Self::Connections => "connections",
+            Self::Schemas => "schemas",
+        }
+    }
+}
+
+impl StateUsage {
+    /// One kind, to be added to.
+    pub fn of(&mut self, kind: StateKind) -> &mut Usage {
+        self.0.get_mut(kind as usize).expect("all kinds are listed")
+    }
+
+    /// All kinds.
+    pub fn iter(&self) -> impl Iterator<Item = (StateKind, &Usage)> {
+        StateKind::ALL.into_iter().zip(&self.0)
+    }
+
+    /// Gives [`STATE_LIMIT_KEY`] to the kinds that it is for, once they are counted. Groups and offsets grow together, so
+    /// they share one limit in proportion to their sizes.
+    pub fn set_limit(&mut self, limit_bytes: usize) {
+        use StateKind::{Groups, Members, Offsets, Partitions, Producers, TransactionalIds};
+        for kind in [Producers, TransactionalIds, Members, Partitions] {
+            self.of(kind).limit_bytes = Some(limit_bytes);
+        }
+        let [groups, offsets] = [Groups, Offsets].map(|kind| self.of(kind).bytes as u128 + 1);
+        for (kind, bytes) in [(Groups, groups), (Offsets, offsets)] {
+            let share = (limit_bytes as u128 * bytes).div_ceil(groups + offsets);
+            self.of(kind).limit_bytes = share.try_into().ok();
+        }
+    }
+
+    /// The kinds that have reached their limits.
+    #[must_use]
+    pub fn full(&self) -> Vec<StateKind> {
+        let is_full = |it: &Usage| it.limit_bytes.is_some_and(|limit| it.bytes >= limit);
+        self.iter()
+            .filter(|it| is_full(it.1))
+            .map(|it| it.0)
+            .collect()
+    }
+}
+
+impl Usage {
+    /// Counts more of them.
+    pub const fn add(&mut self, count: usize, bytes: usize) {
+        self.count += count;
+        self.bytes += bytes;
+    }
+
+    /// Counts more of them, which have one owner.
+    pub fn add_owned(&mut self, owner: &str, count: usize, bytes: usize) {
+        self.add(count, bytes);
+        self.attribute(owner, bytes);
+    }
+
+    /// Says whose some of the counted bytes are.
+    pub fn attribute(&mut self, owner: &str, bytes: usize) {
+        let owner = owner.split_at(owner.floor_char_boundary(MAX_OWNER_BYTES)).0;
+        if let Some(known) = self.owners.get_mut(owner) {
+            *known += bytes;
+        } else if bytes > 0 {
+            if self.owners.len() == MAX_OWNERS {
+                let mut sizes = Vec::from_iter(self.owners.values().copied());
+                let median = *sizes.select_nth_unstable(MAX_OWNERS / 2).1;
+                self.owners.retain(|_, size| *size > median);
+            }
+            self.owners.insert(owner.to_owned(), bytes);
+        }
+    }
+
+    /// The largest owner with its bytes, if it has a tenth of all.
+    #[must_use]
+    pub fn largest_owner(&self) -> Option<(&str, usize)> {
+        let (owner, bytes) = self.owners.iter().max_by_key(|(_, bytes)| **bytes)?;
+        (*bytes >= self.bytes / 10).then_some((owner, self.bytes.min(*bytes)))
+    }
+}
+
+/// What the ids of one program have in common: `orders-sink-*` for `orders-sink-3-1207`. It ends before the first word
+/// that is a number, also in hex, or at the first digit of a word that has three.
+#[must_use]
+pub fn pattern_of(id: &str) -> String {
+    let (id, mut start) = (id.split_at(id.floor_char_boundary(MAX_OWNER_BYTES)).0, 0);
+    for word in id.as_bytes().split(|it| !it.is_ascii_alphanumeric()) {
+        if let Some(digit) = word.iter().position(u8::is_ascii_digit) {
+            let is_number =
+                word.iter().all(u8::is_ascii_hexdigit) && (digit == 0 || word.len() >= 4);
+            if is_number || word.iter().filter(|it| it.is_ascii_digit()).count() >= 3 {
+                let end = if is_number { start } else { start + digit };
+                return [id.split_at(end).0, "*"].concat();
+            }
+        }
+        start += word.len() + 1;
+    }
+    id.to_owned()
+}
+
+/// About what a `BTreeMap` or `BTreeSet` with so many entries of type `T` takes. A node has room for 11 of them, and keeps
+/// 6 or 7 once there are more.
+#[must_use]
+pub const fn tree_bytes<T>(entries: usize) -> usize {
+    let nodes = if entries <= 11 {
+        entries.div_ceil(11)
+    } else {
+        entries.div_ceil(7) + 1
+    };
+    nodes * (12 * size_of::<T>() + 16)
+}
+
+/// About what a text takes in an allocation of its own.
+#[must_use]
+pub const fn text_bytes(text: &str) -> usize {
+    (text.len() + 16).next_multiple_of(16)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_leaves_out_what_a_program_generates() {
+        let check = |id, expected| assert_eq!(pattern_of(id), expected);
+        check("orders-sink-3-1207", "orders-sink-*");
+        check("db2-to-s3.17", "db2-to-s3.*");
+        check("spark-kafka-source-ab3f09ce-77aa-4", "spark-kafka-source-*");
+        check("\u{e4}worker1798106400", "\u{e4}worker*");
+        check("billing", "billing");
+        check("7", "*");
+    }
+
+    #[test]
+    fn a_large_owner_is_found_among_many_small_ones() {
+        let mut usage = Usage::default();
+        (0..1_000).for_each(|number| usage.add_owned(&format!("a{number}"), 1, 10));
+        assert_eq!(usage.largest_owner(), None);
+        for number in 0..1_000 {
+            usage.add_owned(&format!("b{number}"), 1, 10);
+            usage.add_owned("large", 1, 10);
+        }
+        assert_eq!(usage.largest_owner(), Some(("large", 10_000)));
+        assert!(usage.owners.len() <= MAX_OWNERS);
+    }
+}

@@ -1,0 +1,62 @@
+"""A week of a Flink job fits into the memory limit that the Helm chart has by default.
+
+The job has 16 subtasks and a checkpoint every 10 s, and takes a new transactional id and producer for each. The ids
+stay for a week. Partitions keep the producers for `producer.id.expiration.ms`, a day, so those of the last day write
+to all 50 partitions here, and the earlier ones to one. CHRONIK_FLINK_IDS makes the week shorter.
+"""
+
+import os
+import re
+
+import pytest
+
+from server.test_sizing import MIB, confine
+from support import flink_ids
+from support.admin import create_topic
+from support.commands import output_of
+from support.deadline import watch
+from support.harness import REPOSITORY
+from support.metrics import scrape, state_of, true_account
+from support.proc import memory_mib
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
+
+WEEK_IDS = 970_000
+IDS = int(os.environ.get("CHRONIK_FLINK_IDS", WEEK_IDS))
+PARTITIONS = 50
+# A partition with 100,000 producers forgets an eighth of them.
+KEPT_PRODUCERS = 87_500
+
+
+def test_a_week_of_flink_runs_and_restarts_within_the_limit_of_the_chart(new_broker, record_property):
+    values = (REPOSITORY / "deploy/helm/values.yaml").read_text()
+    (limit_gib,) = re.findall(r"^  limits:\n    memory: (\d+)Gi$", values, re.MULTILINE)
+    limit_mib = int(limit_gib) * 1_024
+    broker = new_broker(properties={"chronik.cores": "1"})
+    confine(broker, limit_mib)
+    broker.start()
+    budget_mib = scrape(broker)["chronik_memory_limit_bytes"] / MIB
+    allowed_mib = budget_mib + (limit_mib - budget_mib) * IDS / WEEK_IDS
+    create_topic(broker.bootstrap, "orders", PARTITIONS)
+    names, day = flink_ids.names(IDS), IDS // 7
+    first = flink_ids.create(broker.bootstrap, names[:-day], "orders", [0])[0]
+    flink_ids.create(broker.bootstrap, names[-day:], "orders", range(PARTITIONS))
+
+    def check(when: str) -> None:
+        least = min(day, KEPT_PRODUCERS) * PARTITIONS
+        watch("all ids", lambda: state_of(broker, "transactional_ids"), lambda it: it == IDS)
+        watch("the producers", lambda: state_of(broker, "producers"), lambda it: it >= least)
+        accounted, held = true_account(broker)
+        peak = memory_mib(broker.pid)
+        record_property(when, f"peak {peak:.0f} MiB; {accounted:.0f} of {held:.0f} MiB are accounted for")
+        assert peak < allowed_mib
+
+    check("after the week")
+    assert 'ids like "orders-sink-*"' in output_of(broker.bootstrap, "doctor")
+    broker.kill9()
+    broker.start()
+    check("after a kill")
+    broker.restart()
+    check("after a stop")
+    assert flink_ids.create(broker.bootstrap, names[:1]) == [(first[0], first[1] + 1)]
+    flink_ids.create(broker.bootstrap, flink_ids.names(flink_ids.SUBTASKS, first=IDS), "orders", range(PARTITIONS))

@@ -1,0 +1,257 @@
+"""The state that clients create: what it costs, what the metrics and `doctor` say of it, and its limits.
+
+CHRONIK_STATE_SCALE multiplies the counts whose memory is measured. Below 1, a wrong estimate may go unnoticed.
+"""
+
+import json
+import os
+import resource
+import struct
+from collections.abc import Callable, Iterator
+
+import pytest
+from confluent_kafka import Consumer, Producer
+from confluent_kafka.admin import NewPartitions
+
+from support import flink_ids, raw, wire
+from support.admin import admin, create_topic, delete_topic, error_code
+from support.codes import final_code
+from support.commands import command, output_of
+from support.deadline import PATIENCE_S, watch
+from support.harness import SMALL_JOURNAL, ChronikBroker
+from support.metrics import state_of, true_account
+from support.proc import memory_mib
+
+pytestmark = pytest.mark.chronik_only
+
+SCALE = float(os.environ.get("CHRONIK_STATE_SCALE", "1"))
+MIB = 1 << 20
+LIMIT = "chronik.memory.state.bytes"
+POLICY_VIOLATION = 44
+PARTITIONS = 50
+KAFKA_PRODUCER_BYTES = 170
+OFFSETS_TOPIC = "__consumer_offsets"
+# The smallest budget keeps few records in memory.
+SETTINGS = SMALL_JOURNAL | {
+    "chronik.cores": "2",
+    "chronik.memory.bytes": str(32 * MIB),
+    "group.initial.rebalance.delay.ms": "0",
+}
+Clients = flink_ids.Pipeline
+
+
+@pytest.fixture
+def clients_of() -> Iterator[Callable[[ChronikBroker], Clients]]:
+    """Creates the topic `orders`, and connects."""
+    made = []
+
+    def connect(broker: ChronikBroker) -> Clients:
+        create_topic(broker.bootstrap, "orders", PARTITIONS)
+        made.append(Clients(broker.bootstrap))
+        return made[-1]
+
+    yield connect
+    for one in made:
+        one.close()
+
+
+def in_rounds(count: int, each: int = 100) -> Iterator[range]:
+    return (range(start, min(count, start + each)) for start in range(0, count, each))
+
+
+def produce(number: int, partitions: int) -> bytes:
+    return raw.produce_requests("orders", dict.fromkeys(range(partitions), raw.record_batch(b"", (number, 0, 0))))
+
+
+def commit(group: str, partitions: int = 1) -> bytes:
+    offsets = wire.array(struct.pack(">iqh", one, 1, 0) for one in range(partitions))
+    body = wire.string(group) + struct.pack(">ihq", -1, 0, -1) + wire.array([wire.string("orders") + offsets])
+    return wire.request(wire.OFFSET_COMMIT, 2, 1, body)
+
+
+def join(group: str, member: str = "") -> bytes:
+    protocols = wire.array([wire.string("range") + wire.nullable_bytes(bytes(200))])
+    body = wire.string(group) + struct.pack(">i", 1_800_000) + wire.string(member) + wire.string("workers") + protocols
+    return wire.request(wire.JOIN_GROUP, 0, 1, body)
+
+
+def init(name: str) -> bytes:
+    return wire.request(flink_ids.INIT_PRODUCER_ID, 1, 1, wire.string(name) + struct.pack(">i", 60_000))
+
+
+def code_at(place: int) -> Callable[[bytes], int]:
+    return lambda answer: struct.unpack_from(">h", answer, place)[0]
+
+
+def ask_groups(clients: Clients, count: int, frame_of: Callable[[str], bytes], code_place: int) -> None:
+    clients.find_coordinators(key_type=0)
+    for some in in_rounds(count):
+        clients.ask([(OFFSETS_TOPIC, 0, frame_of(f"report-{number}")) for number in some], code_at(code_place))
+
+
+def add_producers(_broker: ChronikBroker, clients: Clients, count: int) -> None:
+    for some in in_rounds(count // PARTITIONS, 10):
+        frames = [("orders", 0, produce(number, PARTITIONS)) for number in some]
+        clients.ask(frames, lambda answer: max(code for code, _ in raw.produced(answer).values()))
+
+
+def add_ids(broker: ChronikBroker, _clients: Clients, count: int) -> None:
+    flink_ids.create(broker.bootstrap, flink_ids.names(count))
+
+
+def add_groups(_broker: ChronikBroker, clients: Clients, count: int) -> None:
+    ask_groups(clients, count, commit, -2)
+
+
+def add_offsets(_broker: ChronikBroker, clients: Clients, count: int) -> None:
+    ask_groups(clients, count // PARTITIONS, lambda group: commit(group, PARTITIONS), -2)
+
+
+def add_members(_broker: ChronikBroker, clients: Clients, count: int) -> None:
+    ask_groups(clients, count, join, 0)
+
+
+def add_partitions(broker: ChronikBroker, clients: Clients, count: int) -> None:
+    connection = clients.enter_context(wire.Connection(broker.port, PATIENCE_S))
+    for some in in_rounds(count, 500):
+        assert raw.create_topic(connection, f"tenant-{some.start}", len(some)) == 0
+
+
+def add_connections(broker: ChronikBroker, clients: Clients, count: int) -> None:
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    for _ in range(count):
+        clients.enter_context(wire.Connection(broker.port, PATIENCE_S)).call(wire.API_VERSIONS, 0)
+
+
+def add_sessions(broker: ChronikBroker, clients: Clients, count: int) -> None:
+    connection = clients.enter_context(wire.Connection(broker.port, PATIENCE_S))
+    wanted = wire.array(struct.pack(">iqqi", one, 0, -1, MIB) for one in range(PARTITIONS))
+    body = struct.pack(">iiiibii", -1, 0, 0, MIB, 0, 0, 0) + wire.array([wire.string("orders") + wanted])
+    for _ in range(count):
+        connection.call(wire.FETCH, 7, body + wire.array([]))
+
+
+def findings(broker: ChronikBroker, level: str) -> str:
+    found = json.loads(command(broker.bootstrap, "doctor", "--output=json").stdout)
+    return "\n".join(it["message"] for it in found if (it["check"], it["level"]) == ("memory", level))
+
+
+def answer_code(broker: ChronikBroker, frame: bytes, place: int) -> int:
+    with wire.Connection(broker.port, PATIENCE_S) as connection:
+        return final_code(lambda: code_at(place)(connection.exchange(frame)), PATIENCE_S)
+
+
+# How each kind is made, how many, and whom `doctor` names.
+KINDS = {
+    "producers": (add_producers, 1_500_000, 'topic "orders"'),
+    "transactional_ids": (add_ids, 400_000, 'ids like "orders-sink-*"'),
+    "groups": (add_groups, 50_000, 'groups like "report-*"'),
+    "offsets": (add_offsets, 500_000, 'groups like "report-*"'),
+    "members": (add_members, 30_000, 'groups like "report-*"'),
+    "partitions": (add_partitions, 30_000, 'topics like "tenant-*"'),
+    "connections": (add_connections, 5_000, 'clients at "'),
+    "sessions": (add_sessions, 1_000, "sessions take"),
+}
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_metrics_add_up_to_the_process_and_doctor_names_the_cause(start_broker, clients_of, kind, record_property):
+    add, full_count, cause = KINDS[kind]
+    count, broker = int(full_count * SCALE), start_broker(SETTINGS | {"metrics.partition.level": "false"})
+    add(broker, clients_of(broker), count)
+    counted = watch("the count", lambda: state_of(broker, kind), lambda it: it >= count)
+    assert counted <= count + PARTITIONS
+    accounted, held = true_account(broker)
+    each = state_of(broker, kind, "bytes") / counted
+    record_property(kind, f"{count} of {each:.0f} bytes; {accounted:.0f} of {held:.0f} MiB are accounted for")
+    assert cause in findings(broker, "ok")
+
+
+def test_an_idle_producer_costs_less_than_in_kafka_and_is_known_after_a_start(start_broker, clients_of):
+    count, broker = max(200_000, int(500_000 * SCALE)), start_broker(SETTINGS)
+    clients, before = clients_of(broker), memory_mib(broker.pid, "RssAnon")
+    add_producers(broker, clients, count)
+    each = lambda: (memory_mib(broker.pid, "RssAnon") - before) * MIB / count
+    watch("few bytes for each", each, lambda it: it < KAFKA_PRODUCER_BYTES)
+    broker.restart()
+    with wire.Connection(broker.port, PATIENCE_S) as connection:
+        for number in range(0, count // PARTITIONS, 97):
+            assert set(raw.produced(connection.exchange(produce(number, PARTITIONS))).values()) == {(0, number)}
+
+
+def test_at_their_limit_the_producers_that_are_idle_for_longest_are_forgotten(start_broker, clients_of):
+    count, broker = 8_000, start_broker(SETTINGS | {LIMIT: "150000"})
+    clients = clients_of(broker)
+    for some in in_rounds(count):
+        clients.ask([("orders", 0, produce(number, 1)) for number in some], raw.produce_error)
+    broker.wait_for_line("orders", "forgotten early")
+    with wire.Connection(broker.port, PATIENCE_S) as connection:
+        offset_of = lambda number: raw.produce_result(connection.exchange(produce(number, 1)))[1]
+        watch("the oldest to be forgotten", lambda: offset_of(0), lambda it: it == count)
+        watch("the limit", lambda: state_of(broker, "producers", "bytes"), lambda it: it < 150_000)
+        assert offset_of(count - 900) == count - 900
+
+
+def restart_at_the_limit(broker: ChronikBroker, refusal: str) -> None:
+    broker.properties[LIMIT] = "10000"
+    broker.restart()
+    broker.wait_for_line(f"so {refusal} with POLICY_VIOLATION", LIMIT)
+    assert refusal in findings(broker, "problem")
+
+
+def test_ids_above_their_limit_are_loaded_and_work_and_only_new_ones_are_refused(start_broker):
+    broker, names = start_broker(SETTINGS), flink_ids.names(300)
+    create_topic(broker.bootstrap, "orders")
+    before = flink_ids.create(broker.bootstrap, names)
+    restart_at_the_limit(broker, "new ids are refused")
+    assert answer_code(broker, init("new"), 4) == POLICY_VIOLATION
+    assert flink_ids.create(broker.bootstrap, names, "orders", [0]) == [(own, epoch + 1) for own, epoch in before]
+    # A full kind does not stop the others.
+    with Clients(broker.bootstrap) as clients:
+        add_groups(broker, clients, 1)
+
+    broker.properties["transactional.id.expiration.ms"] = "1000"
+    broker.restart()
+    watch("room for an id", lambda: answer_code(broker, init("new"), 4), lambda code: code == 0)
+    watch("the expiry", lambda: state_of(broker, "transactional_ids"), lambda it: it == 0)
+    Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "real"}).init_transactions(PATIENCE_S)
+
+
+def test_at_their_limit_new_groups_are_refused_until_some_are_deleted(start_broker, clients_of):
+    broker = start_broker(SETTINGS)
+    add_offsets(broker, clients_of(broker), 2 * PARTITIONS)
+    restart_at_the_limit(broker, "new groups are refused")
+    assert answer_code(broker, commit("new"), -2) == answer_code(broker, join("new"), 0) == POLICY_VIOLATION
+    for protocol in ("classic", "consumer"):
+        consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "new", "group.protocol": protocol})
+        consumer.subscribe(["orders"])
+        told = consumer.poll(PATIENCE_S)
+        consumer.close()
+        assert told is not None and "Policy violation" in str(told.error())
+    assert answer_code(broker, commit("report-0"), -2) == 0
+    for group in ("report-0", "report-1"):
+        output_of(broker.bootstrap, "group", "delete", group)
+    watch("room for a group", lambda: answer_code(broker, commit("new"), -2), lambda code: code == 0)
+
+
+def test_at_their_limit_new_members_are_refused_and_known_ones_may_join_again(start_broker):
+    broker = start_broker(SETTINGS | {LIMIT: "1000"})
+    with Clients(broker.bootstrap) as clients:
+        clients.find_coordinators(key_type=0)
+        (answer,) = clients.ask([(OFFSETS_TOPIC, 0, join("billing"))], code_at(0))
+    member = wire.decode(["h", "i", "s", "s", "s", ["s", "B"]], answer)[4]
+    broker.wait_for_line("billing", "so new members are refused")
+    assert answer_code(broker, join("billing"), 0) == POLICY_VIOLATION
+    assert answer_code(broker, join("billing", member), 0) == 0
+
+
+def test_partitions_that_the_memory_has_no_room_for_are_refused(start_broker):
+    broker = start_broker(SETTINGS | {LIMIT: "200000"})
+    create_topic(broker.bootstrap, "first", 60)
+    refused = command(broker.bootstrap, "topic", "create", "second", "--partitions", 60)
+    assert refused.returncode != 0 and LIMIT in refused.stderr
+    client = admin(broker.bootstrap)
+    assert error_code(client.create_partitions([NewPartitions("first", 120)])["first"]) == POLICY_VIOLATION
+    delete_topic(broker.bootstrap, "first")
+    create_topic(broker.bootstrap, "second", 60)
