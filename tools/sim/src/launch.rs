@@ -4,11 +4,10 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use chronik_model::Mono;
-
-use crate::actor::{Actor, ActorInput, ActorOutputs};
 use crate::checker::Judge;
-use crate::random::Seed;
+use crate::client::dice::Dice;
+use crate::client::script::Terms;
+use crate::random::{Purpose, Seed};
 use crate::run::{Cast, Options, Report, Script, Share, play};
 use crate::scenario::{Faults, Scenario};
 use crate::shrink::Candidate;
@@ -137,7 +136,8 @@ impl Launch {
         } = self.workload();
         for (number, actor) in (0_u16..).zip(&mut actors) {
             if self.idle.contains(&number) {
-                *actor = Box::new(Idle);
+                let dice = Dice::new(self.script.seed.stream(Purpose::Actor, number));
+                *actor = Terms::new(1, dice).play("idle", async |_| {});
             }
         }
         let judge = judge.of_brokers(self.script.setup.brokers);
@@ -148,25 +148,5 @@ impl Launch {
             watch: Box::new(judge),
         };
         play(&self.script, cast, tracer)
-    }
-}
-
-/// A client that keeps its number and does nothing.
-#[derive(Debug)]
-struct Idle;
-
-impl Actor for Idle {
-    fn step(&mut self, _now: Mono, _input: ActorInput, _out: &mut ActorOutputs) {}
-
-    fn deadline(&self) -> Option<Mono> {
-        None
-    }
-
-    fn is_done(&self) -> bool {
-        true
-    }
-
-    fn state(&self) -> String {
-        "idle".to_owned()
     }
 }

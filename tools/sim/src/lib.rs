@@ -2,14 +2,14 @@
 //! wrong, all decided by one seed.
 //!
 //! A run ([`run::play`]) builds a [`world::World`] of brokers ([`host`]) and [`actor::Actor`]s
-//! ([`client`]) joined by byte streams ([`network`]), lets a [`plan::Plan`] of faults happen to it,
+//! (`client`) joined by byte streams ([`network`]), lets a [`plan::Plan`] of faults happen to it,
 //! heals it, and asks the [`checker`] whether every promise was kept. What clients saw is a
 //! [`history`] of facts; nothing else is believed.
 
 pub mod actor;
 mod bucket;
 pub mod checker;
-pub mod client;
+mod client;
 pub mod clock;
 pub mod history;
 pub mod host;

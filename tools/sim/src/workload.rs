@@ -7,21 +7,14 @@ mod queues;
 use chronik_model::Mono;
 
 use crate::actor::{Actor, ActorId, BrokerId, Listener};
-use crate::client::admin::Admin;
-use crate::client::consumer::Consumer;
-use crate::client::desk::Terms;
 use crate::client::dice::Dice;
-use crate::client::group::classic::ClassicMember;
-use crate::client::group::consumer::ConsumerMember;
-use crate::client::group::{Protocol, protocol_of};
-use crate::client::observer::Observer;
-use crate::client::odd::{Odd, Oddity};
+use crate::client::group::{FIRST_WITHOUT_MEMBERS, application};
+use crate::client::odd::{self, Oddity};
 use crate::client::producer::{Kind, Producer};
-use crate::client::restore;
-use crate::client::scanner::Scanner;
-use crate::client::topics::{Role, Topics};
+use crate::client::script::Terms;
+use crate::client::topics::Topics;
 use crate::client::transactions::Role as TxnRole;
-use crate::clock::WALL_START_MS;
+use crate::client::{admin, observer, restore, scanner, standalone};
 use crate::random::{Purpose, Seed};
 use crate::run::Setup;
 
@@ -90,12 +83,11 @@ impl Workload {
         }
         let mut scanners = casting.scanners();
         if has_transactions {
-            let (terms, dice) = casting.terms(u64::MAX);
-            scanners.push(TxnRole::Auditor.play(&terms, setup, dice));
+            scanners.push(TxnRole::Auditor.play(casting.terms(u64::MAX), setup));
         }
         if setup.has_access {
-            let (terms, dice) = casting.terms(u64::MAX);
-            scanners.push(restore::scanner(&terms, dice));
+            let terms = casting.terms(u64::MAX);
+            scanners.push(terms.play("scanner of the restored topic", restore::scan));
         }
         if setup.queues.is_some() {
             scanners.push(casting.share_auditor());
@@ -181,10 +173,10 @@ impl Parts {
             let acks = dice.pick(&[1, -1]);
             roles.push(Part::Producer(Kind::Plain { acks }));
         }
-        let kind = Kind::FireAndForget;
+        let kind = Kind::Plain { acks: 0 };
         roles.extend((0..self.fire_and_forget).map(|_| Part::Producer(kind)));
         for number in 0..self.consumers {
-            let group = FIRST_OUTSIDE + u16::try_from(number).unwrap_or(0);
+            let group = FIRST_WITHOUT_MEMBERS + u16::try_from(number).unwrap_or(0);
             let group = dice.chance(40).then_some(group);
             roles.push(Part::Consumer(group));
         }
@@ -217,11 +209,11 @@ struct Casting<'a> {
 }
 
 impl Casting<'_> {
-    fn terms(&mut self, budget: u64) -> (Terms, Dice) {
+    fn terms(&mut self, budget: u64) -> Terms {
         let id = self.next;
         self.next += 1;
         let broker = self.dice.index(usize::from(self.setup.brokers));
-        let terms = Terms {
+        Terms {
             id: ActorId(id),
             broker: BrokerId(u16::try_from(broker).unwrap_or(0)),
             listener: Listener::Plain,
@@ -229,49 +221,34 @@ impl Casting<'_> {
             topics: self.topics.clone(),
             budget,
             until: Mono(self.setup.duration_ns),
-        };
-        (terms, Dice::new(self.seed.stream(Purpose::Actor, id)))
+            dice: Dice::new(self.seed.stream(Purpose::Actor, id)),
+        }
     }
 
     /// One scanner for each broker.
     fn scanners(&mut self) -> Vec<Box<dyn Actor>> {
         let mut scanners: Vec<Box<dyn Actor>> = Vec::new();
         for broker in (0..self.setup.brokers).map(BrokerId) {
-            let (terms, dice) = self.terms(u64::MAX);
-            scanners.push(Box::new(Scanner::new(Terms { broker, ..terms }, dice)));
+            let terms = self.terms(u64::MAX);
+            scanners.push(Terms { broker, ..terms }.play("scanner", scanner::run));
         }
         scanners
     }
 
     fn play(&mut self, part: Part, budget: u64) -> Box<dyn Actor> {
-        let (terms, dice) = self.terms(budget);
-        let terms = self.perhaps_confined(terms);
-        match part {
-            Part::Admin => Box::new(Admin::new(terms, dice)),
-            Part::Producer(kind) => Box::new(Producer::new(terms, kind, WALL_START_MS, dice)),
-            Part::Consumer(group) => Box::new(Consumer::new(terms, group, WALL_START_MS, dice)),
-            Part::Member(group) => {
-                let plans = self.plans_of(group);
-                match protocol_of(group) {
-                    Protocol::Eager | Protocol::Cooperative => {
-                        Box::new(ClassicMember::new(terms, group, plans, dice))
-                    }
-                    Protocol::Consumer => {
-                        let group = (group, self.session_ms());
-                        Box::new(ConsumerMember::new(terms, group, plans, dice))
-                    }
+        let (terms, session_ms) = (self.terms(budget), self.session_ms());
+        self.perhaps_confined(terms)
+            .play(part, async move |client| {
+                let _metadata = client.follow_metadata();
+                match part {
+                    Part::Admin => admin::run(client).await,
+                    Part::Producer(kind) => Producer::new(client, kind).run().await,
+                    Part::Consumer(group) => standalone::run(client, group).await,
+                    Part::Member(group) => application::run(client, group, session_ms).await,
+                    Part::Observer => observer::run(client, &OBSERVED).await,
+                    Part::Odd(oddity) => odd::run(client, oddity).await,
                 }
-            }
-            Part::Observer => {
-                let groups = (0..OBSERVED).chain([FIRST_OUTSIDE]);
-                let groups = groups.map(|group| (group, self.plans_of(group)));
-                Box::new(Observer::new(terms, groups.collect(), dice))
-            }
-            Part::Odd(oddity) => {
-                let times = self.dice.between(1, 12);
-                Box::new(Odd::new(oddity, terms.broker, times, dice))
-            }
-        }
+            })
     }
 
     /// The transactional clients. In a cluster they get more operations, since a transaction takes many.
@@ -281,7 +258,7 @@ impl Casting<'_> {
         let percent = if self.setup.brokers > 1 { 200 } else { 100 };
         let operations = self.setup.operations * percent / 100;
         let actors = roles.into_iter().map(|role| {
-            let (terms, dice) = self.terms(operations * role.weight() / total);
+            let terms = self.terms(operations * role.weight() / total);
             // The others ask each broker by itself.
             let terms = match role {
                 TxnRole::Writer { .. } | TxnRole::Transformer { .. } => {
@@ -289,25 +266,13 @@ impl Casting<'_> {
                 }
                 TxnRole::Operator | TxnRole::Reader | TxnRole::Auditor => terms,
             };
-            role.play(&terms, self.setup, dice)
+            role.play(terms, self.setup)
         });
         actors.collect()
     }
 
-    /// The topics of a group, by convention: groups commit by name, so those that last.
-    fn plans_of(&self, group: u16) -> Vec<usize> {
-        let lasting = self.topics.which(|plan| plan.role == Role::Lasting);
-        let mut some = lasting.clone();
-        some.retain(|plan| (plan + usize::from(group)) % 3 != 0);
-        if some.is_empty() || group >= FIRST_OUTSIDE {
-            lasting
-        } else {
-            some
-        }
-    }
-
     /// After how long the brokers take members of the consumer protocol for dead.
-    fn session_ms(&self) -> u64 {
+    fn session_ms(&self) -> u16 {
         let settings = self.setup.settings.iter();
         let mut found = settings.filter(|(key, _)| key == "group.consumer.session.timeout.ms");
         let value = found.next().and_then(|(_, value)| value.parse().ok());
@@ -317,8 +282,6 @@ impl Casting<'_> {
 
 /// Budgets are a little larger than what is asked for, as not all of them can be used up.
 const SURPLUS_PERCENT: u64 = 120;
-/// Groups from this number on have no members.
-const FIRST_OUTSIDE: u16 = 1_000;
-/// Groups with members have smaller numbers.
-const OBSERVED: u16 = 6;
-const DEFAULT_SESSION_MS: u64 = 45_000;
+/// All groups that may have members, and one without.
+const OBSERVED: [u16; 7] = [0, 1, 2, 3, 4, 5, FIRST_WITHOUT_MEMBERS];
+const DEFAULT_SESSION_MS: u16 = 45_000;

@@ -253,12 +253,6 @@ impl World {
         id
     }
 
-    /// Number of the actor that enters next.
-    #[must_use]
-    pub fn next_actor(&self) -> ActorId {
-        ActorId(u16::try_from(self.actors.len()).unwrap_or(u16::MAX))
-    }
-
     /// The actors, in the order in which they came.
     pub fn actors(&self) -> impl Iterator<Item = &dyn Actor> {
         self.actors.iter().map(|player| &*player.actor)

@@ -1,265 +1,197 @@
-//! What one actor knows of the run's topics: which exist, under which id, with how many partitions.
+//! What one client knows of its topics: which exist, under which id, with which partitions and leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_model::TopicId;
+use chronik_model::{ErrorCode, Mono, TopicId};
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
 use chronik_protocol::messages::metadata_response::MetadataResponseTopic;
-use chronik_protocol::messages::{
-    MetadataRequest, MetadataResponse, StrBytes, TopicName, topic_id,
-};
+use chronik_protocol::messages::{MetadataRequest, MetadataResponse, TopicName, topic_id};
 
-use super::topics::{Role, Topics};
-use crate::actor::{ActorOutputs, BrokerId};
+use super::requests::topic_name;
+use super::topics::Topics;
+use crate::actor::BrokerId;
 use crate::history::{Fact, Place};
 
-/// A topic that exists, as far as the actor knows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Known {
-    /// Its id.
-    pub id: TopicId,
-    /// Its partitions.
-    pub partitions: i32,
-}
-
-/// A partition, and which topic of the run it is one of.
+/// A partition, with the name and the id of its topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Spot {
-    /// Index of the topic among [`Topics`].
-    pub plan: usize,
-    /// The partition.
-    pub place: Place,
+pub(crate) struct Partition {
+    pub(crate) topic: &'static str,
+    pub(crate) id: TopicId,
+    pub(crate) index: i32,
 }
 
-/// The topics that one actor knows, with their ids and partitions.
-#[derive(Debug)]
-pub struct Catalog {
-    topics: Topics,
-    known: Vec<Option<Known>>,
-    /// The broker that is asked; `None` where it leads everything.
-    home: Option<BrokerId>,
-    /// The newest leader epoch of each partition that a broker has named, and its leader.
+impl Partition {
+    /// For requests that need no id.
+    pub(crate) const fn named(topic: &'static str, index: i32) -> Self {
+        let id = TopicId::ZERO;
+        Self { topic, id, index }
+    }
+
+    pub(crate) const fn name(self) -> TopicName {
+        topic_name(self.topic)
+    }
+
+    pub(crate) const fn place(self) -> Place {
+        let (topic, partition) = (self.id, self.index);
+        Place { topic, partition }
+    }
+}
+
+/// The metadata of one client.
+#[derive(Debug, Default)]
+pub(crate) struct Catalog {
+    /// Whether it ignores a leader of an epoch before the one that it knows, as Kafka's newer clients do.
+    pub(super) checks_epochs: bool,
+    /// A lasting topic is gone, or has another id: the only broker has lost its disk, and gives out producer ids again.
+    pub(super) is_wiped: bool,
+    is_cluster: bool,
+    /// The topics that it asks for.
+    names: Vec<&'static str>,
+    /// Those of them that it tells the history of.
+    plans: Topics,
+    /// Id and number of partitions.
+    known: BTreeMap<&'static str, (TopicId, i32)>,
+    /// Leader epoch and leader, in a cluster.
     leaders: BTreeMap<Place, (i32, Option<BrokerId>)>,
     told: BTreeSet<TopicId>,
-    /// The topics that last are gone, or others have their names.
-    wiped: bool,
+    /// When the last answer was asked for.
+    asked: Mono,
 }
 
 impl Catalog {
-    /// Knows the conventions, and of no topic that it exists.
-    #[must_use]
-    pub fn new(topics: Topics, home: Option<BrokerId>) -> Self {
-        let known = topics.all().iter().map(|_| None).collect();
-        let told = BTreeSet::new();
+    pub(super) fn new(plans: Topics, is_cluster: bool) -> Self {
         Self {
-            topics,
-            known,
-            home,
-            leaders: BTreeMap::new(),
-            told,
-            wiped: false,
+            checks_epochs: true,
+            is_cluster,
+            names: plans.which(|_| true),
+            plans,
+            ..Self::default()
         }
     }
 
-    /// The conventions.
-    #[must_use]
-    pub fn topics(&self) -> &Topics {
-        &self.topics
+    /// Asks for these topics in place of those of the workload, and believes every broker that names a leader.
+    pub(super) fn subscribe(&mut self, names: impl IntoIterator<Item = &'static str>) {
+        self.names = BTreeSet::from_iter(names).into_iter().collect();
+        (self.plans, self.checks_epochs) = (Topics::default(), false);
     }
 
-    /// What is known of one topic.
-    #[must_use]
-    pub fn known(&self, plan: usize) -> Option<Known> {
-        self.known.get(plan).copied().flatten()
+    /// The partitions of those of these topics that exist, sorted.
+    pub(super) fn partitions(&self, topics: &[&str]) -> Vec<Partition> {
+        self.all().filter(|it| topics.contains(&it.topic)).collect()
     }
 
-    /// The name of a topic, as requests have it.
-    #[must_use]
-    pub fn name(&self, plan: usize) -> TopicName {
-        let name = self.topics.get(plan).map(|it| it.name.clone());
-        TopicName(StrBytes::from_string(name.unwrap_or_default()))
+    pub(super) fn led_by(&self, broker: BrokerId) -> Vec<Partition> {
+        let is_led = |it: &Partition| self.leader(*it) == Some(broker);
+        self.all().filter(is_led).collect()
     }
 
-    /// The partitions of one topic that can be written and read where this actor is connected.
-    pub fn led_spots(&self, plan: usize) -> impl Iterator<Item = Spot> {
-        self.spots(plan).filter(|spot| self.is_led(spot))
+    pub(super) fn by_name(&self, topic: &str, index: i32) -> Option<Partition> {
+        let (&topic, &(id, count)) = self.known.get_key_value(topic)?;
+        (index < count).then_some(Partition { topic, id, index })
     }
 
-    /// The partitions of one topic.
-    pub fn spots(&self, plan: usize) -> impl Iterator<Item = Spot> + use<> {
-        let known = self.known(plan);
-        let partitions = 0..known.map_or(0, |it| it.partitions);
-        let topic = known.map_or(TopicId::ZERO, |it| it.id);
-        partitions.map(move |partition| Spot {
-            plan,
-            place: Place { topic, partition },
-        })
+    pub(super) fn by_id(&self, place: Place) -> Option<Partition> {
+        self.all().find(|it| it.place() == place)
     }
 
-    /// Whether every topic of the run is known to exist.
-    #[must_use]
-    pub fn is_complete(&self) -> bool {
-        self.known.iter().all(Option::is_some)
+    /// Whether the name of its topic still has that id.
+    pub(super) fn is_current(&self, partition: Partition) -> bool {
+        self.known.get(partition.topic).map(|it| it.0) == Some(partition.id)
     }
 
-    /// Whether a topic is known whose absence would tell that the brokers have lost everything.
-    #[must_use]
-    pub fn knows_lasting(&self) -> bool {
-        let lasting = self.topics.which(|plan| plan.role == Role::Lasting);
-        lasting.iter().any(|plan| self.known(*plan).is_some())
+    /// Whether all of its topics exist.
+    pub(super) fn is_complete(&self) -> bool {
+        self.known.len() == self.names.len()
     }
 
-    /// Another broker is asked from now on.
-    pub const fn turn_to(&mut self, broker: BrokerId) {
-        self.home = Some(broker);
+    /// Whether it knows a topic by whose loss it would notice a wipe.
+    pub(super) fn knows_lasting(&self) -> bool {
+        self.known.keys().any(|it| self.plans.lasts(it))
     }
 
-    /// The broker that is asked; `None` outside of a cluster.
-    #[must_use]
-    pub const fn home(&self) -> Option<BrokerId> {
-        self.home
-    }
-
-    /// The leader of a partition; `None` if it has none, and outside of a cluster.
-    #[must_use]
-    pub fn leader(&self, spot: &Spot) -> Option<BrokerId> {
-        self.leaders.get(&spot.place)?.1
+    pub(super) fn leader(&self, partition: Partition) -> Option<BrokerId> {
+        match self.is_cluster {
+            true => self.leaders.get(&partition.place())?.1,
+            false => Some(BrokerId(0)),
+        }
     }
 
     /// The epoch of that leader, or -1. A former leader refuses it, so the reader does not stay with a follower.
-    #[must_use]
-    pub fn leader_epoch(&self, spot: &Spot) -> i32 {
-        self.leaders
-            .get(&spot.place)
-            .map_or(-1, |(epoch, _)| *epoch)
+    pub(super) fn leader_epoch(&self, partition: Partition) -> i32 {
+        self.leaders.get(&partition.place()).map_or(-1, |it| it.0)
     }
 
-    /// Whether that partition can be written and read where this actor is connected.
-    #[must_use]
-    pub fn is_led(&self, spot: &Spot) -> bool {
-        self.leader(spot) == self.home
-    }
-
-    /// Whether that partition is still one of the topic of that name.
-    #[must_use]
-    pub fn is_current(&self, spot: &Spot) -> bool {
-        self.known(spot.plan)
-            .is_some_and(|it| it.id == spot.place.topic)
-    }
-
-    /// Which topic has that id.
-    #[must_use]
-    pub fn plan_of(&self, id: TopicId) -> Option<usize> {
-        let is = |known: &Option<Known>| known.is_some_and(|known| known.id == id);
-        self.known.iter().position(is)
-    }
-
-    /// The question for all of the run's topics; `version` must have topic ids.
-    #[must_use]
-    pub fn question(&self) -> MetadataRequest {
-        let names = (0..self.topics.all().len())
-            .map(|plan| MetadataRequestTopic::default().with_name(Some(self.name(plan))));
-        MetadataRequest::default()
-            .with_topics(Some(names.collect()))
-            .with_allow_auto_topic_creation(false)
-    }
-
-    /// Takes the answer, and tells what is new in it.
-    pub fn learn(&mut self, response: &MetadataResponse, out: &mut ActorOutputs) {
-        for topic in &response.topics {
-            let name = topic.name.as_ref().map_or("", |name| name);
-            let Some(plan) = self.topics.index_of(name) else {
-                continue;
-            };
-            if self.home.is_some() {
-                self.learn_leaders(topic);
-            }
-            let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
-            if self.is_stale(plan, partitions) {
-                continue;
-            }
-            match topic.error_code {
-                0 => self.note(plan, topic_id(topic.topic_id), partitions, out),
-                UNKNOWN_TOPIC_OR_PARTITION => self.forget(plan),
-                _ => {}
-            }
-        }
-    }
-
-    /// Kafka's clients, too, ignore a leader of an epoch before the one that they know.
-    fn learn_leaders(&mut self, topic: &MetadataResponseTopic) {
-        for partition in &topic.partitions {
-            let place = Place {
-                topic: topic_id(topic.topic_id),
-                partition: partition.partition_index,
-            };
-            let told = (
-                partition.leader_epoch,
-                BrokerId::of_node(partition.leader_id.0),
-            );
-            let known = self.leaders.entry(place).or_insert(told);
-            if known.0 <= told.0 {
-                *known = told;
-            }
-        }
-    }
-
-    /// A broker of a cluster may not have heard of a lasting topic yet, or of its newest partitions.
-    fn is_stale(&self, plan: usize, partitions: i32) -> bool {
-        let lasts = self.topics.get(plan).map(|it| it.role) == Some(Role::Lasting);
-        let has_fewer = self
-            .known(plan)
-            .is_some_and(|it| partitions < it.partitions);
-        self.home.is_some() && lasts && has_fewer
-    }
-
-    /// A topic exists.
-    pub fn note(&mut self, plan: usize, id: TopicId, partitions: i32, out: &mut ActorOutputs) {
-        let (Some(place), Some(convention)) = (self.known.get_mut(plan), self.topics.get(plan))
-        else {
-            return;
-        };
-        if partitions == 0 || id == TopicId::ZERO {
-            return;
-        }
-        let before = place.replace(Known { id, partitions });
-        let is_other = before.is_some_and(|before| before.id != id);
-        self.wiped |= is_other && convention.role == Role::Lasting;
-        let has_grown = before.is_some_and(|it| it.id == id && it.partitions < partitions);
-        if has_grown {
-            let topic = id;
-            out.facts.push(Fact::Grown { topic, partitions });
-        }
-        if self.told.insert(id) {
-            out.facts.push(Fact::Created {
-                name: convention.name.clone(),
-                topic: id,
-                partitions,
-                safety: convention.safety,
-                cleanup: convention.cleanup,
-            });
+    pub(super) fn forget_leader(&mut self, topic: &str, index: i32) {
+        if let Some(it) = self.by_name(topic, index) {
+            self.leaders.entry(it.place()).and_modify(|it| it.1 = None);
         }
     }
 
     /// A topic does not exist.
-    pub fn forget(&mut self, plan: usize) {
-        let lasts = self.topics.get(plan).map(|it| it.role) == Some(Role::Lasting);
-        let known = self.known.get_mut(plan).and_then(Option::take);
-        self.wiped |= known.is_some() && lasts;
+    pub(super) fn forget(&mut self, topic: &str) {
+        self.is_wiped |= self.known.remove(topic).is_some() && self.plans.lasts(topic);
     }
 
-    /// Whether the brokers have lost everything since this was last asked: what they gave out before,
-    /// producer ids among it, they may give to others now.
-    pub fn take_wiped(&mut self) -> bool {
-        std::mem::take(&mut self.wiped)
+    pub(super) fn request(&self) -> MetadataRequest {
+        let named = |it| MetadataRequestTopic::default().with_name(Some(topic_name(it)));
+        MetadataRequest::default()
+            .with_topics(Some(self.names.iter().copied().map(named).collect()))
+            .with_allow_auto_topic_creation(false)
     }
 
-    /// Partitions of existing topics that may be named where ids can not be used.
-    #[must_use]
-    pub fn usable(&self, by_id: bool) -> Vec<usize> {
-        let usable = |plan: &super::topics::TopicPlan| by_id || plan.role == Role::Lasting;
-        self.topics.which(usable)
+    /// Takes the answer to a request of that time. Returns what is new in it.
+    pub(super) fn learn(&mut self, asked: Mono, reply: &MetadataResponse) -> Vec<Fact> {
+        // An answer that was overtaken may be from before a wipe.
+        if asked < self.asked && !self.is_cluster {
+            return Vec::new();
+        }
+        self.asked = asked;
+        let topics = reply.topics.iter();
+        topics.filter_map(|it| self.learn_topic(it)).collect()
+    }
+
+    fn learn_topic(&mut self, told: &MetadataResponseTopic) -> Option<Fact> {
+        let name = told.name.as_ref()?.as_str();
+        let name = *self.names.iter().find(|it| **it == name)?;
+        let (topic, lasts) = (topic_id(told.topic_id), self.plans.lasts(name));
+        for it in told.partitions.iter().filter(|_| self.is_cluster) {
+            let partition = it.partition_index;
+            let known = self.leaders.entry(Place { topic, partition });
+            let known = known.or_insert((-1, None));
+            if known.0 <= it.leader_epoch || !self.checks_epochs {
+                *known = (it.leader_epoch, BrokerId::of_node(it.leader_id.0));
+            }
+        }
+        let partitions = i32::try_from(told.partitions.len()).unwrap_or(i32::MAX);
+        let before = self.known.get(name).copied();
+        // A broker of a cluster may not have heard of a lasting topic yet, or of its newest partitions.
+        if self.is_cluster && lasts && before.is_some_and(|it| partitions < it.1) {
+            return None;
+        }
+        if told.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+            self.forget(name);
+        }
+        if told.error_code != 0 || partitions == 0 || topic == TopicId::ZERO {
+            return None;
+        }
+        self.known.insert(name, (topic, partitions));
+        self.is_wiped |= lasts && before.is_some_and(|it| it.0 != topic);
+        let plan = self.plans.get(name)?;
+        if before.is_some_and(|it| it.0 == topic && it.1 < partitions) {
+            return Some(Fact::Grown { topic, partitions });
+        }
+        self.told.insert(topic).then(|| Fact::Created {
+            name: name.to_owned(),
+            topic,
+            partitions,
+            safety: plan.safety,
+            cleanup: plan.cleanup,
+        })
+    }
+
+    fn all(&self) -> impl Iterator<Item = Partition> {
+        self.known.iter().flat_map(|(&topic, &(id, count))| {
+            (0..count).map(move |index| Partition { topic, id, index })
+        })
     }
 }
-
-const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;

@@ -1,403 +1,273 @@
-//! A consumer that assigns partitions itself: it reads, seeks, asks for ends, and may commit without
-//! being a member.
+//! The consumer: it reads partitions from positions on, one Fetch at a time, with or without a session.
+//! Members of groups, standalone consumers and scanners all read with it.
 
-use chronik_model::Mono;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+use chronik_model::ErrorCode;
+use chronik_model::compression::Decompressor;
 use chronik_protocol::ApiKey;
-use chronik_protocol::messages::offset_for_leader_epoch_request::{
-    OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
-use chronik_protocol::messages::{
-    FetchResponse, ListOffsetsResponse, OffsetCommitResponse, OffsetDeleteResponse,
-    OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
-};
+use chronik_protocol::messages::fetch_request::ForgottenTopic;
+use chronik_protocol::messages::fetch_response::PartitionData;
+use chronik_protocol::messages::{FetchRequest, topic_id, uuid};
 
-use super::catalog::Spot;
-use super::connection::Reply;
-use super::desk::{Desk, News, Route, Terms};
-use super::dice::{Dice, MS};
-use super::fetcher::{Asked, FetchManner, Fetcher, Lane, Trouble};
-use super::offsets::{
-    Credentials, commit_end, commit_request, forget_request, forgotten, list_request, listed,
-};
-use super::topics::Role;
-use crate::actor::{Actor, ActorInput, ActorOutputs};
-use crate::history::{Fact, OpId, Reader};
+use super::api::is_among;
+use super::catalog::Partition;
+use super::requests::{self, FIRST_BY_ID};
+use super::script::{Call, Client};
+use super::values::read_records;
+use crate::actor::Link;
+use crate::history::{Fact, Reader, Value};
 
-#[derive(Debug)]
-enum About {
-    Fetch(Asked),
-    /// Where to go on, and whether it asks for the end.
-    Seek(Spot, bool),
-    /// The ends of partitions, for nothing but to know them.
-    Ends(Vec<Spot>),
-    Epoch,
-    Commit(OpId),
-    /// Offsets that are to be committed no longer.
-    Forget(OpId),
+/// How far a partition is read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Cursor {
+    reader: Reader,
+    /// The next offset; none until it is known where to begin.
+    pub(super) position: Option<i64>,
+    /// The last one that came, or -1.
+    pub(super) high_watermark: i64,
 }
 
-/// A consumer that assigns partitions itself.
+/// The records of one partition with their offsets, or why it gave none.
+pub(super) type Polled = Result<Vec<(i64, Value)>, ErrorCode>;
+
 #[derive(Debug)]
-pub struct Consumer {
-    desk: Desk<About>,
-    fetcher: Fetcher,
-    /// Topics that it reads.
-    plans: Vec<usize>,
-    /// Commits as this group, of which nobody is a member.
-    group: Option<u16>,
-    wall_start_ms: i64,
-    fetching: bool,
-    next_at: Mono,
+struct Session {
+    link: Link,
+    id: i32,
+    epoch: i32,
+    /// The positions that the broker knows.
+    told: Vec<(Partition, i64)>,
+}
+
+/// Other tasks may assign and seek while it fetches.
+#[derive(Debug)]
+pub(super) struct Consumer {
+    pub(super) version: i16,
+    pub(super) cursors: RefCell<BTreeMap<Partition, Cursor>>,
+    /// A Fetch without partitions.
+    template: FetchRequest,
+    partition_bytes: i32,
+    has_session: bool,
+    session: RefCell<Option<Session>>,
+    is_fetching: Cell<bool>,
     /// Counts all seeks, so that none is taken for another.
-    seeks: u32,
-    /// Of a hundred steps, those that are something else than a fetch.
-    fickle: u64,
+    seeks: Cell<u32>,
+    scratch: RefCell<Decompressor>,
 }
 
 impl Consumer {
-    /// A consumer with manners of its own; it commits as `group`, if there is one.
-    #[must_use]
-    pub fn new(terms: Terms, group: Option<u16>, wall_start_ms: i64, dice: Dice) -> Self {
-        let mut desk: Desk<About> = Desk::new(terms, dice);
-        desk.follow(group.map_or(Route::Any, Route::Coordinator));
-        let manner = FetchManner::draw(&mut desk.dice, &desk.versions);
-        let mut plans = desk.catalog.usable(manner.by_id() && group.is_none());
-        let keep = desk.dice.pick(&[100, 60]);
-        let dice = &mut desk.dice;
-        plans.retain(|_| dice.chance(keep));
+    /// One that reads everything as fast as it can.
+    pub(super) fn greedy(client: &Client) -> Self {
         Self {
-            fetcher: Fetcher::new(manner),
-            plans,
-            group,
-            wall_start_ms,
-            fetching: false,
-            next_at: desk.dice.later(Mono(0), 0, 200),
-            seeks: 0,
-            fickle: desk.dice.pick(&[0, 5, 20]),
-            desk,
+            version: client.version(ApiKey::Fetch).max(FIRST_BY_ID),
+            cursors: RefCell::default(),
+            template: FetchRequest::default().with_min_bytes(1),
+            partition_bytes: 1 << 20,
+            has_session: false,
+            session: RefCell::default(),
+            is_fetching: Cell::new(false),
+            seeks: Cell::new(0),
+            scratch: RefCell::new(Decompressor::new()),
         }
     }
 
-    fn act(&mut self, now: Mono, out: &mut ActorOutputs) {
-        if !self.desk.is_ready() || self.next_at > now || !self.desk.may_begin() {
-            return;
+    /// One that draws its options.
+    pub(super) fn draw(client: &mut Client) -> Self {
+        let (version, dice) = (client.version(ApiKey::Fetch), &mut client.dice);
+        Self {
+            version,
+            template: FetchRequest::default()
+                .with_max_wait_ms(dice.pick(&[0, 20, 100, 500]))
+                .with_min_bytes(dice.pick(&[0, 1, 1, 1, 1_000]))
+                .with_max_bytes(dice.pick(&[1, 2_000, 50 << 20, 50 << 20]))
+                .with_isolation_level(dice.pick(&[0, 0, 1])),
+            partition_bytes: dice.pick(&[1, 1_000, 1 << 20, 1 << 20]),
+            has_session: version >= FIRST_WITH_SESSIONS && dice.chance(50),
+            ..Self::greedy(client)
         }
-        self.next_at = self.desk.think(now);
-        if self.desk.moves_on(now, out) {
-            return self.fetcher.forget_session();
-        }
-        if self.desk.dice.chance(self.fickle) && !self.fetcher.lanes.is_empty() {
-            let index = self.desk.dice.index(self.fetcher.lanes.len());
-            if let Some(lane) = self.fetcher.lanes.get(index).copied() {
-                self.be_fickle(now, lane, out);
-            }
-        }
-        self.fetch(now, out);
     }
 
-    fn fetch(&mut self, now: Mono, out: &mut ActorOutputs) {
-        if self.fetching {
-            return;
-        }
-        let Some((request, asked)) = self.fetcher.request(now, &self.desk.catalog) else {
-            return;
+    /// Reads these partitions from now on, and no others. New ones have no position.
+    pub(super) fn assign(&self, partitions: &[Partition], reader: Reader) {
+        self.retain(|it| partitions.contains(&it));
+        let cursor = Cursor {
+            reader,
+            position: None,
+            high_watermark: -1,
         };
-        self.fetching = true;
-        let manner = self.fetcher.manner;
-        let patience = (now, manner.wait_ms() + 5_000);
-        let about = About::Fetch(asked);
-        self.desk
-            .send_patiently(patience, manner.version, &request, about, out);
-    }
-
-    fn be_fickle(&mut self, now: Mono, lane: Lane, out: &mut ActorOutputs) {
-        match self.desk.dice.between(0, 9) {
-            0 | 1 => self.seek_to(lane.spot, 0),
-            2 => {
-                let target = self
-                    .desk
-                    .dice
-                    .between(0, lane.high_watermark.unsigned_abs());
-                self.seek_to(lane.spot, i64::try_from(target).unwrap_or(0));
-            }
-            3 => self.seek_by_timestamp(now, lane.spot, LATEST, out),
-            4 => {
-                let passed = self.desk.dice.between(0, now.0 / MS);
-                let timestamp = self.wall_start_ms + i64::try_from(passed).unwrap_or(0);
-                self.seek_by_timestamp(now, lane.spot, timestamp, out);
-            }
-            5 => self.ask_epoch(now, lane.spot, out),
-            6 => self.ask_ends(now, out),
-            7 => self.forget(now, lane.spot, out),
-            _ => self.commit(now, out),
+        for it in partitions {
+            self.cursors.borrow_mut().entry(*it).or_insert(cursor);
         }
     }
 
-    fn is_lasting(&self, spot: Spot) -> bool {
-        let plan = self.desk.catalog.topics().get(spot.plan);
-        plan.is_some_and(|plan| plan.role == Role::Lasting)
+    pub(super) fn retain(&self, stays: impl Fn(Partition) -> bool) {
+        self.cursors.borrow_mut().retain(|it, _| stays(*it));
+    }
+
+    pub(super) fn assigned(&self) -> Vec<Partition> {
+        self.cursors.borrow().keys().copied().collect()
+    }
+
+    pub(super) fn without_position(&self) -> Vec<Partition> {
+        let cursors = self.cursors.borrow();
+        let lacking = cursors.iter().filter(|(_, it)| it.position.is_none());
+        lacking.map(|(it, _)| *it).collect()
+    }
+
+    pub(super) fn positions(&self) -> Vec<(Partition, i64)> {
+        let known = |(it, cursor): (&Partition, &Cursor)| Some((*it, cursor.position?));
+        self.cursors.borrow().iter().filter_map(known).collect()
     }
 
     /// Goes on elsewhere: what was read before has nothing to do with what is read then.
-    fn seek_to(&mut self, spot: Spot, position: i64) {
-        self.seeks += 1;
-        let seek = self.seeks;
-        if let Some(lane) = self.fetcher.lane_mut(spot) {
-            lane.reader = Reader::Assigned { seek };
-            lane.position = Some(position);
-        }
-    }
-
-    fn seek_by_timestamp(&mut self, now: Mono, spot: Spot, timestamp: i64, out: &mut ActorOutputs) {
-        if !self.is_lasting(spot) {
-            return self.seek_to(spot, 0);
-        }
-        if let Some(lane) = self.fetcher.lane_mut(spot) {
-            lane.position = None;
-        }
-        let request = list_request(timestamp, &[spot], &self.desk.catalog);
-        let api = self.desk.versions.of(ApiKey::ListOffsets);
-        let about = About::Seek(spot, timestamp == LATEST);
-        self.desk.send(now, api, &request, about, out);
-    }
-
-    fn ask_ends(&mut self, now: Mono, out: &mut ActorOutputs) {
-        let lanes = self.fetcher.lanes.iter().map(|lane| lane.spot);
-        let mut spots: Vec<Spot> = lanes.filter(|spot| self.is_lasting(*spot)).collect();
-        spots.sort_unstable();
-        if spots.is_empty() {
-            return;
-        }
-        let request = list_request(LATEST, &spots, &self.desk.catalog);
-        let api = self.desk.versions.of(ApiKey::ListOffsets);
-        self.desk.send(now, api, &request, About::Ends(spots), out);
-    }
-
-    fn ask_epoch(&mut self, now: Mono, spot: Spot, out: &mut ActorOutputs) {
-        if !self.is_lasting(spot) {
-            return;
-        }
-        let partition = OffsetForLeaderPartition::default()
-            .with_partition(spot.place.partition)
-            .with_leader_epoch(self.desk.dice.small(0, 3));
-        let topic = OffsetForLeaderTopic::default()
-            .with_topic(self.desk.catalog.name(spot.plan))
-            .with_partitions(vec![partition]);
-        let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
-        let api = self.desk.versions.of(ApiKey::OffsetForLeaderEpoch);
-        self.desk.send(now, api, &request, About::Epoch, out);
-    }
-
-    fn commit(&mut self, now: Mono, out: &mut ActorOutputs) {
-        let Some(group) = self.group else { return };
-        let lanes = self.fetcher.lanes.iter();
-        let mut offsets: Vec<(Spot, i64)> = lanes
-            .filter_map(|lane| Some((lane.spot, lane.position?)))
-            .collect();
-        offsets.sort_unstable();
-        if offsets.is_empty() {
-            return;
-        }
-        let op = self.desk.new_op();
-        let who = Credentials::outsider();
-        let api = self.desk.versions.of(ApiKey::OffsetCommit);
-        let request = commit_request((group, api.1), &who, &offsets, &self.desk.catalog);
-        out.facts.push(Fact::Committing {
-            op,
-            group,
-            member: who.member,
-            epoch: who.epoch,
-            offsets: offsets.iter().map(|(spot, at)| (spot.place, *at)).collect(),
-        });
-        self.desk.send(now, api, &request, About::Commit(op), out);
-    }
-
-    /// Takes back what the group has committed for a partition.
-    fn forget(&mut self, now: Mono, spot: Spot, out: &mut ActorOutputs) {
-        let Some(group) = self.group else { return };
-        let op = self.desk.new_op();
-        let who = Credentials::outsider();
-        out.facts.push(Fact::Committing {
-            op,
-            group,
-            member: who.member,
-            epoch: who.epoch,
-            offsets: vec![(spot.place, -1)],
-        });
-        let request = forget_request(group, spot, &self.desk.catalog);
-        let api = self.desk.versions.of(ApiKey::OffsetDelete);
-        self.desk.send(now, api, &request, About::Forget(op), out);
-    }
-
-    fn hear(&mut self, now: Mono, news: News<About>, out: &mut ActorOutputs) {
-        match news {
-            News::Learnt => self.take_topics(),
-            News::Lost(abouts) => {
-                self.fetcher.forget_session();
-                for about in abouts {
-                    self.lose(about, out);
-                }
-            }
-            News::Reply(reply) => self.take(now, &reply, out),
-        }
-    }
-
-    /// Reads all partitions of its topics as they are now.
-    fn take_topics(&mut self) {
-        let catalog = &self.desk.catalog;
-        let lanes = &mut self.fetcher.lanes;
-        lanes.retain(|lane| catalog.is_current(&lane.spot));
-        for plan in &self.plans {
-            for spot in catalog.spots(*plan) {
-                if lanes.iter().all(|lane| lane.spot != spot) {
-                    self.seeks += 1;
-                    let seek = self.seeks;
-                    lanes.push(Lane {
-                        spot,
-                        reader: Reader::Assigned { seek },
-                        position: Some(0),
-                        high_watermark: 0,
-                    });
-                }
+    pub(super) fn seek(&self, partition: Partition, position: Option<i64>) {
+        self.seeks.update(|it| it + 1);
+        if let Some(cursor) = self.cursors.borrow_mut().get_mut(&partition) {
+            cursor.position = position;
+            if let Reader::Assigned { seek } = &mut cursor.reader {
+                *seek = self.seeks.get();
             }
         }
     }
 
-    fn lose(&mut self, about: About, out: &mut ActorOutputs) {
-        match about {
-            About::Fetch(_) => self.fetching = false,
-            About::Seek(spot, _) => self.seek_to(spot, 0),
-            About::Commit(op) | About::Forget(op) => out.facts.push(Fact::CommitEnded {
-                op,
-                end: crate::history::End::Unknown,
-            }),
-            About::Ends(_) | About::Epoch => {}
+    /// Fetches the partitions that one broker leads, and notes what comes. `None` if nothing was asked or answered.
+    pub(super) async fn poll(
+        &self,
+        client: &mut Client,
+        call: &Call,
+    ) -> Option<Vec<(Partition, Polled)>> {
+        let link = client.connect(call).await?;
+        let mut told = self.positions();
+        told.retain(|(it, _)| client.catalog().leader(*it) == Some(client.broker));
+        if told.is_empty() || self.is_fetching.replace(true) {
+            return None;
         }
-    }
-
-    fn take(&mut self, now: Mono, reply: &Reply<About>, out: &mut ActorOutputs) {
-        match &reply.about {
-            About::Fetch(asked) => {
-                self.fetching = false;
-                let Some(response) = self.desk.read::<FetchResponse>(reply, out) else {
-                    return;
+        let (before, request) = (
+            self.cursors.borrow().clone(),
+            self.request(client, link, &told),
+        );
+        let call = call.clone().version(self.version).waiting(WAIT_MS);
+        let reply = client.exchange(&call, &request).await;
+        self.is_fetching.set(false);
+        let reply = reply?;
+        if reply.error_code != 0 && !is_among(reply.error_code, &SESSION_ERRORS) {
+            client.complain(format!("Fetch answers with error {}", reply.error_code));
+        }
+        // The id is 0 if the broker has no room for a session.
+        let (id, epoch) = (reply.session_id, request.session_epoch + 1);
+        let mut keeps_session = self.has_session && reply.error_code == 0 && id != 0;
+        let mut polled = Vec::new();
+        for topic in &reply.responses {
+            let is_of_topic =
+                |it: &Partition| it.id == topic_id(topic.topic_id) || it.name() == topic.topic;
+            for data in &topic.partitions {
+                let mut asked = told.iter().map(|it| it.0).filter(is_of_topic);
+                let Some(partition) = asked.find(|it| it.index == data.partition_index) else {
+                    client.complain("Fetch answers with a partition that nobody asked for");
+                    continue;
                 };
-                let troubles = self.fetcher.take(asked, &response, &self.desk.catalog, out);
-                self.mend(now, troubles, out);
-            }
-            About::Seek(spot, is_end) => {
-                let response = self.desk.read::<ListOffsetsResponse>(reply, out);
-                let found = response.map(|response| listed(&response));
-                match found.as_deref() {
-                    Some([(0, offset)]) => {
-                        if *is_end {
-                            self.note_end(*spot, reply.sent_at, *offset, out);
-                        }
-                        self.seek_to(*spot, (*offset).max(0));
-                    }
-                    Some(_) | None => self.seek_to(*spot, 0),
-                }
-            }
-            About::Ends(spots) => {
-                if let Some(response) = self.desk.read::<ListOffsetsResponse>(reply, out) {
-                    for (spot, (code, offset)) in spots.iter().zip(listed(&response)) {
-                        if code == 0 {
-                            self.note_end(*spot, reply.sent_at, offset, out);
-                        }
-                    }
-                }
-            }
-            About::Epoch => {
-                self.desk.read::<OffsetForLeaderEpochResponse>(reply, out);
-            }
-            About::Commit(op) => {
-                if let Some(response) = self.desk.read::<OffsetCommitResponse>(reply, out) {
-                    note_commit(*op, &response, out);
-                }
-            }
-            About::Forget(op) => {
-                if let Some(response) = self.desk.read::<OffsetDeleteResponse>(reply, out) {
-                    let (op, end) = (*op, forgotten(&response));
-                    out.facts.push(Fact::CommitEnded { op, end });
-                }
+                // The session has the old epoch.
+                keeps_session &= !is_among(data.error_code, &OTHER_EPOCH);
+                let taken = self.take(client, partition, before[&partition], data);
+                polled.extend(taken.map(|it| (partition, it)));
             }
         }
+        let session = Session {
+            link,
+            id,
+            epoch,
+            told,
+        };
+        self.session.replace(keeps_session.then_some(session));
+        Some(polled)
     }
 
-    fn note_end(&self, spot: Spot, asked: Mono, end: i64, out: &mut ActorOutputs) {
-        out.facts.push(Fact::EndRead {
-            place: spot.place,
-            asked,
-            end,
-        });
-    }
-
-    fn mend(&mut self, now: Mono, troubles: Vec<(Spot, Trouble)>, out: &mut ActorOutputs) {
-        for (spot, trouble) in troubles {
-            match trouble {
-                Trouble::OutOfRange => {
-                    let target = self.desk.dice.pick(&[EARLIEST, EARLIEST, LATEST]);
-                    self.seek_by_timestamp(now, spot, target, out);
-                }
-                Trouble::Missing => self.desk.refresh(now),
-                Trouble::Later(_) => {}
-            }
+    /// Within a session it names only what has changed.
+    fn request(&self, client: &Client, link: Link, wanted: &[(Partition, i64)]) -> FetchRequest {
+        let (mut request, mut named) = (self.template.clone(), wanted.to_vec());
+        if let Some(session) = self.session.take().filter(|it| it.link == link) {
+            (request.session_id, request.session_epoch) = (session.id, session.epoch);
+            named.retain(|it| !session.told.contains(it));
+            let mut gone: Vec<_> = session.told.iter().map(|it| it.0).collect();
+            gone.retain(|gone| wanted.iter().all(|it| it.0 != *gone));
+            request.forgotten_topics_data = requests::indexes_by_topic(&gone, |it, indexes| {
+                let topic = ForgottenTopic::default().with_partitions(indexes);
+                topic.with_topic(it.name()).with_topic_id(uuid(it.id))
+            });
+        } else if self.has_session {
+            request.session_epoch = 0;
         }
+        let epoch = |it| client.catalog().leader_epoch(it);
+        request.with_topics(requests::fetch_all(&named, self.partition_bytes, epoch).topics)
+    }
+
+    fn take(
+        &self,
+        client: &mut Client,
+        partition: Partition,
+        before: Cursor,
+        data: &PartitionData,
+    ) -> Option<Polled> {
+        let mut cursors = self.cursors.borrow_mut();
+        let (cursor, position) = (cursors.get_mut(&partition)?, before.position?);
+        // A position that has changed meanwhile makes the answer worthless.
+        if (cursor.position, cursor.reader) != (before.position, before.reader) {
+            return None;
+        }
+        let (place, code) = (partition.place(), data.error_code);
+        if code != 0 {
+            let what = format!("Fetch answers with error {code} for {place}");
+            if is_among(code, &ELSEWHERE) || is_among(code, &OTHER_EPOCH) {
+                client.refresh_soon();
+            } else if !is_among(code, &UNREADABLE) {
+                client.complain(&what);
+            }
+            client.set_trouble(what);
+            return ErrorCode::from_code(code).map(Err);
+        }
+        let bytes = data.records.as_deref().unwrap_or_default();
+        let found = read_records(bytes, position, &mut self.scratch.borrow_mut());
+        let complain = |what| client.complain(format!("{what}, in {place}"));
+        let found = found.map_err(complain).ok()?;
+        if cursor.high_watermark != data.high_watermark || !found.records.is_empty() {
+            client.note(Fact::Read {
+                reader: cursor.reader,
+                place,
+                asked: client.asked,
+                position,
+                records: found.records.clone(),
+                high_watermark: data.high_watermark,
+                log_start: data.log_start_offset,
+            });
+        }
+        cursor.high_watermark = data.high_watermark;
+        cursor.position = found.next_offset.max(Some(position));
+        Some(Ok(found.records))
     }
 }
 
-/// Tells how a commit ended.
-pub(super) fn note_commit(
-    op: OpId,
-    response: &OffsetCommitResponse,
-    out: &mut ActorOutputs,
-) -> i16 {
-    match commit_end(response) {
-        Ok((end, code)) => {
-            out.facts.push(Fact::CommitEnded { op, end });
-            code
-        }
-        Err(what) => {
-            out.facts.push(Fact::Protocol(what));
-            0
-        }
-    }
-}
-
-impl Actor for Consumer {
-    fn step(&mut self, now: Mono, input: ActorInput, out: &mut ActorOutputs) {
-        for news in self.desk.step(now, &input, out) {
-            self.hear(now, news, out);
-        }
-        self.act(now, out);
-        if self.is_done() {
-            self.desk.close(out);
-        }
-    }
-
-    fn deadline(&self) -> Option<Mono> {
-        let next = Some(self.next_at).filter(|_| self.desk.is_ready() && self.desk.may_begin());
-        [self.desk.deadline(), next].into_iter().flatten().min()
-    }
-
-    fn is_done(&self) -> bool {
-        self.desk.is_winding_down() && self.desk.in_flight() == 0
-    }
-
-    fn state(&self) -> String {
-        format!(
-            "consumer of {} partitions, {} requests in flight, ready: {}",
-            self.fetcher.lanes.len(),
-            self.desk.in_flight(),
-            self.desk.is_ready()
-        )
-    }
-
-    fn operations(&self) -> u64 {
-        self.desk.operations()
-    }
-}
-
-/// The special timestamps of ListOffsets.
-pub(super) const LATEST: i64 = -1;
-pub(super) const EARLIEST: i64 = -2;
+const FIRST_WITH_SESSIONS: i16 = 7;
+/// A Fetch may take so much longer than other requests.
+const WAIT_MS: u64 = 4_000;
+const SESSION_ERRORS: [ErrorCode; 3] = [
+    ErrorCode::FetchSessionIdNotFound,
+    ErrorCode::InvalidFetchSessionEpoch,
+    ErrorCode::FetchSessionTopicIdError,
+];
+const ELSEWHERE: [ErrorCode; 4] = [
+    ErrorCode::UnknownTopicOrPartition,
+    ErrorCode::NotLeaderOrFollower,
+    ErrorCode::UnknownTopicId,
+    ErrorCode::InconsistentTopicId,
+];
+const OTHER_EPOCH: [ErrorCode; 2] = [ErrorCode::FencedLeaderEpoch, ErrorCode::UnknownLeaderEpoch];
+const UNREADABLE: [ErrorCode; 6] = [
+    ErrorCode::OffsetOutOfRange,
+    ErrorCode::UnknownServerError,
+    ErrorCode::CorruptMessage,
+    ErrorCode::RequestTimedOut,
+    ErrorCode::KafkaStorageError,
+    ErrorCode::OffsetNotAvailable,
+];

@@ -1,16 +1,14 @@
 //! Clients that do not behave: they must not matter to anybody else.
 
-use bytes::Bytes;
-use chronik_model::Mono;
-use chronik_protocol::messages::{self, MetadataRequest};
-use chronik_protocol::{ApiKey, RequestHeader};
+use chronik_protocol::messages::MetadataRequest;
 
-use super::dice::{Dice, MS};
-use crate::actor::{Actor, ActorInput, ActorOutputs, BrokerId, Link, LinkOp, Listener};
+use super::connection::Channel;
+use super::script::Client;
+use crate::actor::Link;
 
 /// What is wrong with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Oddity {
+pub(crate) enum Oddity {
     /// Sends a request and closes at once.
     Hasty,
     /// Sends many requests, and takes no notice of the replies.
@@ -21,141 +19,37 @@ pub enum Oddity {
     Babbling,
 }
 
-/// A client that misbehaves.
-#[derive(Debug)]
-pub struct Odd {
-    oddity: Oddity,
-    broker: BrokerId,
-    dice: Dice,
-    link: Link,
-    is_open: bool,
-    next_at: Mono,
-    left: u64,
-    sent: u64,
-    finished: bool,
-}
-
-impl Odd {
-    /// A client of that kind, which does it so many times.
-    #[must_use]
-    pub fn new(oddity: Oddity, broker: BrokerId, times: u64, mut dice: Dice) -> Self {
-        Self {
-            oddity,
-            broker,
-            link: Link(0),
-            is_open: false,
-            next_at: dice.later(Mono(0), 0, 2_000),
-            left: times,
-            sent: 0,
-            finished: false,
-            dice,
-        }
-    }
-
-    fn act(&mut self, now: Mono, out: &mut ActorOutputs) {
-        if self.finished || self.next_at > now {
+/// Misbehaves on a few connections, one after the other.
+pub(crate) async fn run(client: &mut Client, oddity: Oddity) {
+    client.start_within(0, 2_000).await;
+    for _ in 0..client.dice.between(1, 12) {
+        if !client.may_begin() {
             return;
         }
-        if self.is_open {
-            // It has stood there for long enough.
-            out.links.push(LinkOp::Close(self.link));
-            self.is_open = false;
+        if let Some(link) = client.connect(&client.here().on(Channel::Unread)).await {
+            speak(client, link, oddity);
+            let end = client.later(200, 6_000);
+            let leaves = || oddity == Oddity::Hasty || !client.is_open(link) || !client.may_begin();
+            client.until_or(end, leaves).await;
+            client.hang_up();
         }
-        if self.left == 0 {
-            self.finished = true;
-            return;
-        }
-        self.left -= 1;
-        self.link = Link(self.link.0 + 1);
-        self.is_open = true;
-        self.next_at = self.dice.later(now, 200, 6_000);
-        out.links
-            .push(LinkOp::Open(self.link, self.broker, Listener::Plain));
-    }
-
-    fn speak(&mut self, now: Mono, out: &mut ActorOutputs) {
-        let request = request();
-        match self.oddity {
-            Oddity::Hasty => {
-                self.say(request, out);
-                out.links.push(LinkOp::Close(self.link));
-                self.is_open = false;
-                self.next_at = self.dice.later(now, 10, 1_000);
-            }
-            Oddity::Deaf => {
-                for _ in 0..self.dice.between(1, MOST_UNREAD) {
-                    self.say(request.clone(), out);
-                }
-            }
-            Oddity::HalfHearted => {
-                let half = self.dice.index(request.len());
-                self.say(request.slice(..half), out);
-            }
-            Oddity::Babbling => {
-                let length = self.dice.between(1, 60);
-                let bytes = (0..length).map(|_| self.dice.small(0, 255));
-                let bytes: Vec<u8> = bytes.filter_map(|it| u8::try_from(it).ok()).collect();
-                // The length is sound, so that there is something to decode.
-                let prefix = u32::try_from(bytes.len()).unwrap_or(0).to_be_bytes();
-                self.say([prefix.as_slice(), &bytes].concat().into(), out);
-            }
-        }
-    }
-
-    fn say(&mut self, bytes: Bytes, out: &mut ActorOutputs) {
-        self.sent += 1;
-        out.links.push(LinkOp::Send(self.link, bytes));
+        client.pause(10, 1_000).await;
     }
 }
 
-fn request() -> Bytes {
-    let header = RequestHeader {
-        api_key: ApiKey::Metadata.code(),
-        api_version: METADATA_VERSION,
-        correlation_id: 1,
-        client_id: Some("odd"),
+fn speak(client: &mut Client, link: Link, oddity: Oddity) {
+    let request = client.frame(9, &MetadataRequest::default().with_topics(None));
+    let dice = &mut client.dice;
+    let pieces = match oddity {
+        Oddity::Hasty => vec![request],
+        Oddity::Deaf => vec![request; 1 + dice.index(20)],
+        Oddity::HalfHearted => vec![request.slice(..dice.index(request.len()))],
+        Oddity::Babbling => {
+            // The length is sound, so that there is something to decode.
+            let length = dice.small(1, 60);
+            let noise = (0..length).map(|_| dice.small(0, 255).to_le_bytes()[0]);
+            vec![length.to_be_bytes().into_iter().chain(noise).collect()]
+        }
     };
-    let request = MetadataRequest::default().with_topics(None);
-    messages::encode_request(&header, &request).expect("all topics can be asked for")
+    pieces.into_iter().for_each(|it| client.write(link, it));
 }
-
-impl Actor for Odd {
-    fn step(&mut self, now: Mono, input: ActorInput, out: &mut ActorOutputs) {
-        match input {
-            ActorInput::Opened(link) if link == self.link && self.is_open => self.speak(now, out),
-            ActorInput::Lost(link) if link == self.link && self.is_open => {
-                self.is_open = false;
-                self.next_at = self.dice.later(now, 10, 1_000);
-            }
-            ActorInput::WindDown => {
-                self.left = 0;
-                self.next_at = self.next_at.min(Mono(now.0 + 10 * MS));
-            }
-            ActorInput::Tick
-            | ActorInput::Opened(_)
-            | ActorInput::Received(..)
-            | ActorInput::Lost(_) => {}
-        }
-        self.act(now, out);
-    }
-
-    fn deadline(&self) -> Option<Mono> {
-        (!self.finished).then_some(self.next_at)
-    }
-
-    fn is_done(&self) -> bool {
-        self.finished
-    }
-
-    fn state(&self) -> String {
-        format!("{:?} client, {} times left", self.oddity, self.left)
-    }
-
-    fn operations(&self) -> u64 {
-        self.sent
-    }
-}
-
-/// Most requests whose replies nobody reads.
-const MOST_UNREAD: u64 = 20;
-const METADATA_VERSION: i16 = 9;

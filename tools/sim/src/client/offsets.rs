@@ -1,248 +1,162 @@
-//! OffsetCommit, OffsetFetch and ListOffsets as requests and verdicts, for whoever sends them.
+//! Commits, committed offsets and the offsets of logs, each with its facts.
 
 use chronik_model::ErrorCode;
-use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use chronik_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use chronik_protocol::messages::offset_delete_request::{
-    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-};
-use chronik_protocol::messages::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-};
-use chronik_protocol::messages::{
-    GroupId, ListOffsetsRequest, ListOffsetsResponse, OffsetCommitRequest, OffsetCommitResponse,
-    OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse, StrBytes,
-};
+use chronik_protocol::ApiKey;
+use chronik_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 
-use super::catalog::{Catalog, Spot};
-use crate::history::{End, Place};
+use super::api::{Request, is_among};
+use super::catalog::Partition;
+use super::group::{Member, Protocol, group_name};
+use super::requests::{self, LATEST};
+use super::script::{Call, Client, Failure};
+use crate::history::{End, Fact, OpId, Place};
 
-/// Who commits or asks.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Credentials {
-    /// Member id; empty without membership.
-    pub member: String,
-    /// `group.instance.id` of static members.
-    pub instance: Option<String>,
-    /// Generation or member epoch; -1 without membership.
-    pub epoch: i32,
-}
+/// An offset for each of some partitions.
+pub(super) type Offsets = Vec<(Partition, i64)>;
 
-impl Credentials {
-    /// Those of somebody who is no member.
-    #[must_use]
-    pub fn outsider() -> Self {
-        Self {
-            epoch: -1,
-            ..Self::default()
-        }
-    }
-}
-
-/// The name of a group by its number.
-#[must_use]
-pub fn group_name(group: u16) -> StrBytes {
-    StrBytes::from_string(format!("group-{group}"))
-}
-
-/// A commit of these offsets, all of lasting topics.
-#[must_use]
-pub fn commit_request(
-    (group, version): (u16, i16),
-    who: &Credentials,
-    offsets: &[(Spot, i64)],
-    catalog: &Catalog,
-) -> OffsetCommitRequest {
-    let of_topic = offsets.chunk_by(|one, other| one.0.plan == other.0.plan);
-    let topics = of_topic.filter_map(|parts| {
-        let plan = parts.first()?.0.plan;
-        let partitions = parts.iter().map(|(spot, offset)| {
-            OffsetCommitRequestPartition::default()
-                .with_partition_index(spot.place.partition)
-                .with_committed_offset(*offset)
-                .with_committed_metadata(Some(StrBytes::default()))
-        });
-        let topic = OffsetCommitRequestTopic::default()
-            .with_name(catalog.name(plan))
-            .with_partitions(partitions.collect());
-        Some(topic)
-    });
-    let mut request = OffsetCommitRequest::default()
-        .with_group_id(GroupId(group_name(group)))
-        .with_member_id(StrBytes::from_string(who.member.clone()))
-        .with_generation_id_or_member_epoch(who.epoch)
-        .with_topics(topics.collect());
-    if version >= FIRST_WITH_INSTANCES {
-        request.group_instance_id = who.instance.clone().map(StrBytes::from_string);
-    }
-    request
-}
-
-/// How a commit ended, and the first error in it. `Err` for codes that no broker may give here.
-///
-/// # Errors
-/// What is wrong with the answer.
-pub fn commit_end(response: &OffsetCommitResponse) -> Result<(End<()>, i16), String> {
-    let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
-    let codes: Vec<i16> = parts.map(|part| part.error_code).collect();
-    let first = codes.first().copied().unwrap_or(0);
-    let failed = codes.iter().find(|code| **code != 0).copied().unwrap_or(0);
-    let error = ErrorCode::from_code(failed);
-    let known = error.filter(|error| {
-        error.is_none() || COMMIT_REFUSED.contains(error) || COMMIT_UNKNOWN.contains(error)
-    });
-    let error = known.ok_or_else(|| format!("OffsetCommit answers with error {failed}"))?;
-    if codes.iter().any(|code| *code != first) {
-        return Ok((End::Unknown, failed));
-    }
-    let end = if error.is_none() {
-        End::Done(())
-    } else if COMMIT_REFUSED.contains(&error) {
-        End::Refused(failed)
-    } else {
-        End::Unknown
-    };
-    Ok((end, failed))
-}
-
-/// Takes back what a group without members has committed for a partition.
-#[must_use]
-pub fn forget_request(group: u16, spot: Spot, catalog: &Catalog) -> OffsetDeleteRequest {
-    let partition =
-        OffsetDeleteRequestPartition::default().with_partition_index(spot.place.partition);
-    let topic = OffsetDeleteRequestTopic::default()
-        .with_name(catalog.name(spot.plan))
-        .with_partitions(vec![partition]);
-    OffsetDeleteRequest::default()
-        .with_group_id(GroupId(group_name(group)))
-        .with_topics(vec![topic])
-}
-
-/// How it ended that a commit was taken back.
-#[must_use]
-pub fn forgotten(response: &OffsetDeleteResponse) -> End<()> {
-    let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
-    let mut codes = parts.map(|part| part.error_code).peekable();
-    let is_done = response.error_code == 0 && codes.peek().is_some() && codes.all(|code| code == 0);
-    if is_done { End::Done(()) } else { End::Unknown }
-}
-
-/// Asks what a group has committed for these partitions. A member may say who it is from v9 on.
-#[must_use]
-pub fn committed_request(
-    (group, version): (u16, i16),
-    member: Option<&Credentials>,
-    spots: &[Spot],
-    catalog: &Catalog,
-) -> OffsetFetchRequest {
-    let of_topic = spots.chunk_by(|one, other| one.plan == other.plan);
-    let topics = of_topic.filter_map(|parts| {
-        let partitions = parts.iter().map(|spot| spot.place.partition);
-        Some((
-            catalog.name(parts.first()?.plan),
-            partitions.collect::<Vec<_>>(),
-        ))
-    });
-    let group_id = GroupId(group_name(group));
-    if version < FIRST_WITH_GROUPS {
-        let topics = topics.map(|(name, partitions)| {
-            OffsetFetchRequestTopic::default()
-                .with_name(name)
-                .with_partition_indexes(partitions)
-        });
-        return OffsetFetchRequest::default()
-            .with_group_id(group_id)
-            .with_topics(Some(topics.collect()));
-    }
-    let topics = topics.map(|(name, partitions)| {
-        OffsetFetchRequestTopics::default()
-            .with_name(name)
-            .with_partition_indexes(partitions)
-    });
-    let mut wanted = OffsetFetchRequestGroup::default()
-        .with_group_id(group_id)
-        .with_topics(Some(topics.collect()));
-    if let Some(member) = member.filter(|_| version >= FIRST_WITH_MEMBERS) {
-        wanted.member_id = Some(StrBytes::from_string(member.member.clone()));
-        wanted.member_epoch = member.epoch;
-    }
-    OffsetFetchRequest::default().with_groups(vec![wanted])
-}
-
-/// The committed offsets of those that were asked for, -1 for none; or the first error.
-///
-/// # Errors
-/// The code of the first error, of the whole or of a part.
-pub fn committed(
-    response: &OffsetFetchResponse,
-    spots: &[Spot],
-    catalog: &Catalog,
-) -> Result<Vec<(Place, i64)>, i16> {
-    let mut found: Vec<(&str, i32, i64, i16)> = Vec::new();
-    let mut errors = vec![response.error_code];
-    for topic in &response.topics {
-        let parts = topic.partitions.iter();
-        found.extend(parts.map(|it| {
-            let (index, offset) = (it.partition_index, it.committed_offset);
-            (&**topic.name, index, offset, it.error_code)
-        }));
-    }
-    for group in &response.groups {
-        errors.push(group.error_code);
-        for topic in &group.topics {
-            let parts = topic.partitions.iter();
-            found.extend(parts.map(|it| {
-                let (index, offset) = (it.partition_index, it.committed_offset);
-                (&**topic.name, index, offset, it.error_code)
-            }));
-        }
-    }
-    errors.extend(found.iter().map(|(_, _, _, error)| *error));
-    if let Some(error) = errors.into_iter().find(|error| *error != 0) {
-        return Err(error);
-    }
-    let of_spot = spots.iter().filter_map(|spot| {
-        let name = catalog.name(spot.plan);
-        let is_it = |(topic, index, ..): &&(&str, i32, i64, i16)| {
-            *topic == &**name && *index == spot.place.partition
+impl Client {
+    /// Commits offsets of lasting topics. The connection of `call` should be open, or the commit counts as one in doubt.
+    pub(super) async fn commit(
+        &mut self,
+        call: Call,
+        group: u16,
+        member: &Member,
+        offsets: &Offsets,
+    ) -> End<()> {
+        let oldest = match member.instance {
+            _ if has_member_epoch(group, member) => 9,
+            Some(_) => 7,
+            None => 0,
         };
-        let (_, _, offset, _) = found.iter().find(is_it)?;
-        Some((spot.place, *offset))
-    });
-    Ok(of_spot.collect())
-}
-
-/// Asks for the offset of one timestamp, or one of the special ones, in partitions of lasting
-/// topics.
-#[must_use]
-pub fn list_request(timestamp: i64, spots: &[Spot], catalog: &Catalog) -> ListOffsetsRequest {
-    let of_topic = spots.chunk_by(|one, other| one.plan == other.plan);
-    let topics = of_topic.filter_map(|parts| {
-        let partitions = parts.iter().map(|spot| {
-            ListOffsetsPartition::default()
-                .with_partition_index(spot.place.partition)
-                .with_timestamp(timestamp)
+        let call = call.version(self.version(ApiKey::OffsetCommit).max(oldest));
+        let op = self.begin_commit(group, member, offsets);
+        let reply = self.exchange(&call, &member.commit(offsets)).await;
+        let end = reply.map_or(Ok(End::Unknown), |it| {
+            commit_end(&OffsetCommitRequest::codes(&it))
         });
-        let topic = ListOffsetsTopic::default()
-            .with_name(catalog.name(parts.first()?.plan))
-            .with_partitions(partitions.collect());
-        Some(topic)
-    });
-    ListOffsetsRequest::default().with_topics(topics.collect())
+        let end = end.map_err(|it| self.complain(it)).unwrap_or(End::Unknown);
+        self.note(Fact::CommitEnded { op, end });
+        end
+    }
+
+    /// Takes back what a group without members has committed for a partition.
+    pub(super) async fn delete_offset(&mut self, group: u16, partition: Partition) {
+        let member = Member::outside(group_name(group));
+        let op = self.begin_commit(group, &member, &vec![(partition, -1)]);
+        let request = member.delete_offset(partition);
+        let end = match self.exchange(&Call::group(group), &request).await {
+            Some(reply) if OffsetDeleteRequest::codes(&reply) == [0, 0] => End::Done(()),
+            _ => End::Unknown,
+        };
+        self.note(Fact::CommitEnded { op, end });
+    }
+
+    /// What a group has committed, with -1 for nothing. `None` after any error.
+    pub(super) async fn committed(
+        &mut self,
+        call: &Call,
+        group: u16,
+        member: &Member,
+        partitions: &[Partition],
+    ) -> Option<Offsets> {
+        let request = match self.version(ApiKey::OffsetFetch) {
+            ..8 => member.fetch_offsets(partitions),
+            8.. => member.fetch_group_offsets(partitions, has_member_epoch(group, member)),
+        };
+        let reply = self.exchange(call, &request).await;
+        let reply = reply.filter(|it| OffsetFetchRequest::error(it) == 0)?;
+        let mut found = Vec::new();
+        for topic in &reply.topics {
+            let parts = topic.partitions.iter();
+            found.extend(parts.map(|it| (&topic.name, it.partition_index, it.committed_offset)));
+        }
+        for topic in reply.groups.iter().flat_map(|it| &it.topics) {
+            let parts = topic.partitions.iter();
+            found.extend(parts.map(|it| (&topic.name, it.partition_index, it.committed_offset)));
+        }
+        let offsets = found.into_iter().filter_map(|(name, index, offset)| {
+            let is_it = |it: &&Partition| it.name() == *name && it.index == index;
+            Some((*partitions.iter().find(is_it)?, offset))
+        });
+        let offsets = offsets.collect();
+        self.note(Fact::CommitsRead {
+            group,
+            asked: self.asked,
+            offsets: by_place(&offsets),
+        });
+        Some(offsets)
+    }
+
+    /// The offsets for a timestamp, of those partitions that have no error. It notes the ends of logs.
+    pub(super) async fn list_offsets(
+        &mut self,
+        call: &Call,
+        partitions: &[Partition],
+        timestamp: i64,
+    ) -> Option<Offsets> {
+        let request = requests::list_offsets(partitions, timestamp);
+        let listed = requests::listed(&self.exchange(call, &request).await?);
+        let found = partitions.iter().zip(listed);
+        let found = found.filter_map(|(it, (code, offset))| (code == 0).then_some((*it, offset)));
+        let (found, asked) = (found.collect(), self.asked);
+        if timestamp == LATEST {
+            for (place, end) in by_place(&found) {
+                self.note(Fact::EndRead { place, asked, end });
+            }
+        }
+        Some(found)
+    }
+
+    /// The offset for a timestamp in one partition, with `read_committed` or without. It notes nothing.
+    pub(super) async fn list_offset(
+        &mut self,
+        call: Call,
+        partition: Partition,
+        timestamp: i64,
+        is_committed: bool,
+    ) -> Result<i64, Failure> {
+        let request = requests::list_offsets(&[partition], timestamp);
+        let request = request.with_isolation_level(is_committed.into());
+        let found = requests::listed(&self.ask(&call.versions(2, 9), &request).await?);
+        found.first().map(|it| it.1).ok_or(Failure::Unknown)
+    }
+
+    fn begin_commit(&self, group: u16, member: &Member, offsets: &Offsets) -> OpId {
+        let op = self.new_op();
+        self.note(Fact::Committing {
+            op,
+            group,
+            member: member.id.to_string(),
+            epoch: member.epoch,
+            offsets: by_place(offsets),
+        });
+        op
+    }
 }
 
-/// Error and offset of each partition, in the order of the question.
-#[must_use]
-pub fn listed(response: &ListOffsetsResponse) -> Vec<(i16, i64)> {
-    let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
-    parts.map(|part| (part.error_code, part.offset)).collect()
+/// Requests about offsets can name a member of the consumer protocol from version 9 on.
+fn has_member_epoch(group: u16, member: &Member) -> bool {
+    Protocol::of(group) == Protocol::Consumer && !member.id.is_empty()
 }
 
-const FIRST_WITH_INSTANCES: i16 = 7;
-const FIRST_WITH_GROUPS: i16 = 8;
-const FIRST_WITH_MEMBERS: i16 = 9;
+fn by_place(offsets: &Offsets) -> Vec<(Place, i64)> {
+    offsets.iter().map(|(it, at)| (it.place(), *at)).collect()
+}
+
+/// How a commit has ended whose partitions have these codes. `Err` for a code that no broker may give here.
+fn commit_end(codes: &[i16]) -> Result<End<()>, String> {
+    let Some(&code) = codes.iter().find(|it| **it != 0) else {
+        return Ok(End::Done(()));
+    };
+    let is_refused = is_among(code, &COMMIT_REFUSED);
+    if is_refused && codes.iter().all(|it| *it == code) {
+        Ok(End::Refused(code))
+    } else if is_refused || is_among(code, &COMMIT_UNKNOWN) {
+        Ok(End::Unknown)
+    } else {
+        Err(format!("OffsetCommit answers with error {code}"))
+    }
+}
 
 /// Decided before anything is written.
 const COMMIT_REFUSED: [ErrorCode; 10] = [
@@ -269,9 +183,6 @@ const COMMIT_UNKNOWN: [ErrorCode; 4] = [
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chronik_protocol::messages::offset_commit_response::{
-        OffsetCommitResponsePartition, OffsetCommitResponseTopic,
-    };
 
     #[test]
     fn a_commit_ends_as_all_of_its_parts_did() {
@@ -284,12 +195,7 @@ mod tests {
             (&[87], None),
         ];
         for (codes, expected) in cases {
-            let part = |code: &i16| OffsetCommitResponsePartition::default().with_error_code(*code);
-            let topic = OffsetCommitResponseTopic::default()
-                .with_partitions(codes.iter().map(part).collect());
-            let response = OffsetCommitResponse::default().with_topics(vec![topic]);
-            let end = commit_end(&response).ok().map(|(end, _)| end);
-            assert_eq!(end, expected, "{codes:?}");
+            assert_eq!(commit_end(codes).ok(), expected, "{codes:?}");
         }
     }
 }

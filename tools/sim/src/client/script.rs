@@ -1,8 +1,13 @@
-//! An actor that runs an `async` function. The function waits on a [`Board`], and every input of the world polls it.
+//! The actor that runs a script. Every input of the world polls the script.
+//!
+//! The checkers take a fact for the word of the broker whose bytes have arrived last. So a script notes what a reply says before it
+//! waits for anything else.
 
+mod call;
 mod client;
+mod routing;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
@@ -10,149 +15,118 @@ use std::rc::Rc;
 use chronik_executor::{Executor, Task};
 use chronik_model::{Mono, Now};
 
-pub(super) use self::client::{
-    ATTEMPTS, Api, Call, Client, Failure, Target, first_error, topic_name,
-};
-use crate::actor::{Actor, ActorInput, ActorOutputs, BrokerId};
-use crate::client::connection::{Connection, Event, Habits, Reply};
-use crate::client::desk::Terms;
-use crate::client::dice::{Dice, MS};
-use crate::history::Fact;
+use self::call::Target;
+pub(crate) use self::call::{ATTEMPTS, COORDINATOR_ERRORS, Call, Failure, RETRIABLE};
+pub(crate) use self::client::Client;
+use super::catalog::Catalog;
+use super::connection::Connections;
+use super::dice::{Dice, MS};
+use super::topics::Topics;
+use super::versions::Versions;
+use crate::actor::{Actor, ActorId, ActorInput, ActorOutputs, BrokerId, Listener};
+use crate::clock::WALL_START_MS;
 
-/// Joins a request with its reply; `None` where nobody waits for the reply.
-type Ticket = Option<u64>;
-
-/// What a script shares with its actor.
-#[derive(Debug)]
-struct Board {
-    now: Mono,
-    is_winding_down: bool,
-    /// Two for each broker. The second carries requests that nobody waits for. A lost one stays closed.
-    lines: Vec<Connection<Ticket>>,
-    /// Lines that have been asked to open and have not been lost since.
-    is_wanted: Vec<bool>,
-    /// By ticket; `None` for a request that nobody will answer.
-    replies: BTreeMap<u64, Option<Reply<()>>>,
-    out: ActorOutputs,
-    /// Requests without those that only look for a broker.
-    operations: u64,
-    /// The last thing that went wrong.
-    trouble: String,
+/// What a client is made with.
+#[derive(Debug, Clone)]
+pub(crate) struct Terms {
+    pub(crate) id: ActorId,
+    /// Whom it connects to first.
+    pub(crate) broker: BrokerId,
+    /// Where it connects to. If that listener forwards, it reaches no other broker.
+    pub(crate) listener: Listener,
+    pub(crate) brokers: u16,
+    /// The topics of the workload.
+    pub(crate) topics: Topics,
+    /// Requests by which it sets its pace. A run without enough of them goes on, and everybody in it.
+    pub(crate) budget: u64,
+    /// When its pauses should have used the budget up.
+    pub(crate) until: Mono,
+    pub(crate) dice: Dice,
 }
 
-/// An actor that polls an `async` function with every input.
-pub(super) struct Scripted {
-    /// What it is, for whoever asks why a run does not end.
-    role: String,
-    board: Rc<RefCell<Board>>,
-    dice: Dice,
-    executor: Executor,
-    script: Task<()>,
-}
-
-impl Scripted {
-    pub(super) fn new(
-        role: impl fmt::Debug,
-        terms: &Terms,
-        mut dice: Dice,
-        script: impl AsyncFnOnce(Client) + 'static,
-    ) -> Self {
-        let timeout = dice.pick(&[300, 700, 700, 1_500]) * MS;
-        let of = 2 * u32::from(terms.brokers);
-        let line = |index: u32| {
-            let broker = BrokerId(u16::try_from(index / 2).unwrap_or(0));
-            let mut line = Connection::new(Habits {
-                index,
-                of,
-                broker,
-                listener: terms.listener,
-                timeout,
-            });
-            line.turn_to(broker);
-            line
-        };
-        let board = Rc::new(RefCell::new(Board {
-            now: Mono(0),
-            is_winding_down: false,
-            lines: (0..of).map(line).collect(),
-            is_wanted: (0..of).map(|_| false).collect(),
-            replies: BTreeMap::new(),
-            out: ActorOutputs::default(),
-            operations: 0,
-            trouble: String::new(),
-        }));
-        let executor = Executor::default();
-        let client = Client::new(
-            executor.clone(),
-            Rc::clone(&board),
-            terms,
-            timeout,
-            dice.clone(),
-        );
+impl Terms {
+    /// For a client outside of the workload, which sets its own pace.
+    pub(crate) fn new(brokers: u16, dice: Dice) -> Self {
         Self {
-            role: format!("{role:?}"),
-            board,
+            id: ActorId(0),
+            broker: BrokerId(0),
+            listener: Listener::Plain,
+            brokers,
+            topics: Topics::default(),
+            budget: u64::MAX,
+            until: Mono(0),
             dice,
-            script: executor.spawn(async move { script(client).await }),
-            executor,
         }
+    }
+
+    /// The actor that runs this script. A run that is stuck prints `role`.
+    pub(crate) fn play(
+        mut self,
+        role: impl fmt::Debug,
+        script: impl AsyncFnOnce(&mut Client) + 'static,
+    ) -> Box<dyn Actor> {
+        let process = Rc::new(Process {
+            versions: Versions::draw(&mut self.dice),
+            catalog: RefCell::new(Catalog::new(self.topics.clone(), self.brokers > 1)),
+            ..Process::default()
+        });
+        let mut client = Client::new(self, Rc::clone(&process));
+        let script = async move { script(&mut client).await };
+        Box::new(Scripted {
+            role: format!("{role:?}"),
+            script: process.executor.spawn(script),
+            process,
+        })
     }
 }
 
-impl Board {
-    fn take(&mut self, input: &ActorInput, dice: &mut Dice) {
-        self.is_winding_down |= matches!(input, ActorInput::WindDown);
-        for index in 0..self.lines.len() {
-            for event in self.lines[index].step((self.now, dice), input, &mut self.out) {
-                self.hear(index, event);
-            }
-        }
-    }
+/// What the tasks of a script share with each other and with their actor.
+#[derive(Debug, Default)]
+struct Process {
+    executor: Executor,
+    versions: Versions,
+    connections: RefCell<Connections>,
+    catalog: RefCell<Catalog>,
+    coordinators: RefCell<BTreeMap<Target, BrokerId>>,
+    /// See [`Client::follow_metadata`].
+    follows_metadata: Cell<bool>,
+    refresh_at: Cell<Option<Mono>>,
+    is_winding_down: Cell<bool>,
+    /// Requests without those that only look for a broker.
+    operations: Cell<u64>,
+    correlation_id: Cell<i32>,
+    op: Cell<u64>,
+    /// The last thing that went wrong.
+    trouble: RefCell<String>,
+}
 
-    fn hear(&mut self, line: usize, event: Event<Ticket>) {
-        match event {
-            Event::Opened => {}
-            Event::Broken(what) => self.out.facts.push(Fact::Protocol(what)),
-            Event::Reply(reply) => {
-                if let Some(ticket) = reply.about {
-                    self.replies.insert(ticket, Some(reply.map(drop)));
-                }
-            }
-            Event::Lost(tickets) => {
-                self.lines[line].close(&mut self.out);
-                self.is_wanted[line] = false;
-                let lost = tickets.into_iter().flatten();
-                self.replies.extend(lost.map(|ticket| (ticket, None)));
-            }
-        }
-    }
+#[derive(Debug)]
+struct Scripted {
+    role: String,
+    process: Rc<Process>,
+    script: Task<()>,
 }
 
 impl Actor for Scripted {
     fn step(&mut self, now: Mono, input: ActorInput, out: &mut ActorOutputs) {
-        if self.is_done() {
-            return;
+        let process = &self.process;
+        if matches!(input, ActorInput::WindDown) {
+            process.is_winding_down.set(true);
         }
-        self.board.borrow_mut().now = now;
-        self.board.borrow_mut().take(&input, &mut self.dice);
-        self.executor.run(Now {
-            mono: now,
-            wall_ms: 0,
-        });
-        let board = &mut *self.board.borrow_mut();
+        process.connections.borrow_mut().step(now, &input);
+        let wall_ms = WALL_START_MS + (now.0 / MS).cast_signed();
+        process.executor.run(Now { mono: now, wall_ms });
+        let connections = &mut *process.connections.borrow_mut();
         if self.is_done() {
-            for line in &mut board.lines {
-                line.close(&mut board.out);
-            }
+            connections.close(|_, _| true);
         }
-        out.links.append(&mut board.out.links);
-        out.facts.append(&mut board.out.facts);
+        out.links.append(&mut connections.out.links);
+        out.facts.append(&mut connections.out.facts);
     }
 
     fn deadline(&self) -> Option<Mono> {
-        let board = self.board.borrow();
-        let lines = board.lines.iter().filter_map(Connection::deadline);
-        lines.chain(self.executor.deadline()).min()
+        let timeout = self.process.connections.borrow().deadline().into_iter();
+        timeout.chain(self.process.executor.deadline()).min()
     }
 
     fn is_done(&self) -> bool {
@@ -160,17 +134,11 @@ impl Actor for Scripted {
     }
 
     fn state(&self) -> String {
-        let trouble = &self.board.borrow().trouble;
+        let trouble = self.process.trouble.borrow();
         format!("{}, last trouble: {trouble}", self.role)
     }
 
     fn operations(&self) -> u64 {
-        self.board.borrow().operations
-    }
-}
-
-impl fmt::Debug for Scripted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.state())
+        self.process.operations.get()
     }
 }

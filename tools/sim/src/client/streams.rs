@@ -5,46 +5,39 @@ use chronik_model::streams::{
 };
 use chronik_model::{ErrorCode, Mono};
 use chronik_protocol::ApiKey;
-use chronik_protocol::own::{OwnRequest, OwnResponse};
+use chronik_protocol::own::OwnRequest;
 use chronik_protocol::streams::{HeartbeatResponse, decode, encode};
 
-use super::desk::Terms;
-use super::dice::Dice;
-use super::offsets::group_name;
-use super::script::{Call, Client, Failure, Scripted, Target};
-use crate::actor::Actor;
+use super::group::group_name;
+use super::script::{Call, Client, Failure};
 use crate::history::{Fact, Running};
 
 /// `group.streams.session.timeout.ms`.
-pub const SESSION_MS: i64 = 3_000;
+pub(crate) const SESSION_MS: i64 = 3_000;
 
 /// A thread of that process. Its application reads `source`, and counts in a second subtopology.
-#[must_use]
-pub fn thread(terms: &Terms, process: u64, source: String, dice: Dice) -> Box<dyn Actor> {
-    let script = async move |mut client: Client| {
-        let instance = client.dice.chance(30).then(|| client.dice.id());
-        let mut thread = Thread {
-            process,
-            source,
-            instance,
-            id: client.dice.id(),
-            epoch: 0,
-            tasks: Roles::default(),
-            target: Roles::default(),
-            is_reconciled: true,
-            must_report: true,
-        };
-        client.pause(0, 1_000).await;
-        while client.may_begin() {
-            thread.turn(&mut client).await;
-        }
+pub(crate) async fn run(client: &mut Client, process: u64, source: &'static str) {
+    let instance = client.dice.chance(30).then(|| client.dice.id());
+    let mut thread = Thread {
+        process,
+        source,
+        instance,
+        id: client.dice.id(),
+        epoch: 0,
+        tasks: Roles::default(),
+        target: Roles::default(),
+        is_reconciled: true,
+        must_report: true,
     };
-    Box::new(Scripted::new("streams thread", terms, dice, script))
+    client.pause(0, 1_000).await;
+    while client.may_begin() {
+        thread.turn(client).await;
+    }
 }
 
 struct Thread {
     process: u64,
-    source: String,
+    source: &'static str,
     instance: Option<String>,
     id: String,
     /// 0 while it has to join.
@@ -103,7 +96,7 @@ impl Thread {
             };
             let _outcome = self.beat(client, epoch).await;
         }
-        client.hang_up_all();
+        client.hang_up();
         self.id = client.dice.id();
         client.pause(10, 2_000).await;
     }
@@ -142,7 +135,7 @@ impl Thread {
             member_epoch,
             instance_id: self.instance.clone(),
             rebalance_timeout_ms: if joins { REBALANCE_MS } else { -1 },
-            topology: joins.then(|| topology(&self.source)),
+            topology: joins.then(|| topology(self.source)),
             active: self.must_report.then(|| self.tasks.active.clone()),
             standby: self.must_report.then(|| self.tasks.standby.clone()),
             warmup: self.must_report.then(Vec::new),
@@ -153,22 +146,12 @@ impl Thread {
             process_id: joins.then_some(process_id),
             ..Heartbeat::default()
         };
-        let call = Call {
-            target: Target::Group(GROUP),
-            api: (ApiKey::StreamsGroupHeartbeat, 0),
-            request: &OwnRequest::<{ ApiKey::StreamsGroupHeartbeat.code() }>(
-                encode(&said).freeze(),
-            ),
-            refusals: &REFUSALS,
-        };
-        let read = |body: &OwnResponse| {
-            let response: HeartbeatResponse = decode(&body.0).expect("a broker has written it");
-            response.into_answer().map_err(|(error, _)| error)
-        };
-        let body = client
-            .ask(&call, |it| read(it).err().map_or(0, ErrorCode::code))
-            .await?;
-        read(&body).map_err(Failure::Refused)
+        let call = Call::group(GROUP).version(0).refusals(&REFUSALS);
+        let request =
+            OwnRequest::<{ ApiKey::StreamsGroupHeartbeat.code() }>(encode(&said).freeze());
+        let body = client.ask(&call, &request).await?;
+        let reply: HeartbeatResponse = decode(&body.0).expect("a broker has written it");
+        reply.into_answer().map_err(|it| Failure::Refused(it.0))
     }
 }
 

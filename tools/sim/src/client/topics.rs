@@ -4,12 +4,13 @@
 use std::rc::Rc;
 
 use super::dice::Dice;
+use super::group::FIRST_WITHOUT_MEMBERS;
 use crate::history::{Cleanup, Safety};
 use crate::run::TierSetup;
 
 /// What a topic is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
+pub(crate) enum Role {
     /// Made once and never deleted: requests that can only name it mean this life and no other.
     Lasting,
     /// Deleted and made again, so it is produced to and fetched by id alone.
@@ -18,63 +19,55 @@ pub enum Role {
 
 /// One topic by convention.
 #[derive(Debug, Clone)]
-pub struct TopicPlan {
+pub(crate) struct TopicPlan {
     /// Its name.
-    pub name: String,
+    pub(crate) name: &'static str,
     /// What it is for.
-    pub role: Role,
+    pub(crate) role: Role,
     /// Partitions that it is made with.
-    pub partitions: i32,
+    pub(crate) partitions: i32,
     /// Replicas that it is made with; `None` for what the brokers are set up with.
-    pub replicas: Option<i16>,
+    pub(crate) replicas: Option<i16>,
     /// How it keeps records.
-    pub safety: Safety,
+    pub(crate) safety: Safety,
     /// Whether `flush.messages` is switched on it.
-    pub switches: bool,
+    pub(crate) switches: bool,
     /// Whether its tiering may be switched, so that `configs` are not all that it has.
-    pub is_retiered: bool,
+    pub(crate) is_retiered: bool,
     /// What takes records from it. With compaction each must have a key.
-    pub cleanup: Cleanup,
+    pub(crate) cleanup: Cleanup,
     /// Whether DeleteRecords is used on it.
-    pub cut: bool,
+    pub(crate) cut: bool,
     /// Whether it gets more partitions.
-    pub grows: bool,
+    pub(crate) grows: bool,
     /// What it is made with.
-    pub configs: Vec<(&'static str, String)>,
+    pub(crate) configs: Vec<(&'static str, String)>,
 }
 
 /// Every topic of a run; shared by its actors.
-#[derive(Debug, Clone)]
-pub struct Topics(Rc<[TopicPlan]>);
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Topics(Rc<[TopicPlan]>);
 
 impl Topics {
     /// Draws the topics of a run, with segments of about so many bytes.
-    #[must_use]
-    pub fn draw(dice: &mut Dice, segment_bytes: u64) -> Self {
+    pub(crate) fn draw(dice: &mut Dice, segment_bytes: u64) -> Self {
         let lasting = dice.between(2, 5);
         let fleeting = dice.between(0, 2);
         let mut plans = Vec::new();
-        for number in 0..lasting {
+        for (number, name) in (0..lasting).zip(LASTING) {
             // The first keeps all it gets, so that no run has nothing to lose.
             let purpose = if number == 0 { 0 } else { dice.between(0, 9) };
-            plans.push(lasting_topic(number, purpose, segment_bytes, dice));
+            plans.push(lasting_topic(name, purpose, segment_bytes, dice));
         }
-        for number in 0..fleeting {
+        for (_, name) in (0..fleeting).zip(["fleeting-0", "fleeting-1"]) {
             let partitions = dice.small(1, 3);
-            let name = format!("fleeting-{number}");
-            plans.push(plain(
-                (name, Role::Fleeting),
-                partitions,
-                segment_bytes,
-                dice,
-            ));
+            plans.push(plain(name, Role::Fleeting, partitions, segment_bytes, dice));
         }
         Self(plans.into())
     }
 
     /// The same topics with fewer partitions, so that each is busy when its leader changes in a short run.
-    #[must_use]
-    pub fn narrowed(&self) -> Self {
+    pub(crate) fn narrowed(&self) -> Self {
         let plans = self.0.iter().cloned().map(|plan| TopicPlan {
             partitions: 1 + plan.partitions / 4,
             ..plan
@@ -83,9 +76,8 @@ impl Topics {
     }
 
     /// The first three topics, and one of two replicas that elects whichever is there.
-    #[must_use]
-    pub fn with_unclean(&self, dice: &mut Dice) -> Self {
-        let mut plan = plain(("unclean".to_owned(), Role::Lasting), 2, 1 << 10, dice);
+    pub(crate) fn with_unclean(&self, dice: &mut Dice) -> Self {
+        let mut plan = plain("unclean", Role::Lasting, 2, 1 << 10, dice);
         (plan.replicas, plan.safety) = (Some(2), Safety::Unclean);
         plan.cut = dice.chance(30);
         plan.configs.extend([
@@ -96,8 +88,7 @@ impl Topics {
     }
 
     /// The same topics with these settings of tiering, all but the second.
-    #[must_use]
-    pub fn tiered(&self, tiering: &TierSetup) -> Self {
+    pub(crate) fn tiered(&self, tiering: &TierSetup) -> Self {
         let mut plans = self.0.to_vec();
         for (index, plan) in plans.iter_mut().enumerate() {
             plan.is_retiered = tiering.switches.iter().any(|it| it.1 == plan.name);
@@ -108,33 +99,32 @@ impl Topics {
         Self(plans.into())
     }
 
-    /// All of them.
-    #[must_use]
-    pub fn all(&self) -> &[TopicPlan] {
-        &self.0
+    pub(crate) fn get(&self, name: &str) -> Option<&TopicPlan> {
+        self.0.iter().find(|plan| plan.name == name)
     }
 
-    /// One of them.
-    #[must_use]
-    pub fn get(&self, index: usize) -> Option<&TopicPlan> {
-        self.0.get(index)
+    /// Whether a name means the same topic for the whole run. So it is with all topics outside of the workload.
+    pub(crate) fn lasts(&self, name: &str) -> bool {
+        self.get(name).is_none_or(|plan| plan.role == Role::Lasting)
     }
 
-    /// Which of them has that name.
-    #[must_use]
-    pub fn index_of(&self, name: &str) -> Option<usize> {
-        self.0.iter().position(|plan| plan.name == name)
+    /// The names of those of which this is true.
+    pub(crate) fn which(&self, is: impl Fn(&TopicPlan) -> bool) -> Vec<&'static str> {
+        let found = self.0.iter().filter(|plan| is(plan));
+        found.map(|plan| plan.name).collect()
     }
 
-    /// Those of which this is true.
-    pub fn which(&self, is: impl Fn(&TopicPlan) -> bool) -> Vec<usize> {
-        let found = self.0.iter().enumerate().filter(|(_, plan)| is(plan));
-        found.map(|(index, _)| index).collect()
+    /// Those that a group reads. Groups commit by name, so these last.
+    pub(crate) fn of_group(&self, group: u16) -> Vec<&'static str> {
+        let lasting = (group..).zip(self.which(|plan| plan.role == Role::Lasting));
+        let some = lasting.filter(|(number, _)| number % 3 != 0 || group >= FIRST_WITHOUT_MEMBERS);
+        some.map(|(_, name)| name).collect()
     }
 }
 
 fn plain(
-    (name, role): (String, Role),
+    name: &'static str,
+    role: Role,
     partitions: i32,
     segment_bytes: u64,
     dice: &mut Dice,
@@ -172,10 +162,14 @@ fn plain(
     }
 }
 
-fn lasting_topic(number: u64, purpose: u64, segment_bytes: u64, dice: &mut Dice) -> TopicPlan {
+fn lasting_topic(
+    name: &'static str,
+    purpose: u64,
+    segment_bytes: u64,
+    dice: &mut Dice,
+) -> TopicPlan {
     let partitions = dice.small(1, 4);
-    let name = (format!("lasting-{number}"), Role::Lasting);
-    let mut plan = plain(name, partitions, segment_bytes, dice);
+    let mut plan = plain(name, Role::Lasting, partitions, segment_bytes, dice);
     match purpose {
         0..=3 => {
             plan.grows = dice.chance(30);
@@ -219,3 +213,12 @@ fn lasting_topic(number: u64, purpose: u64, segment_bytes: u64, dice: &mut Dice)
     }
     plan
 }
+
+/// Every run has the first two.
+pub(crate) const LASTING: [&str; 5] = [
+    "lasting-0",
+    "lasting-1",
+    "lasting-2",
+    "lasting-3",
+    "lasting-4",
+];

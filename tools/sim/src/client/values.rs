@@ -10,23 +10,22 @@ use crate::history::Value;
 
 /// How the batches of one producer look.
 #[derive(Debug, Clone, Copy)]
-pub struct BatchStyle {
+pub(crate) struct BatchStyle {
     /// How they are compressed.
-    pub codec: Codec,
+    pub(crate) codec: Codec,
     /// Most records of a batch.
-    pub records: u64,
+    pub(crate) records: u64,
     /// Most bytes of a value.
-    pub value_bytes: u64,
+    pub(crate) value_bytes: u64,
     /// Of a hundred batches, those with headers.
-    pub headers_percent: u64,
+    pub(crate) headers_percent: u64,
     /// Of a hundred batches, those with keys; all where the topic wants them.
-    pub keys_percent: u64,
+    pub(crate) keys_percent: u64,
 }
 
 impl BatchStyle {
     /// Draws a style for producers that may or may not use zstd.
-    #[must_use]
-    pub fn draw(dice: &mut Dice, zstd: bool) -> Self {
+    pub(crate) fn draw(dice: &mut Dice, zstd: bool) -> Self {
         let codecs = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
         let codec = match dice.between(0, 9) {
             drawn @ 0..=3 => codecs.get(usize::try_from(drawn).unwrap_or(0)).copied(),
@@ -46,8 +45,7 @@ impl BatchStyle {
     ///
     /// # Panics
     /// Never: batches this small can be built.
-    #[must_use]
-    pub fn write(
+    pub(crate) fn write(
         &self,
         values: &[Value],
         (wall_ms, producer): (i64, Option<ProducerState>),
@@ -84,18 +82,18 @@ impl BatchStyle {
 
 /// What came back from a fetch.
 #[derive(Debug, Default)]
-pub struct Found {
+pub(crate) struct Found {
     /// Offset and value of each record.
-    pub records: Vec<(i64, Value)>,
+    pub(crate) records: Vec<(i64, Value)>,
     /// Offset behind the last whole batch; none where there is no batch.
-    pub next_offset: Option<i64>,
+    pub(crate) next_offset: Option<i64>,
 }
 
 /// Reads the records at or behind `position`.
 ///
 /// # Errors
 /// What is wrong with them.
-pub fn read_records(
+pub(crate) fn read_records(
     bytes: &[u8],
     position: i64,
     scratch: &mut Decompressor,

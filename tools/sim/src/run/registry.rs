@@ -10,11 +10,12 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use self::ledger::Ledger;
-use self::registrar::{Registrar, Role};
+use self::registrar::Role;
 use super::{Cast, Options, Report, Script, Share, play};
-use crate::actor::{Actor, BrokerId};
+use crate::actor::{Actor, BrokerId, Listener};
 use crate::checker::Judge;
 use crate::client::dice::Dice;
+use crate::client::script::Terms;
 use crate::random::{Purpose, Seed};
 use crate::world::Tracer;
 
@@ -36,8 +37,18 @@ pub fn registry(seed: Seed, has_faults: bool, tracer: Option<Tracer>) -> Report 
     let mut dice = (0..).map(|index| Dice::new(seed.stream(Purpose::Actor, index)));
     let mut on_each_node = |role| -> Vec<Box<dyn Actor>> {
         let nodes = (0..script.setup.brokers).map(BrokerId).zip(&mut dice);
-        let registrar = |(node, dice)| Registrar::new(role, node, &script.setup, &ledger, dice);
-        nodes.map(|it| Box::new(registrar(it)) as _).collect()
+        let registrar = |(broker, dice)| {
+            let terms = Terms {
+                broker,
+                listener: Listener::Forwarding,
+                ..Terms::new(script.setup.brokers, dice)
+            };
+            let (ledger, segment_bytes) = (Rc::clone(&ledger), script.setup.segment_bytes);
+            terms.play(role, async move |client| {
+                registrar::run(client, role, &ledger, segment_bytes).await
+            })
+        };
+        nodes.map(registrar).collect()
     };
     let mut actors = on_each_node(Role::Writer);
     actors.extend(on_each_node(Role::Reader));

@@ -17,8 +17,9 @@ use super::setup::pick;
 use super::steady::{self, SECOND, Stand, percentile};
 use crate::actor::BrokerId;
 use crate::checker::{Forgetful, Rule, Violation};
-use crate::client::chores::chores;
+use crate::client::chores;
 use crate::client::dice::{Dice, MS};
+use crate::client::script::{Client, Terms};
 use crate::client::steady::SteadyTopic;
 use crate::plan::{Fault, FaultKind, Plan};
 use crate::random::{Purpose, Seed};
@@ -108,8 +109,9 @@ pub fn soak(
         let topics = topics(day_ms);
         let (name, dice) = (topics[0].name, Dice::new(seed.stream(Purpose::Actor, 1)));
         stand.begin(seed, topics)?;
-        let who = (stand.world.next_actor(), BROKERS);
-        let chores = chores(who, name, Rc::clone(&chores_done), dice);
+        let rounds = Rc::clone(&chores_done);
+        let script = async move |it: &mut Client| chores::run(it, name, &rounds).await;
+        let chores = Terms::new(BROKERS, dice).play("chores", script);
         stand.world.enter(chores);
         let mut rng = seed.stream(Purpose::Faults, 0);
         while stand.world.now().0 < hours * HOUR {

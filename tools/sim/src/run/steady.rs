@@ -7,10 +7,11 @@ use chronik_model::Mono;
 
 use super::setup::pick;
 use super::{Pace, Setup, panics, whereabouts};
-use crate::actor::{Actor, ActorInput};
+use crate::actor::ActorInput;
 use crate::checker::{Calm, Rule, Violation};
 use crate::client::dice::{Dice, MS};
-use crate::client::steady::{Meter, Steady, SteadyTopic};
+use crate::client::script::{Client, Terms};
+use crate::client::steady::{self, Meter, SteadyTopic};
 use crate::host::Host;
 use crate::random::{Purpose, Seed};
 use crate::world::{Trace, Watch, World};
@@ -57,8 +58,10 @@ impl Stand {
         self.wait(30 * SECOND, (Rule::Stuck, "the first start"), serves)?;
         let brokers = u16::try_from(self.world.hosts().len()).unwrap_or(u16::MAX);
         let dice = Dice::new(seed.stream(Purpose::Actor, 0));
-        let client = Steady::new(Rc::clone(&self.meter), topics, brokers, dice);
-        self.world.enter(Box::new(client));
+        let meter = Rc::clone(&self.meter);
+        let script = async move |it: &mut Client| steady::run(it, &meter, &topics).await;
+        let client = Terms::new(brokers, dice).play("steady client", script);
+        self.world.enter(client);
         self.drain()
     }
 
@@ -80,7 +83,8 @@ impl Stand {
     /// Stops the client, and waits until all its records are acknowledged and read.
     pub(super) fn drain(&mut self) -> Result<(), Violation> {
         self.pace(None);
-        let is_done = |world: &World| world.actors().take(1).all(Actor::is_done);
+        let meter = Rc::clone(&self.meter);
+        let is_done = |_: &World| meter.borrow().is_drained;
         self.wait(60 * SECOND, (Rule::Stuck, "the client waits"), is_done)
     }
 

@@ -1,144 +1,33 @@
 //! The world on its own, with clients that know next to nothing.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_model::Mono;
-use chronik_protocol::messages::{
-    CreateTopicsRequest, Encodable, StrBytes, TopicName, create_topics_request::CreatableTopic,
-};
+use chronik_model::rng::Rng;
+use chronik_protocol::messages::TopicName;
 
 use super::*;
-use crate::actor::{ActorId, ActorOutputs, Link, LinkOp, Listener};
+use crate::actor::ActorId;
+use crate::client::dice::Dice;
+use crate::client::requests::{create_topics, new_topic};
+use crate::client::script::Terms;
 use crate::history::Entry;
 use crate::random::Seed;
 use crate::world::{ShardStep, Unwatched};
 
-const CREATE_TOPICS: i16 = 19;
-const VERSION: i16 = 5;
-
-/// Creates one topic after the other, and waits for each answer.
-#[derive(Debug, Default)]
-struct Creator {
-    links: u32,
-    link: Option<Link>,
-    received: BytesMut,
-    sent: u64,
-    answered: u64,
-    wake_at: Option<Mono>,
-    asks_at: Option<Mono>,
-    ending: bool,
-    /// It ends by itself after its first topic.
-    is_brief: bool,
-}
-
-impl Creator {
-    fn request(&mut self) -> Bytes {
-        self.sent += 1;
-        let topic = CreatableTopic::default()
-            .with_name(TopicName(StrBytes::from_string(format!("t{}", self.sent))))
-            .with_num_partitions(2)
-            .with_replication_factor(1);
-        let request = CreateTopicsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(10_000);
-        let mut body = BytesMut::new();
-        body.put_i16(CREATE_TOPICS);
-        body.put_i16(VERSION);
-        body.put_i32(i32::try_from(self.sent).unwrap());
-        body.put_i16(-1);
-        body.put_u8(0);
-        request.encode(&mut body, VERSION).unwrap();
-        let mut frame = BytesMut::new();
-        frame.put_i32(i32::try_from(body.len()).unwrap());
-        frame.extend_from_slice(&body);
-        frame.freeze()
-    }
-
-    fn received(&mut self, bytes: &Bytes) -> bool {
-        self.received.extend_from_slice(bytes);
-        let Some(prefix) = self.received.first_chunk::<4>() else {
-            return false;
-        };
-        let size = usize::try_from(i32::from_be_bytes(*prefix)).unwrap();
-        if self.received.len() < 4 + size {
-            return false;
+/// Creates one topic after the other until it has so many answers, or the run winds down.
+fn creator(count: u64) -> Box<dyn Actor> {
+    Terms::new(1, Dice::new(Rng::new(0))).play("creator", async move |client| {
+        let (call, mut answered) = (client.here().waiting(4_000), 0);
+        while client.may_begin() && answered < count {
+            if client.reconnect().await.is_none() {
+                continue;
+            }
+            let name = TopicName(format!("t{}", client.new_op().0).into());
+            let topic = new_topic("", 2, &[]).with_name(name);
+            let request = create_topics(vec![topic.with_replication_factor(1)], 10_000);
+            answered += u64::from(client.exchange(&call, &request).await.is_some());
+            client.pause(40, 40).await;
         }
-        self.received.advance(4);
-        let number = self.received.split_to(size).get_i32();
-        assert_eq!(u64::try_from(number).unwrap(), self.sent);
-        self.answered += 1;
-        true
-    }
-}
-
-impl Actor for Creator {
-    fn step(&mut self, now: Mono, input: ActorInput, out: &mut ActorOutputs) {
-        self.wake_at = None;
-        match input {
-            ActorInput::Tick if self.link.is_none() && !self.ending => {
-                self.links += 1;
-                self.link = Some(Link(self.links));
-                let open = LinkOp::Open(Link(self.links), BrokerId(0), Listener::Plain);
-                out.links.push(open);
-                self.wake_at = Some(now.plus_ms(3_000));
-            }
-            ActorInput::Tick if self.asks_at.take().is_some() => {
-                let request = self.request();
-                let link = self.link.map(|link| LinkOp::Send(link, request));
-                out.links.extend(link);
-                self.wake_at = Some(now.plus_ms(5_000));
-            }
-            ActorInput::Tick => {
-                // Nothing came for long: the connection may be dead.
-                out.links.extend(self.link.take().map(LinkOp::Close));
-                self.received.clear();
-                self.wake_at = (!self.ending).then(|| now.plus_ms(1));
-            }
-            ActorInput::Opened(link) => {
-                out.links.push(LinkOp::Send(link, self.request()));
-                self.wake_at = Some(now.plus_ms(5_000));
-            }
-            ActorInput::Received(link, bytes) => {
-                self.wake_at = Some(now.plus_ms(5_000));
-                if self.received(&bytes) {
-                    self.ending |= self.is_brief;
-                    if self.ending {
-                        self.link = None;
-                        self.wake_at = None;
-                        out.links.push(LinkOp::Close(link));
-                    } else {
-                        self.asks_at = Some(now.plus_ms(40));
-                    }
-                }
-            }
-            ActorInput::Lost(_) => {
-                self.asks_at = None;
-                self.link = None;
-                self.received.clear();
-                self.wake_at = Some(now.plus_ms(20));
-            }
-            ActorInput::WindDown => {
-                self.ending = true;
-                self.asks_at = None;
-                self.wake_at = Some(now.plus_ms(5_000));
-            }
-        }
-    }
-
-    fn deadline(&self) -> Option<Mono> {
-        self.asks_at.or(self.wake_at)
-    }
-
-    fn is_done(&self) -> bool {
-        self.ending && self.link.is_none()
-    }
-
-    fn state(&self) -> String {
-        format!("{} of {} answered", self.answered, self.sent)
-    }
-
-    fn operations(&self) -> u64 {
-        self.answered
-    }
+    })
 }
 
 /// Misses a partition until a broker has answered this actor.
@@ -186,7 +75,7 @@ fn script(seed: u64, options: &Options) -> Script {
 
 fn cast() -> Cast {
     Cast {
-        actors: (0..2).map(|_| Box::<Creator>::default() as _).collect(),
+        actors: (0..2).map(|_| creator(u64::MAX)).collect(),
         scanners: Vec::new(),
         spare_scanners: Vec::new(),
         watch: Box::new(Unwatched),
@@ -275,17 +164,11 @@ fn spare_scanners_read_only_if_a_partition_got_a_leader_during_the_scan() {
         operations: 0,
         ..Options::of_brokers(3..=3)
     };
-    let brief = || -> Box<dyn Actor> {
-        Box::new(Creator {
-            is_brief: true,
-            ..Creator::default()
-        })
-    };
     for (count, expected) in [(0, Some(Rule::Unseen)), (1, None)] {
         let cast = Cast {
             actors: Vec::new(),
-            scanners: (0..count).map(|_| brief()).collect(),
-            spare_scanners: vec![brief()],
+            scanners: (0..count).map(|_| creator(1)).collect(),
+            spare_scanners: vec![creator(1)],
             watch: Box::new(Misses(Some(ActorId(count)))),
         };
         let violation = play(&script(0, &quiet), cast, None).violation;

@@ -2,7 +2,7 @@
 
 use super::Casting;
 use crate::actor::{Actor, Listener};
-use crate::client::desk::Terms;
+use crate::client::script::{Client, Terms};
 use crate::client::{access, restore};
 
 /// Of a hundred other clients, those that reach one node only.
@@ -22,14 +22,16 @@ impl Casting<'_> {
     pub(super) fn of_access(&mut self) -> Vec<Box<dyn Actor>> {
         let scale = if self.setup.brokers > 1 { 3 } else { 1 };
         let percent = self.setup.operations * scale / 100;
-        let (terms, dice) = self.terms(4 * percent);
-        let mut actors = vec![access::warden(&terms, dice)];
+        let terms = self.terms(4 * percent);
+        let mut actors = vec![terms.play("warden", access::warden::run)];
         for listener in [Listener::Login, Listener::ForwardingLogin] {
-            let (terms, dice) = self.terms(12 * percent);
-            actors.push(access::guest(&Terms { listener, ..terms }, dice));
+            let terms = self.terms(12 * percent);
+            actors.push(Terms { listener, ..terms }.play("guest", access::guest::run));
         }
-        let (terms, dice) = self.terms(4 * percent);
-        actors.push(restore::restorer(&terms, self.setup.segment_bytes, dice));
+        let terms = self.terms(4 * percent);
+        let segment_bytes = self.setup.segment_bytes;
+        let script = async move |it: &mut Client| restore::restore(it, segment_bytes).await;
+        actors.push(terms.play("restorer", script));
         actors
     }
 }

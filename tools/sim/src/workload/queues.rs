@@ -3,9 +3,10 @@
 use super::Casting;
 use crate::actor::Actor;
 use crate::client::dice::Dice;
+use crate::client::script::Client;
 use crate::client::shares::{self, Queue};
 use crate::client::streams;
-use crate::client::topics::Role;
+use crate::client::topics::{LASTING, Role};
 use crate::history::{ShareGroup, TxnTopic};
 use crate::random::Purpose;
 
@@ -19,25 +20,30 @@ impl Casting<'_> {
 
     /// Reads what is left for the share groups when all is over.
     pub(super) fn share_auditor(&mut self) -> Box<dyn Actor> {
-        let (terms, dice) = self.terms(u64::MAX);
-        shares::auditor(&terms, self.share_groups(), dice)
+        let terms = self.terms(u64::MAX);
+        let queues = self.share_groups();
+        let script = async move |it: &mut Client| shares::auditor::run(it, &queues).await;
+        terms.play("share auditor", script)
     }
 
     /// In a cluster they get a larger share of the operations, since its runs are short.
     fn of_share_groups(&mut self) -> Vec<Box<dyn Actor>> {
         let queues = self.share_groups();
-        let (terms, dice) = self.terms(u64::MAX);
-        let is_timed = self.setup.tiering.is_none();
-        let mut actors = vec![shares::admin(&terms, queues.clone(), is_timed, dice)];
+        let terms = self.terms(u64::MAX);
+        let (all, is_timed) = (queues.clone(), self.setup.tiering.is_none());
+        let script = async move |it: &mut Client| shares::admin::run(it, &all, is_timed).await;
+        let mut actors = vec![terms.play("share administrator", script)];
         let percent = if self.setup.brokers > 1 { 150 } else { 40 };
         let operations = self.setup.operations * percent / 100 / queues.len() as u64;
         let most = if queues.len() > 1 { 2 } else { 4 };
         for queue in queues {
             let members = self.dice.between(2, most);
             for _ in 0..members {
-                let (terms, dice) = self.terms(operations / members);
+                let terms = self.terms(operations / members);
                 let terms = self.perhaps_confined(terms);
-                actors.push(shares::worker(&terms, queue.clone(), dice));
+                let queue = queue.clone();
+                let script = async move |it: &mut Client| shares::worker::run(it, &queue).await;
+                actors.push(terms.play("share member", script));
             }
         }
         actors
@@ -46,13 +52,14 @@ impl Casting<'_> {
     /// Half of the runs have an application of two or three processes, each with one or two threads.
     fn of_streams(&mut self) -> Vec<Box<dyn Actor>> {
         let mut chance = Dice::new(self.seed.stream(Purpose::Queues, 100));
-        let source = self.topics.all()[0].name.clone();
         let mut actors = Vec::new();
         for process in 0..chance.pick(&[0, 0, 2, 3]) {
             for _ in 0..chance.pick(&[1, 2, 2]) {
-                let (terms, dice) = self.terms(u64::MAX);
+                let terms = self.terms(u64::MAX);
                 let terms = self.perhaps_confined(terms);
-                actors.push(streams::thread(&terms, process, source.clone(), dice));
+                let script =
+                    async move |it: &mut Client| streams::run(it, process, LASTING[0]).await;
+                actors.push(terms.play("streams thread", script));
             }
         }
         actors
@@ -64,12 +71,7 @@ impl Casting<'_> {
             return Vec::new();
         };
         let mut dice = Dice::new(self.seed.stream(Purpose::Queues, 2));
-        let lasting = self
-            .topics
-            .all()
-            .iter()
-            .filter(|it| it.role == Role::Lasting);
-        let lasting: Vec<_> = lasting.map(|it| it.name.as_str()).collect();
+        let lasting = self.topics.which(|it| it.role == Role::Lasting);
         let mut breaks = setup.breaks.clone();
         let queue = |group: &ShareGroup| {
             let mut topics = vec![dice.pick(&lasting[1..]), dice.pick(&lasting)];
@@ -79,7 +81,7 @@ impl Casting<'_> {
             topics.dedup();
             Queue {
                 group: *group,
-                topics: topics.into_iter().map(str::to_owned).collect(),
+                topics,
                 breaks: std::mem::take(&mut breaks),
             }
         };

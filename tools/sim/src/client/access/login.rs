@@ -6,15 +6,11 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use bytes::Bytes;
 use chronik_model::ErrorCode;
-use chronik_protocol::ApiKey;
-use chronik_protocol::messages::{
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
-    StrBytes,
-};
+use chronik_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest, StrBytes};
 use ring::{digest, hmac};
 
 use crate::actor::BrokerId;
-use crate::client::script::{Call, Client, Failure, Target};
+use crate::client::script::{Call, Client, Failure};
 use crate::history::{Password, User};
 
 /// Chooses the user's mechanism on a new connection.
@@ -24,14 +20,9 @@ pub(super) async fn shake_hands(client: &mut Client, broker: BrokerId, user: Use
         User::Bob => "SCRAM-SHA-512",
         User::Pat => "PLAIN",
     });
-    let call = Call {
-        target: Target::Broker(broker),
-        api: (ApiKey::SaslHandshake, 1),
-        request: &SaslHandshakeRequest::default().with_mechanism(mechanism),
-        refusals: &[],
-    };
-    let code = |it: &SaslHandshakeResponse| it.error_code;
-    client.ask(&call, code).await.ok().map(drop)
+    let request = SaslHandshakeRequest::default().with_mechanism(mechanism);
+    let call = Call::broker(broker).version(1);
+    client.ask(&call, &request).await.ok().map(drop)
 }
 
 /// Logs in after [`shake_hands`].
@@ -68,14 +59,9 @@ pub(super) fn salted(user: User, password: Password) -> Bytes {
 }
 
 async fn say(client: &mut Client, broker: BrokerId, message: String) -> Result<String, Failure> {
-    let call = Call {
-        target: Target::Broker(broker),
-        api: client.api(ApiKey::SaslAuthenticate, 0, 2),
-        request: &SaslAuthenticateRequest::default().with_auth_bytes(message.into()),
-        refusals: &[ErrorCode::SaslAuthenticationFailed],
-    };
-    let code = |it: &SaslAuthenticateResponse| it.error_code;
-    let response = client.ask(&call, code).await?;
+    let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
+    let call = Call::broker(broker).refusals(&[ErrorCode::SaslAuthenticationFailed]);
+    let response = client.ask(&call.versions(0, 2), &request).await?;
     Ok(String::from_utf8_lossy(&response.auth_bytes).into_owned())
 }
 

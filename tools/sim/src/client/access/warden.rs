@@ -6,7 +6,6 @@ use bytes::Bytes;
 use chronik_model::ErrorCode;
 use chronik_model::rights::Operation::{Describe, Read, Write};
 use chronik_model::rights::ResourceType;
-use chronik_protocol::ApiKey;
 use chronik_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use chronik_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -14,20 +13,20 @@ use chronik_protocol::messages::alter_user_scram_credentials_request::{
 use chronik_protocol::messages::create_acls_request::AclCreation;
 use chronik_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use chronik_protocol::messages::{
-    AlterClientQuotasRequest, AlterClientQuotasResponse, AlterUserScramCredentialsRequest,
-    AlterUserScramCredentialsResponse, CreateAclsRequest, CreateAclsResponse, Decodable,
-    DeleteAclsRequest, DeleteAclsResponse, Encodable, StrBytes,
+    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
+    DeleteAclsRequest, StrBytes,
 };
 
 use super::login::{mechanism, salted};
+use crate::client::api::Request;
 use crate::client::dice::Dice;
-use crate::client::script::{Api, Call, Client, Target, first_error};
+use crate::client::script::{Call, Client};
 use crate::history::{AccessFact, Acl, Fact, Flow, Password, Setting, User};
 
 /// A setting and its new value.
 type Change = (Setting, Option<u32>);
 
-pub(super) async fn run(client: &mut Client) {
+pub(crate) async fn run(client: &mut Client) {
     let mut acls = vec![OPEN];
     acls.extend((0..OTHER_ACLS).map(|_| draw_acl(&mut client.dice)));
     let first = [
@@ -97,58 +96,38 @@ fn draw_acl(dice: &mut Dice) -> Acl {
 
 /// `None` unless the change was acknowledged.
 async fn set(client: &mut Client, change: Change) -> Option<()> {
+    let mut call = Call::any();
     match change {
         (Setting::Password(user), number) => {
-            let api = (ApiKey::AlterUserScramCredentials, 0);
-            let code = |it: &AlterUserScramCredentialsResponse| {
-                let codes = it.results.iter().map(|it| it.error_code);
-                let is_gone = |code| number.is_none() && code == ErrorCode::ResourceNotFound.code();
-                first_error(codes.filter(|code| !is_gone(*code)))
-            };
-            let request = credential(user, number.map(Password));
-            send(client, change, api, &request, code).await
+            if number.is_none() {
+                call = call.tolerating(&[ErrorCode::ResourceNotFound]);
+            }
+            send(client, change, call, credential(user, number.map(Password))).await
         }
         (Setting::Acl(acl), Some(_)) => {
-            let api = client.api(ApiKey::CreateAcls, 1, 3);
             let request = CreateAclsRequest::default().with_creations(vec![creation(acl)]);
-            let code =
-                |it: &CreateAclsResponse| first_error(it.results.iter().map(|it| it.error_code));
-            send(client, change, api, &request, code).await
+            send(client, change, call.versions(1, 3), request).await
         }
         (Setting::Acl(acl), None) => {
-            let api = client.api(ApiKey::DeleteAcls, 1, 3);
             let request = DeleteAclsRequest::default().with_filters(vec![filter(creation(acl))]);
-            let code = |it: &DeleteAclsResponse| {
-                first_error(it.filter_results.iter().map(|it| it.error_code))
-            };
-            send(client, change, api, &request, code).await
+            send(client, change, call.versions(1, 3), request).await
         }
         (Setting::Quota(user, flow), rate) => {
-            let api = client.api(ApiKey::AlterClientQuotas, 0, 1);
-            let code = |it: &AlterClientQuotasResponse| {
-                first_error(it.entries.iter().map(|it| it.error_code))
-            };
-            send(client, change, api, &quota(user, flow, rate), code).await
+            send(client, change, call.versions(0, 1), quota(user, flow, rate)).await
         }
     }
 }
 
-async fn send<Q: Encodable, R: Decodable>(
+async fn send<Q: Request>(
     client: &mut Client,
-    (setting, value): Change,
-    api: Api,
-    request: &Q,
-    code: impl Fn(&R) -> i16,
+    change: Change,
+    call: Call,
+    request: Q,
 ) -> Option<()> {
-    let call = Call {
-        target: Target::Broker(client.any_broker()),
-        api,
-        request,
-        refusals: &[],
-    };
-    let ticket = client.send(&call).await?;
+    let (setting, value) = change;
+    let ticket = client.send(&call, &request).await?;
     client.note(Fact::Access(AccessFact::Sets(setting, value)));
-    client.receive(&call, ticket, code).await.ok()?;
+    client.receive::<Q>(&call, &ticket).await.ok()?;
     client.note(Fact::Access(AccessFact::HasSet(setting)));
     Some(())
 }

@@ -3,170 +3,111 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use chronik_protocol::messages::consumer_protocol_assignment::TopicPartition as Assigned;
 use chronik_protocol::messages::consumer_protocol_subscription::TopicPartition as Owned;
 use chronik_protocol::messages::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, Decodable, Encodable,
+    JoinGroupResponse, StrBytes, encode_body,
 };
 
-use crate::client::catalog::{Catalog, Spot};
+use crate::client::catalog::{Catalog, Partition};
+use crate::client::requests::indexes_by_topic;
+use crate::history::Place;
 
-/// What a member wants, and what it has at which generation.
-#[must_use]
-pub(super) fn subscription(
-    plans: &[usize],
-    owned: &[Spot],
+/// What a member wants. From version 2 on it also says what it has, at which generation.
+pub(crate) fn subscription(
+    version: i16,
+    topics: &[&'static str],
+    owned: &[Partition],
     generation: i32,
-    catalog: &Catalog,
 ) -> Bytes {
-    let names = plans.iter().map(|plan| catalog.name(*plan).0);
-    let by_topic = owned.chunk_by(|one, other| one.plan == other.plan);
-    let by_topic = by_topic.filter_map(|spots| {
-        let partitions = spots.iter().map(|spot| spot.place.partition);
-        let mut topic = Owned::default();
-        topic.topic = catalog.name(spots.first()?.plan);
-        topic.partitions = partitions.collect();
-        Some(topic)
+    let owned = indexes_by_topic(owned, |it, indexes| {
+        let topic = Owned::default().with_topic(it.name());
+        topic.with_partitions(indexes)
     });
-    let mut message = ConsumerProtocolSubscription::default();
-    message.topics = names.collect();
-    message.owned_partitions = by_topic.collect();
-    message.generation_id = generation;
-    write(&message, SUBSCRIPTION_VERSION)
+    let message = ConsumerProtocolSubscription::default()
+        .with_topics(topics.iter().copied().map(StrBytes::from).collect())
+        .with_owned_partitions(owned)
+        .with_generation_id(generation);
+    write(&message, version)
 }
 
 /// The partitions of one member.
-#[must_use]
-pub(super) fn assignment(spots: &[Spot], catalog: &Catalog) -> Bytes {
-    let by_topic = spots.chunk_by(|one, other| one.plan == other.plan);
-    let by_topic = by_topic.filter_map(|spots| {
-        let partitions = spots.iter().map(|spot| spot.place.partition);
-        let mut topic = Assigned::default();
-        topic.topic = catalog.name(spots.first()?.plan);
-        topic.partitions = partitions.collect();
-        Some(topic)
+pub(crate) fn assignment(partitions: &[Partition]) -> Bytes {
+    let topics = indexes_by_topic(partitions, |it, indexes| {
+        let topic = Assigned::default().with_topic(it.name());
+        topic.with_partitions(indexes)
     });
-    let mut message = ConsumerProtocolAssignment::default();
-    message.assigned_partitions = by_topic.collect();
-    write(&message, ASSIGNMENT_VERSION)
+    let message = ConsumerProtocolAssignment::default().with_assigned_partitions(topics);
+    write(&message, 0)
 }
 
-/// Reads [`assignment`]; none where a topic is not known.
-#[must_use]
-pub(super) fn read_assignment(bytes: &Bytes, catalog: &Catalog) -> Option<Vec<Spot>> {
-    if bytes.is_empty() {
-        return Some(Vec::new());
-    }
-    let message: ConsumerProtocolAssignment = read(bytes, ASSIGNMENT_VERSION)?;
-    let mut spots = Vec::new();
-    for topic in &message.assigned_partitions {
-        let plan = catalog.topics().index_of(&topic.topic)?;
-        let known: Vec<Spot> = catalog.spots(plan).collect();
-        for index in &topic.partitions {
-            spots.push(*known.iter().find(|it| it.place.partition == *index)?);
-        }
-    }
-    spots.sort_unstable();
-    Some(spots)
-}
-
-/// Shares all partitions of `plans` out. With `sticky`, members keep what they have, and what
-/// another one has to give up first is nobody's for now.
-#[must_use]
-pub(super) fn share(
-    members: &[(String, Bytes)],
-    plans: &[usize],
-    sticky: bool,
-    catalog: &Catalog,
-) -> BTreeMap<String, Vec<Spot>> {
-    let spots: Vec<Spot> = plans.iter().flat_map(|plan| catalog.spots(*plan)).collect();
-    let mut shares: BTreeMap<String, Vec<Spot>> = members
-        .iter()
-        .map(|(member, _)| (member.clone(), Vec::new()))
-        .collect();
-    let most = spots.len().div_ceil(members.len().max(1));
-    let claims = if sticky {
-        claims(members, catalog)
-    } else {
-        BTreeMap::new()
-    };
-    let mut free = Vec::new();
-    for spot in spots {
-        let keeper = claims
-            .get(&spot)
-            .and_then(|(_, member)| shares.get_mut(member));
-        match keeper {
-            Some(share) if share.len() < most => share.push(spot),
-            // It moves, but not before its owner has given it up.
-            Some(_) => {}
-            None => free.push(spot),
-        }
-    }
-    for spot in free {
-        if let Some(share) = shares.values_mut().min_by_key(|share| share.len()) {
-            share.push(spot);
-        }
-    }
-    for share in shares.values_mut() {
-        share.sort_unstable();
-    }
-    shares
-}
-
-/// Who has what; of two that say so, the one of the later generation.
-fn claims(members: &[(String, Bytes)], catalog: &Catalog) -> BTreeMap<Spot, (i32, String)> {
-    let mut claims = BTreeMap::new();
-    for (member, metadata) in members {
-        let message: Option<ConsumerProtocolSubscription> = read(metadata, SUBSCRIPTION_VERSION);
-        let Some(message) = message else { continue };
-        for topic in &message.owned_partitions {
-            let plan = catalog.topics().index_of(&topic.topic);
-            let known: Vec<Spot> = plan
-                .map(|it| catalog.spots(it).collect())
-                .unwrap_or_default();
-            let owned = known.iter();
-            for spot in owned.filter(|it| topic.partitions.contains(&it.place.partition)) {
-                let claim = (message.generation_id, member.clone());
-                let best = claims.entry(*spot).or_insert_with(|| claim.clone());
-                if best.0 < claim.0 {
-                    *best = claim;
-                }
+/// Reads [`assignment`]; none where a partition is not known.
+pub(super) fn read_assignment(bytes: &Bytes, catalog: &Catalog) -> Option<Vec<Place>> {
+    let mut places = Vec::new();
+    if !bytes.is_empty() {
+        for topic in read::<ConsumerProtocolAssignment>(bytes)?.assigned_partitions {
+            for index in topic.partitions {
+                places.push(catalog.by_name(&topic.topic, index)?.place());
             }
         }
     }
-    claims
+    Some(places)
 }
 
-fn write<T: Encodable>(message: &T, version: i16) -> Bytes {
-    let mut bytes = BytesMut::new();
-    bytes.put_i16(version);
-    message
-        .encode(&mut bytes, version)
-        .expect("its fields are those of this version");
-    bytes.freeze()
-}
-
-fn read<T: Decodable>(bytes: &Bytes, version: i16) -> Option<T> {
-    let mut rest = bytes.clone();
-    let found = rest.split_to_checked(VERSION_BYTES)?;
-    if found.as_ref() != version.to_be_bytes() {
-        return None;
+/// The assignment for each member id. Members keep what they have, and what one has to give up first is nobody's for now.
+/// Partitions that nobody has move on with each generation.
+pub(super) fn share(
+    joined: &JoinGroupResponse,
+    partitions: &[Partition],
+) -> Vec<(StrBytes, Bytes)> {
+    let count = joined.members.len();
+    let (mut shares, mut free) = (vec![Vec::new(); count], Vec::new());
+    let (owners, most) = (owners(joined), partitions.len().div_ceil(count.max(1)));
+    for it in partitions {
+        match owners.get(&(it.topic.into(), it.index)) {
+            Some(&(_, owner)) if shares[owner].len() < most => shares[owner].push(*it),
+            Some(_) => {}
+            None => free.push(*it),
+        }
     }
-    T::decode(&mut rest, version).ok()
-}
-
-trait SplitChecked: Sized {
-    fn split_to_checked(&mut self, at: usize) -> Option<Self>;
-}
-
-impl SplitChecked for Bytes {
-    fn split_to_checked(&mut self, at: usize) -> Option<Self> {
-        (self.len() >= at).then(|| self.split_to(at))
+    let first = joined.generation_id.unsigned_abs() as usize;
+    for partition in free {
+        let members = (first..first + count).map(|it| it % count);
+        if let Some(member) = members.min_by_key(|it| shares[*it].len()) {
+            shares[member].push(partition);
+            shares[member].sort_unstable();
+        }
     }
+    let ids = joined.members.iter().map(|it| it.member_id.clone());
+    ids.zip(shares.iter().map(|it| assignment(it))).collect()
 }
 
-const VERSION_BYTES: usize = 2;
-/// The first version with a generation.
-const SUBSCRIPTION_VERSION: i16 = 2;
-const ASSIGNMENT_VERSION: i16 = 0;
+/// By topic and index: the latest generation in which a member says that it has the partition, and that member's place in the list.
+fn owners(joined: &JoinGroupResponse) -> BTreeMap<(StrBytes, i32), (i32, usize)> {
+    let mut owners = BTreeMap::new();
+    for (member, it) in joined.members.iter().enumerate() {
+        let said: ConsumerProtocolSubscription = read(&it.metadata).unwrap_or_default();
+        let claim = (said.generation_id, member);
+        for owned in said.owned_partitions {
+            for index in owned.partitions {
+                let best = owners
+                    .entry((owned.topic.0.clone(), index))
+                    .or_insert(claim);
+                *best = claim.max(*best);
+            }
+        }
+    }
+    owners
+}
+
+fn write(message: &impl Encodable, version: i16) -> Bytes {
+    let body = encode_body(version, message).expect("its fields are those of this version");
+    [&version.to_be_bytes()[..], &body].concat().into()
+}
+
+fn read<T: Decodable>(bytes: &Bytes) -> Option<T> {
+    let version = i16::from_be_bytes(*bytes.first_chunk()?);
+    T::decode(&mut bytes.slice(size_of::<i16>()..), version).ok()
+}

@@ -1,27 +1,25 @@
 //! Members of groups.
+//!
+//! | File | What it has |
+//! | --- | --- |
+//! | `member` | who a member is, and the requests that say so |
+//! | `membership` | how it gets and keeps an assignment, in either protocol |
+//! | `assignment` | how the leader of a classic group assigns |
+//! | `application` | the script of a member that reads and commits |
 
-mod assignment;
-pub mod classic;
-pub mod consumer;
-mod work;
+pub(crate) mod application;
+pub(crate) mod assignment;
+mod member;
+mod membership;
 
-use self::work::Task;
+use chronik_protocol::messages::StrBytes;
 
-/// What a request of a member is about.
-#[derive(Debug)]
-enum About {
-    /// The coordinator, which also makes the topic of groups where that is missing.
-    Find,
-    Join,
-    Sync,
-    Heartbeat,
-    Leave,
-    Work(Task),
-}
+pub(crate) use self::member::Member;
+pub(super) use self::membership::Membership;
 
 /// How the members of a group work together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Protocol {
+pub(crate) enum Protocol {
     /// Classic: everybody gives up everything before everybody joins anew.
     Eager,
     /// Classic: only what moves is given up.
@@ -30,52 +28,21 @@ pub enum Protocol {
     Consumer,
 }
 
-/// The protocol of a group, which all of its members know by its number.
-#[must_use]
-pub const fn protocol_of(group: u16) -> Protocol {
-    match group % 4 {
-        0 => Protocol::Eager,
-        2 => Protocol::Cooperative,
-        _ => Protocol::Consumer,
+impl Protocol {
+    /// That of a group of the workload, which all of its members know by its number.
+    pub(super) const fn of(group: u16) -> Self {
+        match group % 4 {
+            0 => Self::Eager,
+            2 => Self::Cooperative,
+            _ => Self::Consumer,
+        }
     }
 }
 
-const fn is_new_protocol(group: u16) -> bool {
-    matches!(protocol_of(group), Protocol::Consumer)
+/// The name of a group by its number.
+pub(super) fn group_name(group: u16) -> StrBytes {
+    format!("group-{group}").into()
 }
 
-/// What an error of a coordinator means for a member.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
-    /// Look for the coordinator, and ask again.
-    Again,
-    /// The member is none any more.
-    Fenced,
-    /// The group begins a new generation.
-    Rebalance,
-    /// The member that was there before has to go first.
-    Occupied,
-}
-
-/// What the code means; `None` for one that no broker may give to a member.
-const fn fate(code: i16) -> Option<Fate> {
-    match code {
-        // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR,
-        // REQUEST_TIMED_OUT, UNKNOWN_SERVER_ERROR.
-        14..=16 | 7 | -1 => Some(Fate::Again),
-        // ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID, GROUP_ID_NOT_FOUND, FENCED_INSTANCE_ID,
-        // FENCED_MEMBER_EPOCH.
-        22 | 25 | 69 | 82 | 110 => Some(Fate::Fenced),
-        // REBALANCE_IN_PROGRESS.
-        27 => Some(Fate::Rebalance),
-        // UNRELEASED_INSTANCE_ID.
-        111 => Some(Fate::Occupied),
-        _ => None,
-    }
-}
-
-/// How long a member takes itself for one after its coordinator heard from it, of the timeout after
-/// which the coordinator takes it for dead. Their clocks may differ a little.
-const fn lease_ns(session_ms: u64) -> u64 {
-    session_ms * 950_000
-}
+/// The workload's groups from this number on have no members.
+pub(crate) const FIRST_WITHOUT_MEMBERS: u16 = 1_000;

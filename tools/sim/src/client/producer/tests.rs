@@ -14,16 +14,19 @@ use chronik_protocol::messages::produce_response::{
     PartitionProduceResponse, TopicProduceResponse,
 };
 use chronik_protocol::messages::{
-    ApiVersionsResponse, Encodable, MetadataResponse, decode_request, encode_response,
+    self, ApiVersionsResponse, Encodable, InitProducerIdResponse, MetadataResponse, ProduceRequest,
+    decode_request, encode_response,
 };
 
 use super::*;
-use crate::actor::{ActorId, BrokerId, Link, LinkOp};
+use crate::actor::{Actor, ActorInput, ActorOutputs, LinkOp};
+use crate::client::dice::{Dice, MS};
+use crate::client::script::Terms;
 use crate::client::topics::Topics;
 
 /// A producer, and a broker that answers everything but Produce by itself.
 struct Bench {
-    producer: Producer,
+    producer: Box<dyn Actor>,
     topics: Topics,
     now: Mono,
     link: Option<Link>,
@@ -35,21 +38,26 @@ struct Bench {
 type RequestId = (i16, i32);
 
 impl Bench {
-    fn new(kind: Kind, seed: u64) -> Self {
+    fn new(kind: Kind, seed: u64, most_in_flight: usize) -> Self {
         let mut dice = Dice::new(Rng::new(seed));
         let topics = Topics::draw(&mut dice, 4_096);
         let terms = Terms {
-            id: ActorId(5),
-            broker: BrokerId(0),
-            listener: crate::actor::Listener::Plain,
-            brokers: 1,
             topics: topics.clone(),
             budget: 100_000,
             until: Mono(200_000 * MS),
+            ..Terms::new(1, dice)
         };
-        let mut producer = Producer::new(terms, kind, 0, dice);
-        producer.manner.restless = 0;
-        producer.manner.delivery_ns = 60_000 * MS;
+        let producer = terms.play(kind, async move |client| {
+            let _metadata = client.follow_metadata();
+            let mut producer = Producer::new(client, kind);
+            let options = &mut producer.options;
+            (options.restarts, options.delivery_ms) = (0, 60_000);
+            options.most_in_flight = most_in_flight;
+            if most_in_flight > 1 {
+                options.most_parts = 1;
+            }
+            producer.run().await;
+        });
         Self {
             producer,
             topics,
@@ -105,15 +113,16 @@ impl Bench {
     }
 
     fn metadata(&self) -> MetadataResponse {
-        let topics = (1..).zip(self.topics.all()).map(|(number, plan)| {
-            let part = |index| MetadataResponsePartition::default().with_partition_index(index);
-            MetadataResponseTopic::default()
-                .with_name(Some(messages::TopicName(messages::StrBytes::from_string(
-                    plan.name.clone(),
-                ))))
-                .with_topic_id(messages::uuid(TopicId([number; 16])))
-                .with_partitions((0..plan.partitions).map(part).collect())
-        });
+        let topics = (1..)
+            .zip(self.topics.which(|_| true))
+            .map(|(number, name)| {
+                let plan = self.topics.get(name).unwrap();
+                let part = |index| MetadataResponsePartition::default().with_partition_index(index);
+                MetadataResponseTopic::default()
+                    .with_name(Some(requests::topic_name(name)))
+                    .with_topic_id(messages::uuid(TopicId([number; 16])))
+                    .with_partitions((0..plan.partitions).map(part).collect())
+            });
         MetadataResponse::default().with_topics(topics.collect())
     }
 
@@ -156,7 +165,7 @@ impl Bench {
     }
 
     fn tick(&mut self) {
-        self.now = self.producer.deadline().unwrap().max(self.now);
+        self.now = self.producer.deadline().unwrap_or_default().max(self.now);
         self.step(ActorInput::Tick);
     }
 
@@ -179,8 +188,7 @@ impl Bench {
 #[test]
 fn a_batch_of_unknown_fate_is_sent_again_byte_for_byte() {
     for (seed, code) in (0..40).zip([7, 56, -1, 3, 6, 20].into_iter().cycle()) {
-        let mut bench = Bench::new(Kind::Idempotent, seed);
-        bench.producer.manner.most_in_flight = 1;
+        let mut bench = Bench::new(Kind::Idempotent, seed, 1);
         bench.until_asked(1);
         let first = Bench::batches(&bench.asked[0].1);
         bench.answer(code);
@@ -214,9 +222,7 @@ fn a_batch_of_unknown_fate_is_sent_again_byte_for_byte() {
 #[test]
 fn everything_in_flight_is_sent_again_in_order_after_the_link_broke() {
     for seed in 0..40 {
-        let mut bench = Bench::new(Kind::Idempotent, seed);
-        bench.producer.manner.most_in_flight = 5;
-        bench.producer.manner.most_parts = 1;
+        let mut bench = Bench::new(Kind::Idempotent, seed, 5);
         bench.until_asked(4);
         let sequences = |bench: &Bench| {
             let mut by_partition: BTreeMap<_, Vec<Bytes>> = BTreeMap::new();
@@ -233,7 +239,6 @@ fn everything_in_flight_is_sent_again_in_order_after_the_link_broke() {
         bench.asked.clear();
         bench.step(ActorInput::Lost(bench.link.unwrap()));
         assert!(bench.ends().iter().all(|(_, end)| *end == End::Unknown));
-        bench.producer.manner.most_in_flight = 9;
         for _ in 0..50 {
             bench.tick();
         }
@@ -246,11 +251,9 @@ fn everything_in_flight_is_sent_again_in_order_after_the_link_broke() {
 
 #[test]
 fn a_producer_out_of_sequence_begins_anew() {
-    let mut bench = Bench::new(Kind::Idempotent, 3);
-    bench.producer.manner.most_in_flight = 1;
+    let mut bench = Bench::new(Kind::Idempotent, 3, 1);
     bench.until_asked(1);
     bench.answer(45);
-    assert!(!bench.producer.has_pending());
     assert!(matches!(bench.ends()[0].1, End::Refused(45)));
     bench.until_asked(1);
     for batch in Bench::batches(&bench.asked[0].1) {
@@ -260,7 +263,7 @@ fn a_producer_out_of_sequence_begins_anew() {
 
 #[test]
 fn without_acknowledgement_every_end_is_unknown() {
-    let mut bench = Bench::new(Kind::FireAndForget, 9);
+    let mut bench = Bench::new(Kind::Plain { acks: 0 }, 9, 1);
     bench.until_asked(3);
     assert!(bench.asked.iter().all(|(_, request)| request.acks == 0));
     assert!(bench.ends().iter().all(|(_, end)| *end == End::Unknown));
@@ -270,7 +273,7 @@ fn without_acknowledgement_every_end_is_unknown() {
 
 #[test]
 fn a_producer_ends_when_all_it_sent_is_decided() {
-    let mut bench = Bench::new(Kind::Plain { acks: -1 }, 4);
+    let mut bench = Bench::new(Kind::Plain { acks: -1 }, 4, 5);
     bench.until_asked(1);
     bench.step(ActorInput::WindDown);
     assert!(!bench.producer.is_done());

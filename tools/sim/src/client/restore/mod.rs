@@ -5,47 +5,34 @@ mod reader;
 
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use chronik_protocol::ApiKey;
+use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::restore::{
     BeginRestore, DescribedTopic, RestoreRequest, RestoreResponse,
 };
-use chronik_protocol::own::{OwnRequest, OwnResponse};
 
 use self::backup::Backup;
-use super::desk::Terms;
-use super::dice::Dice;
-use super::script::{Api, Call, Client, Scripted, Target};
-use crate::actor::{Actor, BrokerId};
+use super::script::{Call, Client};
+use crate::actor::BrokerId;
 use crate::history::{Cleanup, Fact, Place, RestoreFact, Safety};
 
 /// The restorer of a run. It ends when its topic is open, also after the other clients.
-#[must_use]
-pub fn restorer(terms: &Terms, segment_bytes: u64, dice: Dice) -> Box<dyn Actor> {
-    let budget = terms.budget;
-    let script = async move |mut client: Client| {
-        let batches = client.dice.between(budget / 2, budget * 3 / 2);
-        let mut restorer = Restorer {
-            backup: Backup::draw(client.id, batches, &mut client.dice),
-            segment_bytes: client.dice.pick(&[1 << 10, segment_bytes]),
-            progress: None,
-        };
-        let go_on = async |client: &mut Client| restorer.go_on(client).await;
-        insist(&mut client, false, go_on).await;
-        reader::read_back(&mut client, false).await;
+pub(crate) async fn restore(client: &mut Client, segment_bytes: u64) {
+    let budget = client.terms.budget;
+    let batches = client.dice.between(budget / 2, budget * 3 / 2);
+    let mut restorer = Restorer {
+        backup: Backup::draw(client.terms.id, batches, &mut client.dice),
+        segment_bytes: client.dice.pick(&[1 << 10, segment_bytes]),
+        progress: None,
     };
-    Box::new(Scripted::new(format_args!("restorer"), terms, dice, script))
+    let go_on = async |client: &mut Client| restorer.go_on(client).await;
+    insist(client, false, go_on).await;
+    reader::read_back(client, false).await;
 }
 
 /// Reads the restored topic when all is over.
-#[must_use]
-pub fn scanner(terms: &Terms, dice: Dice) -> Box<dyn Actor> {
-    let script = async |mut client: Client| {
-        // A broker without faults answers, however slow its disk is.
-        client.timeout = client.timeout.max(PATIENCE_NS);
-        let read = async |client: &mut Client| reader::read_back(client, true).await;
-        insist(&mut client, true, read).await;
-    };
-    let role = format_args!("scanner of the restored topic");
-    Box::new(Scripted::new(role, terms, dice, script))
+pub(crate) async fn scan(client: &mut Client) {
+    client.be_patient();
+    insist(client, true, async |it| reader::read_back(it, true).await).await;
 }
 
 #[derive(Debug)]
@@ -80,9 +67,8 @@ impl Restorer {
             progress.is_filled = true;
             client.note(Fact::Restore(RestoreFact::Opens));
         }
-        let (broker, finish) = (client.any_broker(), vec![place.topic]);
-        let answer = ask(client, broker, &RestoreRequest::Finish(finish), &[]).await;
-        answer.map(drop)
+        let finish = RestoreRequest::Finish(vec![place.topic]);
+        ask(client, Call::any(), &finish).await.map(drop)
     }
 
     async fn begin(&self, client: &mut Client) -> Option<DescribedTopic> {
@@ -103,8 +89,8 @@ impl Restorer {
             ErrorCode::TopicAlreadyExists,
             ErrorCode::InvalidReplicationFactor,
         ];
-        let broker = client.any_broker();
-        ask(client, broker, &request, &refusals).await?.topic
+        let call = Call::any().refusals(&refusals);
+        ask(client, call, &request).await?.topic
     }
 }
 
@@ -167,10 +153,10 @@ async fn fill(
         };
         if client.dice.chance(15) {
             // Another run of the same restore is at work.
-            let target = Target::Broker(leader);
-            client.post(&target, RESTORE, &wire(&append)).await;
+            let call = Call::broker(leader).version(0);
+            client.post(&call, &wire(&append)).await;
         }
-        progress.end = ask(client, leader, &append, &[]).await?.offset.0;
+        progress.end = ask(client, Call::broker(leader), &append).await?.offset.0;
         let (asked, end) = (client.asked, progress.end);
         client.note(Fact::Restore(RestoreFact::Reached { asked, end }));
         if end >= backup.end {
@@ -182,37 +168,19 @@ async fn fill(
         client.think(2_000).await;
     }
     let start = Offset(backup.start);
-    let answer = ask(
-        client,
-        leader,
-        &RestoreRequest::Trim { partition, start },
-        &[],
-    )
-    .await;
-    answer.map(drop)
+    let trim = RestoreRequest::Trim { partition, start };
+    ask(client, Call::broker(leader), &trim).await.map(drop)
 }
 
 /// What any broker knows of the topic; `None` if it does not answer.
 async fn describe(client: &mut Client) -> Option<Option<DescribedTopic>> {
-    let (broker, name) = (client.any_broker(), TOPIC.to_owned());
-    let answer = ask(client, broker, &RestoreRequest::Describe(name), &[]).await;
-    answer.map(|it| it.topic)
+    let request = RestoreRequest::Describe(TOPIC.to_owned());
+    ask(client, Call::any(), &request).await.map(|it| it.topic)
 }
 
-async fn ask(
-    client: &mut Client,
-    broker: BrokerId,
-    request: &RestoreRequest,
-    refusals: &[ErrorCode],
-) -> Option<RestoreResponse> {
-    let call = Call {
-        target: Target::Broker(broker),
-        api: RESTORE,
-        request: &wire(request),
-        refusals,
-    };
-    let code = |it: &OwnResponse| RestoreResponse::decode(&it.0).map_or(0, |it| it.error_code);
-    let answer = RestoreResponse::decode(&client.ask(&call, code).await.ok()?.0);
+async fn ask(client: &mut Client, call: Call, request: &RestoreRequest) -> Option<RestoreResponse> {
+    let reply = client.ask(&call.version(0), &wire(request)).await.ok()?;
+    let answer = RestoreResponse::decode(&reply.0);
     let complain = |error| client.complain(format!("the answer to Restore: {error}"));
     answer.map_err(complain).ok()
 }
@@ -234,5 +202,3 @@ fn leader_of(topic: &DescribedTopic) -> Option<BrokerId> {
 
 const TOPIC: &str = "restored";
 const GIVE_UP_MS: i64 = 60_000;
-const PATIENCE_NS: u64 = 2_000_000_000;
-const RESTORE: Api = (ApiKey::Restore, 0);

@@ -1,421 +1,186 @@
-//! What a script does with brokers: it finds the right one, sends a request, and repeats it where that may help.
+//! A script's time, chance, pace and history.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::cell::RefMut;
 use std::rc::Rc;
 
-use chronik_executor::Executor;
-use chronik_model::{ErrorCode, Mono, TopicId};
+use chronik_executor::{Executor, JoinSet};
+use chronik_model::Mono;
 use chronik_protocol::ApiKey;
-use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
-use chronik_protocol::messages::{
-    self, Decodable, Encodable, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest,
-    MetadataResponse, StrBytes, TopicName,
-};
 
-use super::Board;
-use crate::actor::{ActorId, BrokerId};
-use crate::client::desk::Terms;
+use super::{Process, Terms};
+use crate::actor::BrokerId;
+use crate::client::catalog::Catalog;
 use crate::client::dice::{Dice, MS};
-use crate::client::offsets::group_name;
-use crate::history::{Fact, Part, TxnTopic};
+use crate::history::{Fact, OpId};
 
-/// An API and its version.
-pub(crate) type Api = (ApiKey, i16);
-
-/// Whom a request is for.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Target {
-    Leader(Part),
-    /// The coordinator of this transactional id.
-    Transactions(String),
-    /// The coordinator of this group.
-    Group(u16),
-    Broker(BrokerId),
-}
-
-/// A request, and the errors beside [`PASSING`] that it may get.
-#[derive(Debug)]
-pub(crate) struct Call<'a, Q> {
-    pub(crate) target: Target,
-    pub(crate) api: Api,
-    pub(crate) request: &'a Q,
-    pub(crate) refusals: &'a [ErrorCode],
-}
-
-/// Why a request has no good reply.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Failure {
-    /// No broker has given a final answer.
-    Unknown,
-    Refused(ErrorCode),
-}
-
-/// Sends a script's requests to the right broker, and repeats them where that may help.
-#[derive(Debug)]
+/// What one task of a script works with.
+#[derive(Debug, Clone)]
 pub(crate) struct Client {
-    pub(crate) id: ActorId,
-    pub(crate) brokers: u16,
+    pub(crate) terms: Terms,
     pub(crate) dice: Dice,
     /// Whether a request may still be on its way, or may have had an effect that no reply told of.
     pub(crate) is_in_doubt: bool,
     /// When the last request that was answered had been sent.
     pub(crate) asked: Mono,
-    /// How long replies may take, in ns.
-    pub(crate) timeout: u64,
-    only_broker: Option<BrokerId>,
-    executor: Executor,
-    board: Rc<RefCell<Board>>,
-    routes: BTreeMap<Target, BrokerId>,
-    topic_ids: BTreeMap<TxnTopic, TopicId>,
-    tickets: u64,
-    budget: u64,
-    until: Mono,
+    /// How long replies may take.
+    pub(crate) timeout_ms: u64,
+    /// The broker that it has connected to last, or is about to.
+    pub(crate) broker: BrokerId,
+    pub(super) process: Rc<Process>,
+    /// How often in a row [`Self::reconnect`] has failed.
+    pub(super) failures: u32,
     /// Its operations when it last thought.
     paid: u64,
 }
 
 impl Client {
-    pub(super) fn new(
-        executor: Executor,
-        board: Rc<RefCell<Board>>,
-        terms: &Terms,
-        timeout: u64,
-        dice: Dice,
-    ) -> Self {
+    pub(super) fn new(mut terms: Terms, process: Rc<Process>) -> Self {
         Self {
-            id: terms.id,
-            brokers: terms.brokers,
-            dice,
+            dice: terms.dice.fork(),
             is_in_doubt: false,
             asked: Mono(0),
-            timeout,
-            only_broker: terms.only_broker(),
-            executor,
-            board,
-            routes: BTreeMap::new(),
-            topic_ids: BTreeMap::new(),
-            tickets: 0,
-            budget: terms.budget,
-            until: terms.until,
+            timeout_ms: terms.dice.pick(&[300, 700, 700, 1_500]),
+            broker: terms.broker,
+            process,
+            failures: 0,
             paid: 0,
+            terms,
         }
     }
 
+    /// For another task, which shares connections, metadata and budget.
+    pub(crate) fn fork(&mut self) -> Self {
+        Self {
+            dice: self.dice.fork(),
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn executor(&self) -> &Executor {
+        &self.process.executor
+    }
+
+    pub(crate) fn catalog(&self) -> RefMut<'_, Catalog> {
+        self.process.catalog.borrow_mut()
+    }
+
     pub(crate) fn now(&self) -> Mono {
-        self.board.borrow().now
+        self.executor().now().mono
+    }
+
+    /// The time in ms since 1970.
+    pub(crate) fn wall_ms(&self) -> i64 {
+        self.executor().now().wall_ms
+    }
+
+    pub(crate) const fn is_cluster(&self) -> bool {
+        self.terms.brokers > 1
+    }
+
+    /// The version that this client speaks, unless a call names another.
+    pub(crate) fn version(&self, api: ApiKey) -> i16 {
+        self.process.versions.of(api)
     }
 
     /// Whether new work may begin.
     pub(crate) fn may_begin(&self) -> bool {
-        !self.board.borrow().is_winding_down
+        !self.process.is_winding_down.get()
+    }
+
+    /// For the time after the faults, when a broker answers however slow its disk is.
+    pub(crate) fn be_patient(&mut self) {
+        self.timeout_ms = self.timeout_ms.max(2_000);
+    }
+
+    pub(crate) fn new_op(&self) -> OpId {
+        self.process.op.update(|it| it + 1);
+        OpId(self.process.op.get())
     }
 
     /// Adds to the history.
     pub(crate) fn note(&self, fact: Fact) {
-        self.board.borrow_mut().out.facts.push(fact);
+        self.process.connections.borrow_mut().out.facts.push(fact);
     }
 
     /// A broker has broken the protocol.
-    pub(crate) fn complain(&self, what: String) {
-        self.note(Fact::Protocol(what));
+    pub(crate) fn complain(&self, what: impl Into<String>) {
+        self.note(Fact::Protocol(what.into()));
     }
 
-    /// Draws a version for one request.
-    pub(crate) fn api(&mut self, key: ApiKey, oldest: i16, newest: i16) -> Api {
-        let drawn = self.dice.small(oldest.into(), newest.into());
-        (key, i16::try_from(drawn).unwrap_or(newest))
+    /// Keeps the reason for a failure, which a run that is stuck prints.
+    pub(crate) fn set_trouble(&self, what: String) {
+        self.process.trouble.replace(what);
     }
 
-    pub(crate) fn any_broker(&mut self) -> BrokerId {
-        let drawn = self.dice.index(usize::from(self.brokers));
-        let drawn = BrokerId(u16::try_from(drawn).unwrap_or(0));
-        self.only_broker.unwrap_or(drawn)
+    /// A time of this range from now.
+    pub(crate) fn later(&mut self, low_ms: u64, high_ms: u64) -> Mono {
+        self.dice.later(self.now(), low_ms, high_ms)
     }
 
-    /// Closes the connection to a broker on which replies are awaited. The next request opens a new one.
-    pub(crate) fn hang_up(&self, broker: BrokerId) {
-        let board = &mut *self.board.borrow_mut();
-        board.lines[2 * usize::from(broker.0)].close(&mut board.out);
+    /// Waits until something is true. It is looked at after each input, and after [`Executor::wake_all`].
+    pub(crate) async fn until(&self, is_true: impl Fn() -> bool) {
+        self.executor().until(|| is_true().then_some(())).await;
     }
 
-    /// Closes all connections, as a process that ends.
-    pub(crate) fn hang_up_all(&self) {
-        let board = &mut *self.board.borrow_mut();
-        for line in &mut board.lines {
-            line.close(&mut board.out);
-        }
+    /// The same, but not beyond a time.
+    pub(crate) async fn until_or(&self, at: Mono, is_true: impl Fn() -> bool) {
+        let is_over = || is_true() || self.executor().has_come(at);
+        self.until(is_over).await;
     }
 
-    /// Forgets all leaders and coordinators, as a client that starts anew.
-    pub(crate) fn forget_routes(&mut self) {
-        self.routes.clear();
-    }
-
-    /// The id of a topic whose leaders were found.
-    pub(crate) fn topic_id(&self, topic: TxnTopic) -> TopicId {
-        *self.topic_ids.get(&topic).unwrap_or(&TopicId::ZERO)
-    }
-
-    /// Waits for a time of this range, in ms.
+    /// Waits for a time of this range.
     pub(crate) async fn sleep(&mut self, low_ms: u64, high_ms: u64) {
-        let at = self.dice.later(self.now(), low_ms, high_ms);
-        self.executor.sleep_until(at).await;
+        let at = self.later(low_ms, high_ms);
+        self.executor().sleep_until(at).await;
     }
 
     /// The same, but only while new work may begin.
     pub(crate) async fn pause(&mut self, low_ms: u64, high_ms: u64) {
-        let at = self.dice.later(self.now(), low_ms, high_ms);
-        let is_over = || (!self.may_begin() || self.executor.has_come(at)).then_some(());
-        self.executor.until(is_over).await;
+        let at = self.later(low_ms, high_ms);
+        self.until_or(at, || !self.may_begin()).await;
     }
 
-    /// Pauses so that the budget lasts as long as the run, but at most for `most_ms`.
+    /// Pauses until a time of this range, counted from the beginning of the world.
+    pub(crate) async fn start_within(&mut self, low_ms: u64, high_ms: u64) {
+        let at = self.dice.later(Mono(0), low_ms, high_ms);
+        self.until_or(at, || !self.may_begin()).await;
+    }
+
+    /// Pauses for all requests since the last time, so that the budget lasts as long as the run, but at most for `most_ms`.
     pub(crate) async fn think(&mut self, most_ms: u64) {
-        let operations = self.board.borrow().operations;
-        let left = self.budget.saturating_sub(operations).max(1);
-        let owed = (operations - self.paid).max(1);
-        self.paid = operations;
-        let mean_ms = self.until.0.saturating_sub(self.now().0) * owed / left / MS;
+        let operations = self.process.operations.get();
+        let owed = (operations - std::mem::replace(&mut self.paid, operations)).max(1);
+        let mean_ms = self.ns_per_request() * owed / MS;
         self.pause(1, (2 * mean_ms).clamp(2, most_ms)).await;
     }
 
-    /// Sends a request until it has a final answer, or too often. `code` finds the error in a reply.
-    pub(crate) async fn insist<Q: Encodable, R: Decodable>(
-        &mut self,
-        call: &Call<'_, Q>,
-        code: impl Fn(&R) -> i16,
-    ) -> Result<R, Failure> {
-        for attempt in 0..ATTEMPTS {
-            match self.ask(call, &code).await {
-                Err(Failure::Unknown) => self.back_off(attempt).await,
-                answer => return answer,
+    /// When the next request is due, for a client that does not wait for replies.
+    pub(crate) fn next_turn(&mut self) -> Mono {
+        let mean = self.ns_per_request().clamp(MS, 2_000 * MS);
+        Mono(self.now().0 + self.dice.between(mean / 4, mean * 7 / 4))
+    }
+
+    /// Begins turns at that pace until the run winds down. They may overlap, so their requests are pipelined.
+    /// Each begins with an open connection to [`Self::broker`].
+    pub(crate) async fn take_turns(&mut self, turn: impl AsyncFn(&mut Self) -> Option<()>) {
+        let (mut turns, turn) = (JoinSet::default(), &turn);
+        while self.may_begin() {
+            if turns.beside(self.reconnect()).await.is_none() || !self.may_begin() {
+                continue;
             }
+            let (mut client, next) = (self.fork(), self.next_turn());
+            turns.add(async move { turn(&mut client).await });
+            turns
+                .beside(self.until_or(next, || !self.may_begin()))
+                .await;
+            self.move_on();
         }
-        Err(Failure::Unknown)
+        turns.finish().await;
     }
 
-    pub(crate) async fn back_off(&mut self, attempt: u32) {
-        let most_ms = (4 << attempt).min(200);
-        self.sleep(most_ms / 2, most_ms).await;
-    }
-
-    /// Sends a request once.
-    pub(crate) async fn ask<Q: Encodable, R: Decodable>(
-        &mut self,
-        call: &Call<'_, Q>,
-        code: impl Fn(&R) -> i16,
-    ) -> Result<R, Failure> {
-        let ticket = self.send(call).await.ok_or(Failure::Unknown)?;
-        self.receive(call, ticket, code).await
-    }
-
-    /// Sends a request, and returns the ticket for its reply. `None` if its broker can not be reached.
-    pub(crate) async fn send<Q: Encodable>(&mut self, call: &Call<'_, Q>) -> Option<u64> {
-        let broker = self.locate(&call.target).await?;
-        let ticket = self.put(broker, call.api, call.request, true).await;
-        self.board.borrow_mut().operations += 1;
-        if ticket.is_none() {
-            self.routes.remove(&call.target);
-        }
-        ticket
-    }
-
-    /// Sends a request on a connection of its own. Nobody waits for the reply.
-    pub(crate) async fn post<Q: Encodable>(&mut self, target: &Target, api: Api, request: &Q) {
-        if let Some(broker) = self.locate(target).await {
-            self.put(broker, api, request, false).await;
-        }
-    }
-
-    /// Sends a request on a broker's first or second connection. Its reply may take `wait_ns` longer than others.
-    pub(crate) async fn send_on<Q: Encodable>(
-        &mut self,
-        (broker, is_second): (BrokerId, bool),
-        wait_ns: u64,
-        api: Api,
-        request: &Q,
-    ) -> Option<u64> {
-        let line = 2 * usize::from(broker.0) + usize::from(is_second);
-        self.open(line).await?;
-        self.tickets += 1;
-        let board = &mut *self.board.borrow_mut();
-        board.operations += 1;
-        let (patience, ticket) = ((board.now, self.timeout + wait_ns), Some(self.tickets));
-        board.lines[line].send_patiently(patience, api, request, ticket, &mut board.out);
-        ticket
-    }
-
-    /// Waits for the reply to a request that was sent.
-    pub(crate) async fn receive<Q, R: Decodable>(
-        &mut self,
-        call: &Call<'_, Q>,
-        ticket: u64,
-        code: impl Fn(&R) -> i16,
-    ) -> Result<R, Failure> {
-        let response = self.reply(ticket).await;
-        let code = response.as_ref().map(code);
-        let error = code.and_then(ErrorCode::from_code);
-        if let Some(response) = response.filter(|_| code == Some(0)) {
-            return Ok(response);
-        }
-        let (key, version) = call.api;
-        let what = format!(
-            "{} v{version} for {:?} gets {code:?}",
-            key.name(),
-            call.target
-        );
-        self.board.borrow_mut().trouble.clone_from(&what);
-        if let Some(error) = error.filter(|error| call.refusals.contains(error)) {
-            return Err(Failure::Refused(error));
-        }
-        if code.is_some() && error.is_none_or(|error| !PASSING.contains(&error)) {
-            self.complain(what);
-        }
-        if error != Some(ErrorCode::ConcurrentTransactions) {
-            self.is_in_doubt = true;
-            self.routes.remove(&call.target);
-        }
-        Err(Failure::Unknown)
-    }
-
-    /// Waits until every topic has been made.
-    pub(crate) async fn await_topics(&mut self) {
-        while self.may_begin() && self.topic_ids.len() < TxnTopic::ALL.len() {
-            self.pause(50, 200).await;
-            self.find_leaders().await;
-        }
-    }
-
-    /// The broker that a target is, as far as this client can find out.
-    pub(crate) async fn locate(&mut self, target: &Target) -> Option<BrokerId> {
-        if !self.routes.contains_key(target) {
-            match target {
-                Target::Broker(broker) => return Some(*broker),
-                Target::Leader(_) => self.find_leaders().await?,
-                Target::Transactions(name) => {
-                    let key = StrBytes::from_string(name.clone());
-                    self.find_coordinator(target, key, TRANSACTION).await?;
-                }
-                Target::Group(group) => {
-                    self.find_coordinator(target, group_name(*group), GROUP)
-                        .await?;
-                }
-            }
-        }
-        self.routes.get(target).copied()
-    }
-
-    async fn find_leaders(&mut self) -> Option<()> {
-        let named = |topic| MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
-        let request = MetadataRequest::default()
-            .with_topics(Some(TxnTopic::ALL.map(named).into()))
-            .with_allow_auto_topic_creation(false);
-        let response: MetadataResponse = self.errand((ApiKey::Metadata, 12), &request).await?;
-        for told in response.topics.iter().filter(|it| it.error_code == 0) {
-            let mut topics = TxnTopic::ALL.into_iter();
-            let topic = topics.find(|topic| told.name == Some(topic_name(*topic)))?;
-            self.topic_ids
-                .insert(topic, messages::topic_id(told.topic_id));
-            for partition in &told.partitions {
-                let target = Target::Leader(topic.part(partition.partition_index));
-                let leader = BrokerId::of_node(partition.leader_id.0);
-                self.routes.extend(leader.map(|leader| (target, leader)));
-            }
-        }
-        Some(())
-    }
-
-    async fn find_coordinator(&mut self, target: &Target, key: StrBytes, kind: i8) -> Option<()> {
-        let request = FindCoordinatorRequest::default()
-            .with_key_type(kind)
-            .with_coordinator_keys(vec![key]);
-        let api = (ApiKey::FindCoordinator, 4);
-        let response: FindCoordinatorResponse = self.errand(api, &request).await?;
-        let found = response.coordinators.iter().find(|it| it.error_code == 0)?;
-        let broker = BrokerId::of_node(found.node_id.0)?;
-        self.routes.insert(target.clone(), broker);
-        Some(())
-    }
-
-    async fn errand<Q: Encodable, R: Decodable>(&mut self, api: Api, request: &Q) -> Option<R> {
-        let broker = self.any_broker();
-        let ticket = self.put(broker, api, request, true).await?;
-        self.reply(ticket).await
-    }
-
-    async fn put<Q: Encodable>(
-        &mut self,
-        broker: BrokerId,
-        api: Api,
-        request: &Q,
-        is_awaited: bool,
-    ) -> Option<u64> {
-        let line = 2 * usize::from(broker.0) + usize::from(!is_awaited);
-        self.open(line).await?;
-        self.tickets += 1;
-        let ticket = is_awaited.then_some(self.tickets);
-        let board = &mut *self.board.borrow_mut();
-        let patience = (board.now, self.timeout);
-        board.lines[line].send_patiently(patience, api, request, ticket, &mut board.out);
-        ticket
-    }
-
-    async fn open(&self, line: usize) -> Option<()> {
-        let now = self.now();
-        self.board.borrow_mut().lines[line].open_at(now);
-        self.board.borrow_mut().is_wanted[line] = true;
-        let opened = |board: &mut Board| {
-            let is_open = board.lines[line].is_open();
-            (is_open || !board.is_wanted[line]).then_some(is_open)
-        };
-        self.wait(opened).await.then_some(())
-    }
-
-    /// Waits for the reply with this ticket. `None` if it is lost.
-    pub(crate) async fn reply<R: Decodable>(&mut self, ticket: u64) -> Option<R> {
-        let reply = self.wait(|it| it.replies.remove(&ticket)).await?;
-        self.asked = reply.sent_at;
-        reply.decode().map_err(|what| self.complain(what)).ok()
-    }
-
-    /// Waits until `found` finds something on the board. The board is looked at after each input.
-    async fn wait<T>(&self, found: impl Fn(&mut Board) -> Option<T>) -> T {
-        let look = || found(&mut self.board.borrow_mut());
-        self.executor.until(look).await
+    fn ns_per_request(&self) -> u64 {
+        let Terms { budget, until, .. } = self.terms;
+        let left = budget.saturating_sub(self.process.operations.get());
+        until.0.saturating_sub(self.now().0) / left.max(1)
     }
 }
-
-pub(crate) fn topic_name(topic: TxnTopic) -> TopicName {
-    TopicName(StrBytes::from_static_str(topic.name()))
-}
-
-/// The first error among these codes, or 0.
-pub(crate) fn first_error(mut codes: impl Iterator<Item = i16>) -> i16 {
-    codes.find(|code| *code != 0).unwrap_or(0)
-}
-
-/// How often a request is sent, at most.
-pub(crate) const ATTEMPTS: u32 = 10;
-/// Key types of FindCoordinator.
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
-/// Errors after which a request is sent again.
-const PASSING: [ErrorCode; 16] = [
-    ErrorCode::UnknownTopicOrPartition,
-    ErrorCode::UnknownTopicId,
-    ErrorCode::LeaderNotAvailable,
-    ErrorCode::NotLeaderOrFollower,
-    ErrorCode::NotController,
-    ErrorCode::RequestTimedOut,
-    ErrorCode::NetworkException,
-    ErrorCode::CoordinatorLoadInProgress,
-    ErrorCode::CoordinatorNotAvailable,
-    ErrorCode::NotCoordinator,
-    ErrorCode::NotEnoughReplicas,
-    ErrorCode::NotEnoughReplicasAfterAppend,
-    ErrorCode::ConcurrentTransactions,
-    ErrorCode::KafkaStorageError,
-    ErrorCode::OffsetNotAvailable,
-    ErrorCode::UnknownServerError,
-];

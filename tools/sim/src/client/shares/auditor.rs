@@ -5,26 +5,22 @@ use std::collections::BTreeMap;
 use chronik_model::ErrorCode;
 use chronik_model::batch::{RecordView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_protocol::ApiKey;
-use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use chronik_protocol::messages::{
-    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
-};
-use chronik_protocol::share::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, OffsetsGroup, OffsetsTopic,
-};
+use chronik_protocol::share::{DescribeShareGroupOffsetsRequest, OffsetsGroup, OffsetsTopic};
 
 use super::member::Member;
 use super::session::{Fetch, Wish};
-use super::{DEAD_LETTER_PARTITIONS, DEAD_LETTERS, Located, Map, Queue, name};
+use super::{DEAD_LETTER_PARTITIONS, DEAD_LETTERS, Queue, transactional};
 use crate::actor::BrokerId;
-use crate::client::offsets::{group_name, listed};
-use crate::client::script::{Call, Client, Target, first_error};
+use crate::client::catalog::{Catalog, Partition};
+use crate::client::group::group_name;
+use crate::client::offsets::Offsets;
+use crate::client::requests::{self, EARLIEST, LATEST};
+use crate::client::script::{Call, Client};
 use crate::client::values::read_value;
 use crate::history::{DeadLetter, Place, ShareFact, Verdict};
 
-pub(super) async fn run(client: &mut Client, queues: &[Queue]) {
+pub(crate) async fn run(client: &mut Client, queues: &[Queue]) {
+    client.subscribe_to(queues);
     loop {
         match client.is_set_up().await {
             Some(true) => break,
@@ -32,31 +28,28 @@ pub(super) async fn run(client: &mut Client, queues: &[Queue]) {
             None => client.sleep(20, 100).await,
         }
     }
-    let mut sources = Map::new();
     for queue in queues {
-        for (place, located, end) in drain(client, queue).await {
+        for (partition, end) in drain(client, queue).await {
             client.share(ShareFact::Drained {
                 group: queue.group.number,
-                place,
-                part: located.part,
+                place: partition.place(),
+                part: transactional(partition),
                 end,
             });
-            sources.insert(place, located);
         }
     }
     if queues.iter().any(|it| it.group.has_dead_letters) {
-        while read_dead_letters(client, &sources).await.is_none() {
+        while read_dead_letters(client).await.is_none() {
             client.sleep(20, 100).await;
         }
     }
 }
 
 /// Accepts records until the group has finished them all. Returns each partition with its end.
-pub(super) async fn drain(client: &mut Client, queue: &Queue) -> Vec<(Place, Located, i64)> {
+pub(super) async fn drain(client: &mut Client, queue: &Queue) -> Offsets {
     let deadline = client.now().plus_ms(DRAIN_MS);
-    // A broker without faults answers, however slow its disk is.
-    client.timeout = client.timeout.max(PATIENCE_NS);
-    let mut member = Member::new(queue, false, client);
+    client.be_patient();
+    let mut member = Member::new(queue, client);
     let mut idle_ms = 20;
     loop {
         let mut has_records = false;
@@ -92,15 +85,11 @@ async fn accept(client: &mut Client, member: &mut Member<'_>, broker: BrokerId) 
         is_exact: false,
     });
     let mut wish = Wish::at(broker);
-    member
-        .exchange(
-            client,
-            Wish {
-                fetch,
-                ..Wish::at(broker)
-            },
-        )
-        .await;
+    let fetch = Wish {
+        fetch,
+        ..Wish::at(broker)
+    };
+    member.exchange(client, fetch).await;
     for ((place, offset), lent) in member.held.remove(&broker).unwrap_or_default() {
         let verdict = lent.value.map_or(Verdict::Gap, |_| Verdict::Accept);
         wish.acks.entry(place).or_default().push((offset, verdict));
@@ -113,22 +102,22 @@ async fn accept(client: &mut Client, member: &mut Member<'_>, broker: BrokerId) 
 }
 
 /// Says what is not finished.
-async fn look(client: &mut Client, queue: &Queue) -> Result<Vec<(Place, Located, i64)>, String> {
-    let map = client.map(&queue.topics).await.ok_or("no metadata")?;
-    let starts = describe(client, queue.group.number, &map).await;
+async fn look(client: &mut Client, queue: &Queue) -> Result<Offsets, String> {
+    let partitions = client.partitions(&queue.topics).await;
+    let partitions = partitions.ok_or("no metadata")?;
+    let starts = describe(client, queue.group.number, &partitions).await;
     let starts = starts.ok_or("its offsets are not described")?;
     let mut ends = Vec::new();
-    for (place, located) in map {
-        let start = starts.get(&place).copied();
-        let end = list(client, place, &located, LATEST).await;
-        let is_done = start >= end || list(client, place, &located, EARLIEST).await >= end;
+    for partition in partitions {
+        let start = starts.get(&partition.place()).copied();
+        let end = client.offset_at(partition, LATEST).await;
+        let is_done = start >= end || client.offset_at(partition, EARLIEST).await >= end;
         let Some(end) = end.filter(|_| is_done) else {
-            let (name, index) = (&located.name, place.partition);
             return Err(format!(
-                "it starts at {start:?} of {end:?} in {name}-{index}"
+                "it starts at {start:?} of {end:?} in {partition:?}"
             ));
         };
-        ends.push((place, located, end));
+        ends.push((partition, end));
     }
     Ok(ends)
 }
@@ -137,31 +126,20 @@ async fn look(client: &mut Client, queue: &Queue) -> Result<Vec<(Place, Located,
 pub(super) async fn describe(
     client: &mut Client,
     group: u16,
-    map: &Map,
+    partitions: &[Partition],
 ) -> Option<BTreeMap<Place, i64>> {
-    let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (place, located) in map {
-        let partitions = topics.entry(located.name.clone()).or_default();
-        partitions.push(place.partition);
-    }
-    let topic = |(topic_name, partitions)| OffsetsTopic {
-        topic_name,
+    let topics = requests::indexes_by_topic(partitions, |it, partitions| OffsetsTopic {
+        topic_name: it.topic.to_owned(),
         partitions,
-    };
+    });
     let groups = vec![OffsetsGroup {
         group_id: group_name(group).to_string(),
-        topics: Some(topics.into_iter().map(topic).collect()),
+        topics: Some(topics),
     }];
-    let call = Call {
-        target: Target::Group(group),
-        api: client.api(ApiKey::DescribeShareGroupOffsets, 0, 1),
-        request: &DescribeShareGroupOffsetsRequest { groups },
-        refusals: &[ErrorCode::GroupIdNotFound, ErrorCode::UnsupportedVersion],
-    };
-    let code = |it: &DescribeShareGroupOffsetsResponse| {
-        first_error(it.groups.iter().map(|group| group.error_code))
-    };
-    let response = client.ask(&call, code).await.ok()?;
+    let call = Call::group(group).versions(0, 1);
+    let call = call.refusals(&[ErrorCode::GroupIdNotFound, ErrorCode::UnsupportedVersion]);
+    let request = DescribeShareGroupOffsetsRequest { groups };
+    let response = client.ask(&call, &request).await.ok()?;
     let mut starts = BTreeMap::new();
     for told in response.groups.iter().flat_map(|group| &group.topics) {
         let known = told.partitions.iter();
@@ -182,59 +160,18 @@ pub(super) async fn describe(
     Some(starts)
 }
 
-/// ListOffsets for [`EARLIEST`] or [`LATEST`].
-pub(super) async fn list(
-    client: &mut Client,
-    place: Place,
-    located: &Located,
-    timestamp: i64,
-) -> Option<i64> {
-    let partition = ListOffsetsPartition::default()
-        .with_partition_index(place.partition)
-        .with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default()
-        .with_name(name(&located.name))
-        .with_partitions(vec![partition]);
-    let call = Call {
-        target: Target::Broker(located.leader?),
-        api: (ApiKey::ListOffsets, 7),
-        request: &ListOffsetsRequest::default()
-            .with_replica_id((-1).into())
-            .with_topics(vec![topic]),
-        refusals: &[],
-    };
-    let code = |it: &ListOffsetsResponse| first_error(listed(it).into_iter().map(|it| it.0));
-    let found = listed(&client.ask(&call, code).await.ok()?);
-    found.first().map(|it| it.1)
-}
-
-async fn read_dead_letters(client: &mut Client, sources: &Map) -> Option<()> {
-    let map = client.map(&[DEAD_LETTERS.to_owned()]).await;
-    for (place, located) in map.filter(|it| !it.is_empty())? {
-        let end = list(client, place, &located, LATEST).await?;
+async fn read_dead_letters(client: &mut Client) -> Option<()> {
+    for partition in client.partitions(&[DEAD_LETTERS]).await? {
+        let place = partition.place();
+        let call = Call::leader(DEAD_LETTERS, partition.index).version(12);
+        let call = call.refusals(&[ErrorCode::CorruptMessage]);
+        let end = client.offset_at(partition, LATEST).await?;
         let mut position = 0;
         while position < end {
-            let partition = FetchPartition::default()
-                .with_partition(place.partition)
-                .with_fetch_offset(position)
-                .with_partition_max_bytes(1 << 20);
-            let topic = FetchTopic::default()
-                .with_topic(name(DEAD_LETTERS))
-                .with_partitions(vec![partition]);
-            let call = Call {
-                target: Target::Broker(located.leader?),
-                api: (ApiKey::Fetch, 12),
-                request: &FetchRequest::default().with_topics(vec![topic]),
-                refusals: &[ErrorCode::CorruptMessage],
-            };
-            let code = |it: &FetchResponse| {
-                let parts = it.responses.iter().flat_map(|topic| &topic.partitions);
-                first_error(parts.map(|part| part.error_code))
-            };
-            let response = client.ask(&call, code).await.ok()?;
-            let told = response.responses.first()?.partitions.first()?;
+            let request = requests::fetch(partition, position, 1 << 20);
+            let told = requests::fetched(client.ask(&call, &request).await.ok()?)?;
             let bytes = told.records.as_deref().filter(|it| !it.is_empty())?;
-            let Some(next) = tell_letters(client, bytes, place.partition, sources) else {
+            let Some(next) = tell_letters(client, bytes, place.partition) else {
                 client.complain(format!(
                     "a dead letter from {position} of {place} on is wrong"
                 ));
@@ -247,13 +184,13 @@ async fn read_dead_letters(client: &mut Client, sources: &Map) -> Option<()> {
 }
 
 /// Returns the offset behind the last batch, or `None` if a record is no dead letter of this partition.
-fn tell_letters(client: &Client, bytes: &[u8], index: i32, sources: &Map) -> Option<i64> {
+fn tell_letters(client: &Client, bytes: &[u8], index: i32) -> Option<i64> {
     let (mut scratch, mut next) = (Decompressor::new(), None);
     for batch in batches(bytes) {
         let batch = batch.ok()?;
         next = Some(batch.header().next_offset().0);
         for record in records(&batch, &mut scratch, DecompressLimits::default()).ok()? {
-            let letter = letter(&record.ok()?, sources);
+            let letter = letter(&record.ok()?, &client.catalog());
             let letter =
                 letter.filter(|it| it.place.partition % DEAD_LETTER_PARTITIONS == index)?;
             client.share(ShareFact::Dead(letter));
@@ -262,7 +199,7 @@ fn tell_letters(client: &Client, bytes: &[u8], index: i32, sources: &Map) -> Opt
     next
 }
 
-fn letter(record: &RecordView<'_>, sources: &Map) -> Option<DeadLetter> {
+fn letter(record: &RecordView<'_>, catalog: &Catalog) -> Option<DeadLetter> {
     let header = |name: &str| {
         let mut headers = record.headers;
         let found =
@@ -270,23 +207,18 @@ fn letter(record: &RecordView<'_>, sources: &Map) -> Option<DeadLetter> {
         str::from_utf8(found?.value?).ok()
     };
     let (topic, index) = (header("topic")?, header("partition")?.parse::<i32>().ok()?);
-    let mut sources = sources.iter();
-    let (place, _) = sources.find(|(place, it)| it.name == topic && place.partition == index)?;
     let value = match record.value {
         Some(bytes) => Some(read_value(bytes)?),
         None => None,
     };
     Some(DeadLetter {
         group: header("group")?.strip_prefix("group-")?.parse().ok()?,
-        place: *place,
+        place: catalog.by_name(topic, index)?.place(),
         offset: header("offset")?.parse().ok()?,
         count: header("delivery.count")?.parse().ok()?,
         value,
     })
 }
 
-const EARLIEST: i64 = -2;
-pub(super) const LATEST: i64 = -1;
 /// Transactions end, members that have vanished are dropped, and all records are accepted within this time.
 const DRAIN_MS: i64 = 50_000;
-const PATIENCE_NS: u64 = 2_000_000_000;

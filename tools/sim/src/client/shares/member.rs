@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 
 use chronik_model::{ErrorCode, Mono};
-use chronik_protocol::ApiKey;
-use chronik_protocol::messages::{
-    self, GroupId, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, StrBytes,
-};
+use chronik_protocol::messages::{self, GroupId, ShareGroupHeartbeatRequest};
 
+use super::Queue;
 use super::session::{Session, Wish};
-use super::{Map, Queue, name};
 use crate::actor::BrokerId;
-use crate::client::offsets::group_name;
-use crate::client::script::{Call, Client, Failure, Target};
+use crate::client::group::group_name;
+use crate::client::requests::topic_name;
+use crate::client::script::{Call, Client, Failure};
 use crate::history::{Lent, Place};
 
 /// A client's side of a share group.
@@ -24,12 +22,10 @@ pub(super) struct Member<'a> {
     pub(super) number: u32,
     /// Whether a request under this id got no answer, so that it may still arrive.
     pub(super) is_in_doubt: bool,
-    pub(super) is_forwarded: bool,
     /// Its version of ShareFetch and ShareAcknowledge.
     pub(super) version: i16,
-    pub(super) map: Map,
     /// Whether a leader may have changed.
-    pub(super) is_map_old: bool,
+    pub(super) needs_metadata: bool,
     pub(super) sessions: BTreeMap<BrokerId, Session>,
     /// Its requests in sessions so far.
     pub(super) requests: u32,
@@ -42,16 +38,14 @@ pub(super) struct Member<'a> {
 }
 
 impl<'a> Member<'a> {
-    pub(super) fn new(queue: &'a Queue, is_forwarded: bool, client: &mut Client) -> Self {
+    pub(super) fn new(queue: &'a Queue, client: &mut Client) -> Self {
         Self {
             queue,
             id: client.dice.id(),
             number: 0,
             is_in_doubt: false,
-            is_forwarded,
             version: client.dice.pick(&[1, 2, 2, 2]),
-            map: Map::new(),
-            is_map_old: true,
+            needs_metadata: true,
             sessions: BTreeMap::new(),
             requests: 0,
             held: BTreeMap::new(),
@@ -66,24 +60,20 @@ impl<'a> Member<'a> {
         if client.now() >= self.beat_at {
             self.beat(client, self.epoch).await;
         }
-        let is_led = |place| self.map.get(place).is_some_and(|it| it.leader.is_some());
-        if (self.is_map_old || !self.assigned.iter().all(is_led))
-            && let Some(map) = client.map(&self.queue.topics).await
+        let is_led = |place: &Place| leader(client, *place).is_some();
+        if (self.needs_metadata || !self.assigned.iter().all(is_led))
+            && client.partitions(&self.queue.topics).await.is_some()
         {
-            self.map.extend(map);
-            self.is_map_old = false;
+            self.needs_metadata = false;
         }
-        let brokers = (0..client.brokers).map(BrokerId);
-        let leads = |broker: &BrokerId| self.led_by(*broker).next().is_some();
+        let brokers = (0..client.terms.brokers).map(BrokerId);
+        let leads = |broker: &BrokerId| self.led_by(client, *broker).next().is_some();
         brokers.filter(leads).collect()
     }
 
     /// Its partitions at one broker.
-    pub(super) fn led_by(&self, broker: BrokerId) -> impl Iterator<Item = Place> {
-        let is_led = move |place: &Place| {
-            let located = self.map.get(place);
-            located.is_some_and(|it| it.leader == Some(broker))
-        };
+    pub(super) fn led_by(&self, client: &Client, broker: BrokerId) -> impl Iterator<Item = Place> {
+        let is_led = move |place: &Place| leader(client, *place) == Some(broker);
         self.assigned.iter().copied().filter(is_led)
     }
 
@@ -106,35 +96,29 @@ impl<'a> Member<'a> {
 
     /// Ends without a word, and starts again under a new id.
     pub(super) fn vanish(&mut self, client: &mut Client) {
-        client.hang_up_all();
+        client.hang_up();
         *self = Self {
             number: self.number + 1,
             requests: self.requests,
-            map: std::mem::take(&mut self.map),
-            ..Self::new(self.queue, self.is_forwarded, client)
+            ..Self::new(self.queue, client)
         };
     }
 
     async fn beat(&mut self, client: &mut Client, epoch: i32) {
         let group = self.queue.group.number;
-        let topics = self.queue.topics.iter().map(|it| name(it));
-        let call = Call {
-            target: Target::Group(group),
-            api: (ApiKey::ShareGroupHeartbeat, 1),
-            request: &ShareGroupHeartbeatRequest::default()
-                .with_group_id(GroupId(group_name(group)))
-                .with_member_id(StrBytes::from_string(self.id.clone()))
-                .with_member_epoch(epoch)
-                .with_subscribed_topic_names((epoch == 0).then(|| topics.collect())),
-            refusals: &[
-                ErrorCode::UnknownMemberId,
-                ErrorCode::FencedMemberEpoch,
-                ErrorCode::GroupIdNotFound,
-                ErrorCode::UnsupportedVersion,
-            ],
-        };
-        let code = |it: &ShareGroupHeartbeatResponse| it.error_code;
-        match client.ask(&call, code).await {
+        let topics = self.queue.topics.iter().copied().map(topic_name);
+        let request = ShareGroupHeartbeatRequest::default()
+            .with_group_id(GroupId(group_name(group)))
+            .with_member_id(self.id.clone().into())
+            .with_member_epoch(epoch)
+            .with_subscribed_topic_names((epoch == 0).then(|| topics.collect()));
+        let call = Call::group(group).version(1).refusals(&[
+            ErrorCode::UnknownMemberId,
+            ErrorCode::FencedMemberEpoch,
+            ErrorCode::GroupIdNotFound,
+            ErrorCode::UnsupportedVersion,
+        ]);
+        match client.ask(&call, &request).await {
             Ok(response) => {
                 self.epoch = response.member_epoch;
                 self.beat_at = client.now().plus_ms(response.heartbeat_interval_ms.into());
@@ -155,6 +139,11 @@ impl<'a> Member<'a> {
             Err(Failure::Unknown) => self.epoch = 0,
         }
     }
+}
+
+fn leader(client: &Client, place: Place) -> Option<BrokerId> {
+    let catalog = client.catalog();
+    catalog.leader(catalog.by_id(place)?)
 }
 
 const LEAVING: i32 = -1;

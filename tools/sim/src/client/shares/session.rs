@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_model::ErrorCode;
 use chronik_model::batch::batches;
 use chronik_model::compression::Decompressor;
-use chronik_protocol::ApiKey;
 use chronik_protocol::share::{
     AcknowledgementBatch, CLOSING_EPOCH, FetchedPartition, ForgottenTopic, OPENING_EPOCH,
     ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
@@ -13,10 +12,12 @@ use chronik_protocol::share::{
 };
 
 use super::member::Member;
+use super::transactional;
 use crate::actor::BrokerId;
-use crate::client::dice::MS;
-use crate::client::offsets::group_name;
-use crate::client::script::Client;
+use crate::client::api::is_among;
+use crate::client::connection::{Channel, Ticket};
+use crate::client::group::group_name;
+use crate::client::script::{Call, Client};
 use crate::client::values::read_records;
 use crate::history::{Acquired, End, Lent, OpId, Place, ShareAnswer, ShareAsk, ShareFact, Verdict};
 
@@ -60,7 +61,7 @@ pub(super) struct Fetch {
 #[derive(Debug)]
 pub(super) struct Pending {
     op: OpId,
-    ticket: u64,
+    ticket: Ticket,
     wish: Wish,
     fetches: Vec<Place>,
 }
@@ -128,7 +129,7 @@ impl Member<'_> {
             member: self.number,
             session: session.number,
             broker,
-            is_forwarded: self.is_forwarded,
+            is_forwarded: client.terms.listener.forwards(),
             acks: wish.acks.clone().into_iter().collect(),
             fetches: fetches.clone(),
         };
@@ -147,16 +148,16 @@ impl Member<'_> {
     pub(super) async fn receive(&mut self, client: &mut Client, pending: Pending) {
         let wish = &pending.wish;
         let response = if wish.fetch.is_some() {
-            client.reply(pending.ticket).await.map(fetched)
+            client.reply(&pending.ticket).await.map(fetched)
         } else {
-            client.reply(pending.ticket).await.map(acknowledged)
+            client.reply(&pending.ticket).await.map(acknowledged)
         };
         let end = match response {
             None => Ok(End::Unknown),
             Some((0, _)) if wish.repeats && !self.is_in_doubt => {
                 Err("a session takes one epoch twice".to_owned())
             }
-            Some((0, partitions)) => self.read(&pending, &partitions).map(End::Done),
+            Some((0, partitions)) => self.read(client, &pending, &partitions).map(End::Done),
             Some((code, _)) if is_among(code, &NOT_TAKEN) => Ok(End::Refused(code)),
             Some((code, _)) if is_among(code, &PASSING) => Ok(End::Unknown),
             Some((code, _)) => Err(format!("the error {code}")),
@@ -185,10 +186,10 @@ impl Member<'_> {
     fn lose(&mut self, broker: BrokerId) {
         self.sessions.remove(&broker);
         self.held.remove(&broker);
-        self.is_map_old = true;
+        self.needs_metadata = true;
     }
 
-    async fn put(&self, client: &mut Client, wish: &Wish, session: &mut Session) -> Option<u64> {
+    async fn put(&self, client: &mut Client, wish: &Wish, session: &mut Session) -> Option<Ticket> {
         let group_id = Some(group_name(self.queue.group.number).to_string());
         let (member_id, is_renew_ack) = (Some(self.id.clone()), wish.renews());
         let epoch = if wish.closes {
@@ -196,7 +197,10 @@ impl Member<'_> {
         } else {
             session.epoch
         };
-        let line = (wish.broker, wish.is_aside);
+        let mut call = Call::broker(wish.broker).version(self.version);
+        if wish.is_aside {
+            call = call.on(Channel::Second);
+        }
         let mut named = wish.acks.clone();
         let Some(fetch) = wish.fetch else {
             let request = ShareAcknowledgeRequest {
@@ -206,10 +210,9 @@ impl Member<'_> {
                 is_renew_ack,
                 topics: topics(&named),
             };
-            let api = (ApiKey::ShareAcknowledge, self.version);
-            return client.send_on(line, 0, api, &request).await;
+            return client.send(&call, &request).await;
         };
-        let wanted: BTreeSet<_> = self.led_by(wish.broker).collect();
+        let wanted: BTreeSet<_> = self.led_by(client, wish.broker).collect();
         for place in wanted.difference(&session.places) {
             named.entry(*place).or_default();
         }
@@ -236,15 +239,13 @@ impl Member<'_> {
             request.share_acquire_mode = i8::from(fetch.is_exact && self.version > 1);
         }
         session.places = wanted;
-        let (api, wait_ns) = (
-            (ApiKey::ShareFetch, self.version),
-            u64::from(fetch.wait_ms) * MS,
-        );
-        client.send_on(line, wait_ns, api, &request).await
+        let call = call.waiting(fetch.wait_ms.into());
+        client.send(&call, &request).await
     }
 
     fn read(
         &mut self,
+        client: &Client,
         Pending { wish, fetches, .. }: &Pending,
         partitions: &BTreeMap<Place, FetchedPartition>,
     ) -> Result<ShareAnswer, String> {
@@ -266,14 +267,14 @@ impl Member<'_> {
             if !may_acquire && !told.acquired_records.is_empty() {
                 return Err(format!("records of {place} are acquired unasked"));
             }
-            self.is_map_old |= told.error_code != 0;
+            self.needs_metadata |= told.error_code != 0;
         }
         for place in fetches {
             let told = partitions.get(place);
             if told.is_none_or(|it| it.error_code == 0) {
                 answer.fetched.push(Acquired {
                     place: *place,
-                    part: self.map.get(place).and_then(|it| it.part),
+                    part: client.catalog().by_id(*place).and_then(transactional),
                     lent: told.map(lent).transpose()?.unwrap_or_default(),
                 });
             }
@@ -375,10 +376,6 @@ fn acknowledged(response: ShareAcknowledgeResponse) -> Response {
         })
     });
     (response.error_code, partitions.collect())
-}
-
-fn is_among(code: i16, errors: &[ErrorCode]) -> bool {
-    errors.iter().any(|it| it.code() == code)
 }
 
 /// Errors of a whole request that has done nothing.

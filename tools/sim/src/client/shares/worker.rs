@@ -10,11 +10,12 @@ use crate::client::dice::{Dice, MS};
 use crate::client::script::Client;
 use crate::history::{Lent, ShareFact, Verdict};
 
-pub(super) async fn run(client: &mut Client, queue: &Queue, is_forwarded: bool) {
+pub(crate) async fn run(client: &mut Client, queue: &Queue) {
+    client.subscribe_to(std::slice::from_ref(queue));
     while client.may_begin() && client.is_set_up().await != Some(true) {
         client.pause(100, 300).await;
     }
-    let mut member = Member::new(queue, is_forwarded, client);
+    let mut member = Member::new(queue, client);
     while client.may_begin() {
         if let Some(until) = queue.break_until(client.now()) {
             take_break(client, &mut member, until).await;

@@ -3,13 +3,14 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use chronik_model::batch::{BatchBuilder, BatchSpec, ProducerState};
-use chronik_model::{Mono, ProducerEpoch, ProducerId};
+use chronik_model::Mono;
+use chronik_model::compression::Codec;
 
-use crate::actor::{ActorId, BrokerId};
+use crate::actor::ActorId;
 use crate::checker::Rule;
+use crate::client::catalog::Partition;
+use crate::client::producer::ProducerSession;
 use crate::client::values::{Found, write_value};
-use crate::clock::WALL_START_MS;
 use crate::history::Value;
 
 /// Records take turns with so many keys.
@@ -28,53 +29,32 @@ pub(super) struct Lane {
     pub(super) topic: &'static str,
     pub(super) partition: i32,
     pub(super) is_compacted: bool,
-    pub(super) leader: Option<BrokerId>,
-    pub(super) leader_epoch: i32,
     /// When each record without an acknowledgement was handed to the client.
     pub(super) waiting: VecDeque<Mono>,
     pub(super) acknowledged: i64,
-    pub(super) is_writing: bool,
-    pub(super) retry_at: Mono,
     /// All records before this offset have been read.
     pub(super) read: i64,
     pub(super) log_start: i64,
-    pub(super) is_reading: bool,
     pub(super) wants_read: bool,
-    /// The batch that is sent until it is acknowledged, and its number of records.
-    batch: Option<(Bytes, usize)>,
-    /// Producer id and next sequence.
-    producer: (i64, i32),
+    /// The records of the batch that is being sent.
+    pub(super) in_flight: usize,
 }
 
 impl Lane {
-    /// The batch to send: the last one again, or a new one of this producer.
-    pub(super) fn batch(&mut self, now: Mono, producer_id: i64) -> Bytes {
-        if let Some((bytes, _)) = &self.batch {
-            return bytes.clone();
-        }
-        if self.producer.0 != producer_id {
-            self.producer = (producer_id, 0);
-        }
-        let mut builder = BatchBuilder::new(BatchSpec {
-            producer: Some(ProducerState {
-                id: ProducerId(producer_id),
-                epoch: ProducerEpoch(0),
-                base_sequence: self.producer.1,
-            }),
-            ..BatchSpec::default()
-        });
-        let wall_ms = WALL_START_MS + i64::try_from(now.0 / 1_000_000).unwrap_or(0);
-        let count = self.waiting.len().min(MOST_RECORDS_OF_A_BATCH);
+    /// The next batch. It is sent until it is acknowledged.
+    pub(super) fn batch(&mut self, wall_ms: i64, session: &mut ProducerSession) -> Bytes {
+        self.in_flight = self.waiting.len().min(MOST_RECORDS_OF_A_BATCH);
+        let count = i32::try_from(self.in_flight).expect("a batch is small");
+        let partition = Partition::named(self.topic, self.partition);
+        let mut builder = session.batch(partition, count, Codec::None);
         let mut value = Vec::new();
-        for offset in (self.acknowledged..).take(count) {
+        for offset in (self.acknowledged..).take(self.in_flight) {
             write_value(self.value(offset), VALUE_BYTES, &mut value);
             let key = (offset % KEYS).to_be_bytes();
             let appended = builder.append(wall_ms, Some(&key), Some(&value), &[]);
             appended.expect("a small record");
         }
-        let bytes = Bytes::from(builder.finish().expect("a small batch"));
-        self.batch = Some((bytes.clone(), count));
-        bytes
+        builder.finish().expect("a small batch").into()
     }
 
     /// The batch is acknowledged at this offset, or at -1. Returns when each of its records was handed to the client.
@@ -88,9 +68,8 @@ impl Lane {
             let what = format!("record {} is acknowledged at {at}", self.acknowledged);
             return Err(self.broken(rule, &what));
         }
-        let count = self.batch.take().map_or(0, |(_, count)| count);
+        let count = std::mem::take(&mut self.in_flight);
         self.acknowledged += i64::try_from(count).unwrap_or(0);
-        self.producer.1 += i32::try_from(count).unwrap_or(0);
         Ok(self.waiting.drain(..count))
     }
 
@@ -119,8 +98,7 @@ impl Lane {
 
     /// These offsets are missing. Each needs a later record with its key.
     fn pass_over(&self, from: i64, until: i64) -> Result<u64, Broken> {
-        let in_doubt = self.batch.as_ref().map_or(0, |(_, count)| *count);
-        let sent = self.acknowledged + i64::try_from(in_doubt).unwrap_or(0);
+        let sent = self.acknowledged + i64::try_from(self.in_flight).unwrap_or(0);
         if from == until || (self.is_compacted && until + KEYS <= sent) {
             return Ok(until.abs_diff(from));
         }

@@ -1,12 +1,12 @@
 //! When the faults are over, every transaction ends. Then the auditor reads all partitions and offsets.
 
-use chronik_protocol::ApiKey;
-use chronik_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, StrBytes};
+use chronik_protocol::messages::{ListTransactionsRequest, StrBytes};
 
 use super::GROUPS;
-use super::fetch::{EARLIEST, LATEST, Wish, fetch, list, read_offset};
+use super::fetch::{Wish, fetch, list, read_offset};
 use crate::actor::BrokerId;
-use crate::client::script::{Call, Client, Failure, Target};
+use crate::client::requests::{EARLIEST, LATEST};
+use crate::client::script::{Call, Client, Failure};
 use crate::history::{Bookmark, Part, TxnFact, TxnTopic};
 
 pub(super) async fn run(client: &mut Client) {
@@ -23,8 +23,7 @@ pub(super) async fn run(client: &mut Client) {
 /// Waits until no transaction is open, every partition is stable to its end, and no offset is pending.
 pub(super) async fn settle(client: &mut Client) {
     let deadline = client.now().plus_ms(SETTLE_MS);
-    // A broker without faults answers, however slow its disk is.
-    client.timeout = client.timeout.max(PATIENCE_NS);
+    client.be_patient();
     while let Err(what) = look(client).await {
         if client.now() > deadline {
             return client.tell(TxnFact::Hangs(what));
@@ -36,15 +35,9 @@ pub(super) async fn settle(client: &mut Client) {
 /// Says what is not settled.
 async fn look(client: &mut Client) -> Result<(), String> {
     let states = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(StrBytes::from_static_str);
-    for broker in 0..client.brokers {
-        let call = Call {
-            target: Target::Broker(BrokerId(broker)),
-            api: (ApiKey::ListTransactions, 0),
-            request: &ListTransactionsRequest::default().with_state_filters(states.to_vec()),
-            refusals: &[],
-        };
-        let code = |it: &ListTransactionsResponse| it.error_code;
-        let open = client.ask(&call, code).await;
+    for broker in 0..client.terms.brokers {
+        let request = ListTransactionsRequest::default().with_state_filters(states.to_vec());
+        let open = client.ask(&Call::broker(BrokerId(broker)), &request).await;
         let open = open.map(|it| it.transaction_states);
         if !open.as_ref().is_ok_and(Vec::is_empty) {
             return Err(format!("broker {broker} lists {open:?}"));
@@ -69,7 +62,7 @@ async fn look(client: &mut Client) -> Result<(), String> {
 
 async fn scan(client: &mut Client, part: Part) -> Result<(), Failure> {
     let mut wish = Wish {
-        target: Target::Leader(part),
+        replica: None,
         part,
         position: list(client, part, EARLIEST, true).await?,
         max_bytes: 1 << 20,
@@ -88,4 +81,3 @@ async fn scan(client: &mut Client, part: Part) -> Result<(), Failure> {
 
 /// Brokers start, clients end, and the longest timeout passes within this time.
 const SETTLE_MS: i64 = 45_000;
-const PATIENCE_NS: u64 = 2_000_000_000;

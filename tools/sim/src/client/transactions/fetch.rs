@@ -5,27 +5,21 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use chronik_model::ErrorCode;
 use chronik_model::batch::{ControlKind, EndTxnMarker, batches};
 use chronik_model::compression::Decompressor;
-use chronik_protocol::ApiKey;
-use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::fetch_response::PartitionData;
-use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use chronik_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use chronik_protocol::messages::{
-    self, FetchRequest, FetchResponse, GroupId, ListOffsetsRequest, ListOffsetsResponse,
-    OffsetFetchRequest, OffsetFetchResponse, StrBytes,
-};
 
-use crate::actor::ActorId;
-use crate::client::offsets::{group_name, listed};
-use crate::client::script::{Call, Client, Failure, Target, first_error, topic_name};
+use super::leader_of;
+use crate::actor::{ActorId, BrokerId};
+use crate::client::group::{Member, group_name};
+use crate::client::requests;
+use crate::client::script::{Call, Client, Failure};
 use crate::client::values::read_records;
 use crate::history::{Bookmark, CommittedRead, Deed, Part, Place, TxnFact, TxnId, TxnTopic};
 
 /// What one Fetch asks for.
 #[derive(Debug, Clone)]
 pub(super) struct Wish {
-    /// The leader, or a broker that may be a follower.
-    pub(super) target: Target,
+    /// A broker that may be a follower; `None` for the leader.
+    pub(super) replica: Option<BrokerId>,
     pub(super) part: Part,
     pub(super) position: i64,
     pub(super) max_bytes: i32,
@@ -34,35 +28,20 @@ pub(super) struct Wish {
 
 /// Fetches once, and tells what came.
 pub(super) async fn fetch(client: &mut Client, wish: &Wish) -> Result<CommittedRead, Failure> {
-    let (key, version) = match wish.target {
-        Target::Broker(_) => client.api(ApiKey::Fetch, FIRST_WITH_RACKS, 17),
-        Target::Leader(_) | Target::Transactions(_) | Target::Group(_) => {
-            client.api(ApiKey::Fetch, 4, 17)
-        }
-    };
-    let leader = client.locate(&Target::Leader(wish.part)).await;
-    let leader = Target::Broker(leader.ok_or(Failure::Unknown)?);
-    let call = Call {
-        target: wish.target.clone(),
-        api: (key, version),
-        request: &request(client, wish, version),
-        refusals: &[ErrorCode::OffsetOutOfRange, ErrorCode::CorruptMessage],
-    };
-    let code = |it: &FetchResponse| {
-        let parts = it.responses.iter().flat_map(|topic| &topic.partitions);
-        first_error(parts.map(|part| part.error_code).chain([it.error_code]))
-    };
-    let response = client.ask(&call, code).await?;
-    let data = response
-        .responses
-        .iter()
-        .find_map(|it| it.partitions.first());
-    let data = data.ok_or(Failure::Unknown)?;
-    let place = Place {
-        topic: client.topic_id(wish.part.topic),
-        partition: wish.part.index,
-    };
-    let read = sort_out(wish, place, data).map_err(|what| {
+    let mut call = leader_of(wish.part).versions(4, 17);
+    let leader = client.locate(&call).await.ok_or(Failure::Unknown)?;
+    let partition = client.partition(wish.part);
+    let mut request = requests::fetch(partition, wish.position, wish.max_bytes)
+        .with_max_wait_ms(wish.wait_ms)
+        .with_min_bytes(1)
+        .with_isolation_level(READ_COMMITTED);
+    if let Some(replica) = wish.replica {
+        call = Call::broker(replica).versions(FIRST_WITH_RACKS, 17);
+        request.rack_id = "anywhere".into();
+    }
+    let call = call.refusals(&[ErrorCode::OffsetOutOfRange, ErrorCode::CorruptMessage]);
+    let data = requests::fetched(client.ask(&call, &request).await?).ok_or(Failure::Unknown)?;
+    let read = sort_out(wish, partition.place(), &data).map_err(|what| {
         client.complain(format!("{what}, in {}", wish.part));
         Failure::Unknown
     })?;
@@ -70,34 +49,11 @@ pub(super) async fn fetch(client: &mut Client, wish: &Wish) -> Result<CommittedR
     if !read.skipped.is_empty() && aborted.any(|it| it.first_offset < wish.position) {
         client.did(Deed::ReadsInsideAborted);
     }
-    let is_elsewhere = matches!(wish.target, Target::Broker(_)) && wish.target != leader;
-    if is_elsewhere && read.next > read.position {
+    if wish.replica.is_some_and(|it| it != leader) && read.next > read.position {
         client.did(Deed::ReadsFollower);
     }
     client.tell(TxnFact::Read(read.clone()));
     Ok(read)
-}
-
-fn request(client: &Client, wish: &Wish, version: i16) -> FetchRequest {
-    let partition = FetchPartition::default()
-        .with_partition(wish.part.index)
-        .with_fetch_offset(wish.position)
-        .with_partition_max_bytes(wish.max_bytes);
-    let mut topic = FetchTopic::default().with_partitions(vec![partition]);
-    if version >= FIRST_BY_ID {
-        topic.topic_id = messages::uuid(client.topic_id(wish.part.topic));
-    } else {
-        topic.topic = topic_name(wish.part.topic);
-    }
-    let mut request = FetchRequest::default()
-        .with_max_wait_ms(wish.wait_ms)
-        .with_min_bytes(1)
-        .with_isolation_level(READ_COMMITTED)
-        .with_topics(vec![topic]);
-    if matches!(wish.target, Target::Broker(_)) {
-        request.rack_id = StrBytes::from_static_str("anywhere");
-    }
-    request
 }
 
 /// Skips aborted records by the rule of Kafka's clients: from a transaction's first offset to its abort marker.
@@ -160,30 +116,15 @@ fn sort_out(wish: &Wish, place: Place, data: &PartitionData) -> Result<Committed
     Ok(read)
 }
 
-/// ListOffsets for [`EARLIEST`] or [`LATEST`], with `read_committed` or without.
+/// ListOffsets at the leader, with `read_committed` or without.
 pub(super) async fn list(
     client: &mut Client,
     part: Part,
     timestamp: i64,
     is_committed: bool,
 ) -> Result<i64, Failure> {
-    let partition = ListOffsetsPartition::default()
-        .with_partition_index(part.index)
-        .with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default()
-        .with_name(topic_name(part.topic))
-        .with_partitions(vec![partition]);
-    let call = Call {
-        target: Target::Leader(part),
-        api: client.api(ApiKey::ListOffsets, 2, 9),
-        request: &ListOffsetsRequest::default()
-            .with_isolation_level(is_committed.into())
-            .with_topics(vec![topic]),
-        refusals: &[],
-    };
-    let code = |it: &ListOffsetsResponse| first_error(listed(it).into_iter().map(|it| it.0));
-    let found = listed(&client.ask(&call, code).await?);
-    found.first().map(|it| it.1).ok_or(Failure::Unknown)
+    let (call, of) = (leader_of(part), client.partition(part));
+    client.list_offset(call, of, timestamp, is_committed).await
 }
 
 /// Reads a group's offset, and tells it. `None` if the group has none.
@@ -192,23 +133,12 @@ pub(super) async fn read_offset(
     bookmark: Bookmark,
     is_stable: bool,
 ) -> Result<Option<i64>, Failure> {
-    let topic = OffsetFetchRequestTopic::default()
-        .with_name(topic_name(TxnTopic::Input))
-        .with_partition_indexes(vec![bookmark.index]);
-    let call = Call {
-        target: Target::Group(bookmark.group),
-        api: (ApiKey::OffsetFetch, FIRST_WITH_STABLE),
-        request: &OffsetFetchRequest::default()
-            .with_group_id(GroupId(group_name(bookmark.group)))
-            .with_topics(Some(vec![topic]))
-            .with_require_stable(is_stable),
-        refusals: &[ErrorCode::UnstableOffsetCommit][..usize::from(is_stable)],
-    };
-    let code = |it: &OffsetFetchResponse| {
-        let parts = it.topics.iter().flat_map(|topic| &topic.partitions);
-        first_error(parts.map(|part| part.error_code).chain([it.error_code]))
-    };
-    let answer = client.ask(&call, code).await;
+    let input = client.partition(TxnTopic::Input.part(bookmark.index));
+    let request = Member::outside(group_name(bookmark.group)).fetch_offsets(&[input]);
+    let request = request.with_require_stable(is_stable);
+    let call = Call::group(bookmark.group).version(FIRST_WITH_STABLE);
+    let call = call.refusals(&[ErrorCode::UnstableOffsetCommit][..usize::from(is_stable)]);
+    let answer = client.ask(&call, &request).await;
     if matches!(answer, Err(Failure::Refused(_))) {
         client.did(Deed::MeetsPendingOffset);
     }
@@ -237,10 +167,7 @@ fn named_in(metadata: &str) -> Option<TxnId> {
     })
 }
 
-pub(super) const EARLIEST: i64 = -2;
-pub(super) const LATEST: i64 = -1;
 const READ_COMMITTED: i8 = 1;
 const FIRST_WITH_RACKS: i16 = 11;
-const FIRST_BY_ID: i16 = 13;
 /// First version of OffsetFetch with `require_stable`.
 const FIRST_WITH_STABLE: i16 = 7;

@@ -1,15 +1,13 @@
-//! Transactional clients. Each follows a script (`super::script`).
+//! Transactional clients.
 //!
 //! | File | What it has |
 //! | --- | --- |
 //! | `producer` | a transactional producer of either protocol |
 //! | `fetch` | reading records and offsets as `read_committed` consumers do |
-//! | `member` | membership in a group of either protocol |
 //! | `writer`, `transformer`, `reader`, `operator`, `auditor` | the scripts |
 
 mod auditor;
 mod fetch;
-mod member;
 mod operator;
 mod producer;
 mod reader;
@@ -17,16 +15,16 @@ mod transformer;
 mod writer;
 
 use self::producer::{Producer, Protocol};
-use super::desk::Terms;
+use super::catalog::Partition;
 use super::dice::Dice;
-use super::script::{Client, Scripted};
+use super::script::{Call, Client, Terms};
 use crate::actor::Actor;
-use crate::history::{Bookmark, Deed, Fact, TxnFact};
+use crate::history::{Bookmark, Deed, Fact, Part, TxnFact, TxnTopic};
 use crate::run::Setup;
 
 /// What a transactional client does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
+pub(crate) enum Role {
     /// Makes the topics, fences producers, deletes records, and waits until no transaction is open.
     Operator,
     /// Writes transactions.
@@ -53,8 +51,7 @@ pub enum Role {
 
 impl Role {
     /// Draws the clients of a run, without the auditor.
-    #[must_use]
-    pub fn draw(dice: &mut Dice) -> Vec<Self> {
+    pub(crate) fn draw(dice: &mut Dice) -> Vec<Self> {
         let mut roles = vec![Self::Operator, Self::Reader];
         let mut number = 0;
         for name in 0..dice.pick(&[1, 2, 2]) {
@@ -76,8 +73,7 @@ impl Role {
     }
 
     /// Its share of the operations.
-    #[must_use]
-    pub const fn weight(self) -> u64 {
+    pub(crate) const fn weight(self) -> u64 {
         match self {
             Self::Operator | Self::Auditor => 1,
             Self::Reader => 6,
@@ -86,12 +82,11 @@ impl Role {
     }
 
     /// The actor that plays it.
-    #[must_use]
-    pub fn play(self, terms: &Terms, setup: &Setup, dice: Dice) -> Box<dyn Actor> {
+    pub(crate) fn play(self, terms: Terms, setup: &Setup) -> Box<dyn Actor> {
         let (actor, segment_bytes) = (terms.id.0, setup.segment_bytes);
         let tiering = setup.tier_configs().to_vec();
-        let script = async move |mut client: Client| match self {
-            Self::Operator => operator::run(&mut client, segment_bytes, &tiering).await,
+        let script = async move |client: &mut Client| match self {
+            Self::Operator => operator::run(client, segment_bytes, &tiering).await,
             Self::Writer {
                 number,
                 name,
@@ -99,23 +94,41 @@ impl Role {
                 is_new,
             } => {
                 let protocol = if is_new { Protocol::Two } else { Protocol::One };
-                let producer = Producer::new(writer_name(name), protocol, is_alone, &mut client);
-                writer::run(&mut client, producer, tally_of(number)).await;
+                let producer = Producer::new(writer_name(name), protocol, is_alone, client);
+                writer::run(client, producer, tally_of(number)).await;
             }
             Self::Transformer { in_new_group } => {
                 let protocol = client.dice.pick(&[Protocol::One, Protocol::Two]);
                 let name = format!("transformer-{actor}");
-                let producer = Producer::new(name, protocol, true, &mut client);
-                transformer::run(&mut client, producer, in_new_group).await;
+                let producer = Producer::new(name, protocol, true, client);
+                transformer::run(client, producer, in_new_group).await;
             }
-            Self::Reader => reader::run(&mut client).await,
-            Self::Auditor => auditor::run(&mut client).await,
+            Self::Reader => reader::run(client).await,
+            Self::Auditor => auditor::run(client).await,
         };
-        Box::new(Scripted::new(self, terms, dice, script))
+        terms.play(self, async move |client| {
+            let topics = TxnTopic::ALL.map(TxnTopic::name);
+            client.catalog().subscribe(topics);
+            script(client).await;
+        })
     }
 }
 
 impl Client {
+    /// Waits until every topic has been made.
+    async fn await_topics(&mut self) {
+        while self.may_begin() && !self.catalog().is_complete() {
+            self.pause(50, 200).await;
+            self.refresh().await;
+        }
+    }
+
+    /// It has its topic's id once its leader was found.
+    fn partition(&self, part: Part) -> Partition {
+        let known = self.catalog().by_name(part.topic.name(), part.index);
+        known.unwrap_or_else(|| Partition::named(part.topic.name(), part.index))
+    }
+
     fn tell(&self, fact: TxnFact) {
         self.note(Fact::Transactional(fact));
     }
@@ -123,6 +136,10 @@ impl Client {
     fn did(&self, deed: Deed) {
         self.tell(TxnFact::Did(deed));
     }
+}
+
+const fn leader_of(part: Part) -> Call {
+    Call::leader(part.topic.name(), part.index)
 }
 
 fn writer_name(name: u16) -> String {

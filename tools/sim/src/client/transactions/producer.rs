@@ -3,21 +3,19 @@
 //! Protocol 1 can not tell a late request from one of the next transaction. So a producer of that protocol takes a new
 //! epoch after each transaction in which a request stayed without a clear answer, and sends late requests only then.
 
-mod requests;
-
-use std::collections::BTreeMap;
-
 use chronik_model::ErrorCode;
-use chronik_protocol::ApiKey;
+use chronik_model::compression::Codec;
 use chronik_protocol::messages::{
-    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnRequest, EndTxnResponse,
-    InitProducerIdResponse, ProduceRequest, ProduceResponse, TxnOffsetCommitRequest,
-    TxnOffsetCommitResponse,
+    EndTxnRequest, EndTxnResponse, ProduceRequest, TxnOffsetCommitRequest,
 };
 
-use crate::client::offsets::Credentials;
-use crate::client::script::{ATTEMPTS, Api, Call, Client, Failure, Target, first_error};
-use crate::history::{Bookmark, Deed, Part, TxnFact, TxnId, Written};
+use super::leader_of;
+use crate::client::group::Member;
+use crate::client::producer::ProducerSession;
+use crate::client::requests::produced;
+use crate::client::script::{ATTEMPTS, Call, Client, Failure};
+use crate::client::values::write_value;
+use crate::history::{Bookmark, Deed, Part, TxnFact, TxnId, TxnTopic, Written};
 
 /// See KIP-890.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,9 +29,9 @@ pub(super) enum Protocol {
 /// A request that is sent, or sent again, after its time.
 #[derive(Debug)]
 enum Stray {
-    Produce(Part, Api, ProduceRequest),
-    Offsets(u16, Api, TxnOffsetCommitRequest),
-    End(Api, EndTxnRequest),
+    Produce(ProduceRequest),
+    Offsets(TxnOffsetCommitRequest),
+    End(EndTxnRequest),
 }
 
 /// A client's side of one transactional id.
@@ -45,19 +43,17 @@ pub(super) struct Producer {
     pub(super) timeout_ms: i32,
     /// Whether nothing but its own requests and timeouts changes its epoch.
     pub(super) is_alone: bool,
-    /// Producer id and epoch, or [`NO_PRODUCER`].
-    pub(super) id: (i64, i16),
+    session: ProducerSession,
     pub(super) txn: TxnId,
     /// Whether it has to call InitProducerId before the next transaction.
     needs_init: bool,
-    sequences: BTreeMap<Part, i32>,
     /// The partitions of this transaction.
     parts: Vec<Part>,
     has_offsets: bool,
     /// Records of this transaction.
     records: u64,
     /// Each with the id and epoch under which it may not be sent.
-    strays: Vec<(Stray, (i64, i16))>,
+    strays: Vec<(Call, Stray, Option<(i64, i16)>)>,
 }
 
 impl Producer {
@@ -68,17 +64,16 @@ impl Producer {
         client: &mut Client,
     ) -> Self {
         Self {
+            session: ProducerSession::transactional(&name),
             name,
             protocol,
             timeout_ms: client.dice.pick(&[300, 1_000, 1_000, 2_000]),
             is_alone,
-            id: NO_PRODUCER,
             txn: TxnId {
-                actor: client.id,
+                actor: client.terms.id,
                 number: 0,
             },
             needs_init: true,
-            sequences: BTreeMap::new(),
             parts: Vec::new(),
             has_offsets: false,
             records: 0,
@@ -88,12 +83,13 @@ impl Producer {
 
     /// Forgets who it is, as a process that starts.
     pub(super) const fn restart(&mut self) {
-        self.id = NO_PRODUCER;
+        self.session.id = None;
         self.needs_init = true;
     }
 
     /// Takes another transactional id.
     pub(super) fn rename(&mut self, name: String) {
+        self.session = ProducerSession::transactional(&name);
         self.name = name;
         self.strays.clear();
         self.restart();
@@ -102,6 +98,11 @@ impl Producer {
     /// Gives its transaction up. The next InitProducerId or the timeout aborts it.
     pub(super) const fn abandon(&mut self) {
         self.needs_init = true;
+    }
+
+    /// Producer id and epoch.
+    pub(super) fn id(&self) -> (i64, i16) {
+        self.session.wire_id()
     }
 
     pub(super) fn parts(&self) -> &[Part] {
@@ -119,7 +120,7 @@ impl Producer {
         client.tell(TxnFact::Begins {
             txn: self.txn,
             name: self.name.clone(),
-            producer: self.id,
+            producer: self.id(),
             protocol: self.protocol as u8,
         });
         Ok(())
@@ -128,20 +129,15 @@ impl Producer {
     async fn init(&mut self, client: &mut Client) -> Result<(), Failure> {
         self.needs_init = true;
         client.is_in_doubt = false;
-        let oldest = if self.id == NO_PRODUCER { 0 } else { 3 };
-        let call = Call {
-            target: self.coordinator(),
-            api: client.api(ApiKey::InitProducerId, oldest, 5),
-            request: &self.init_request(),
-            refusals: &FENCED,
-        };
-        let code = |it: &InitProducerIdResponse| it.error_code;
-        let answer = client.insist(&call, code).await;
+        let oldest = if self.session.id.is_none() { 0 } else { 3 };
+        let call = self.coordinator().versions(oldest, 5);
+        let request = self.session.init(self.timeout_ms);
+        let answer = client.insist(&call, &request).await;
         // Such a request may arrive at any later time, and takes the epoch away then.
         self.is_alone &= !client.is_in_doubt;
         if let Err(Failure::Refused(error)) = answer {
             if self.is_alone {
-                let (name, id) = (&self.name, self.id);
+                let (name, id) = (&self.name, self.id());
                 client.complain(format!("{name} is alone, but {id:?} gets {error:?}"));
             }
             client.did(Deed::IsFenced);
@@ -155,15 +151,14 @@ impl Producer {
     }
 
     fn take_id(&mut self, id: (i64, i16), client: &Client) {
-        let is_next = id.0 != self.id.0 || id.1 > self.id.1;
+        let is_next = id.0 != self.id().0 || id.1 > self.id().1;
         if id.0 < 0 || !(0..i16::MAX).contains(&id.1) || !is_next {
-            client.complain(format!("{} goes from {:?} to {id:?}", self.name, self.id));
+            client.complain(format!("{} goes from {:?} to {id:?}", self.name, self.id()));
         }
-        if id.0 != self.id.0 && self.id.1 >= i16::MAX - 2 {
+        if id.0 != self.id().0 && self.id().1 >= i16::MAX - 2 {
             client.did(Deed::GetsNewId);
         }
-        self.id = id;
-        self.sequences.clear();
+        self.session.begin(id.0, id.1);
     }
 
     /// Makes a partition part of the transaction.
@@ -172,18 +167,9 @@ impl Producer {
             return Ok(());
         }
         if self.protocol == Protocol::One {
-            let call = Call {
-                target: self.coordinator(),
-                api: client.api(ApiKey::AddPartitionsToTxn, 0, 3),
-                request: &self.add_request(part),
-                refusals: &FENCED,
-            };
-            let code = |it: &AddPartitionsToTxnResponse| {
-                let topics = it.results_by_topic_v3_and_below.iter();
-                let parts = topics.flat_map(|topic| &topic.results_by_partition);
-                first_error(parts.map(|part| part.partition_error_code))
-            };
-            client.insist(&call, code).await?;
+            let call = self.coordinator().versions(0, 3);
+            let request = self.session.add_partition(client.partition(part));
+            client.insist(&call, &request).await?;
         }
         self.parts.push(part);
         Ok(())
@@ -191,17 +177,16 @@ impl Producer {
 
     /// Writes some batches to a partition. They are all in flight together.
     pub(super) async fn write(&mut self, client: &mut Client, part: Part) -> Result<(), Failure> {
-        let target = Target::Leader(part);
-        client.locate(&target).await.ok_or(Failure::Unknown)?;
+        let call = self.leader(part);
+        client.locate(&call).await.ok_or(Failure::Unknown)?;
         self.join(client, part).await?;
-        let api = self.produce_api(client);
         let count = client.dice.pick(&[1, 1, 1, 2, 3]);
-        let mut batches: Vec<_> = (0..count).map(|_| self.batch(client, part, api)).collect();
+        let mut batches: Vec<_> = (0..count).map(|_| self.batch(client, part)).collect();
         if client.dice.chance(STRAY_PERCENT) {
-            self.keep(Stray::Produce(part, api, batches[0].0.clone()));
+            self.keep(&call, Stray::Produce(batches[0].0.clone()));
         }
         for attempt in 0..ATTEMPTS {
-            let acknowledged = produce(client, (part, api), &batches).await?;
+            let acknowledged = produce(client, &call, part, &batches).await?;
             batches.drain(..acknowledged);
             if batches.is_empty() {
                 return Ok(());
@@ -213,30 +198,28 @@ impl Producer {
 
     /// Sends a batch without waiting for it, now or later. The transaction may not commit afterwards.
     pub(super) async fn write_and_forget(&mut self, client: &mut Client, part: Part) {
-        let target = Target::Leader(part);
-        if client.locate(&target).await.is_none() || self.join(client, part).await.is_err() {
+        let call = self.leader(part);
+        if client.locate(&call).await.is_none() || self.join(client, part).await.is_err() {
             return;
         }
-        let api = self.produce_api(client);
-        let (request, _) = self.batch(client, part, api);
+        let (request, _) = self.batch(client, part);
         client.is_in_doubt = true;
         if client.dice.chance(50) {
-            client.post(&target, api, &request).await;
+            client.post(&call, &request).await;
         } else {
-            let stray = Stray::Produce(part, api, request);
-            self.strays.push((stray, NO_PRODUCER));
+            self.strays.push((call, Stray::Produce(request), None));
         }
     }
 
     /// Writes, and will use the same sequences again, as librdkafka does when it aborts before it has an answer.
     /// The transaction may not commit afterwards.
     pub(super) async fn write_and_rewind(&mut self, client: &mut Client, part: Part) {
-        let before = self.sequences.get(&part).copied().unwrap_or(0);
+        let before = self.session.sequences.clone();
         if self.write(client, part).await.is_err() {
             client.is_in_doubt = true;
         } else if self.protocol == Protocol::One {
             client.did(Deed::ReusesSequences);
-            self.sequences.insert(part, before);
+            self.session.sequences = before;
         }
     }
 
@@ -244,7 +227,7 @@ impl Producer {
     pub(super) async fn advance(
         &mut self,
         client: &mut Client,
-        (bookmark, who): (Bookmark, &Credentials),
+        (bookmark, who): (Bookmark, &Member),
         (from, to): (Option<i64>, i64),
     ) -> Result<(), Failure> {
         client.tell(TxnFact::Advances {
@@ -255,35 +238,21 @@ impl Producer {
         });
         let mut versions = (5, 5);
         if self.protocol == Protocol::One {
-            versions = (if who.member.is_empty() { 0 } else { 3 }, 4);
-            let call = Call {
-                target: self.coordinator(),
-                api: client.api(ApiKey::AddOffsetsToTxn, 0, 4),
-                request: &self.add_offsets_request(bookmark),
-                refusals: &FENCED,
-            };
-            let code = |it: &AddOffsetsToTxnResponse| it.error_code;
-            client.insist(&call, code).await?;
+            versions = (if who.id.is_empty() { 0 } else { 3 }, 4);
+            let call = self.coordinator().versions(0, 4);
+            client.insist(&call, &self.session.add_offsets(who)).await?;
         }
         self.has_offsets = true;
-        let call = Call {
-            target: Target::Group(bookmark.group),
-            api: client.api(ApiKey::TxnOffsetCommit, versions.0, versions.1),
-            request: &self.offsets_request(bookmark, who, to),
-            refusals: &[&NOT_WRITTEN[..], &NO_MEMBER].concat(),
-        };
+        let call = Call::group(bookmark.group).versions(versions.0, versions.1);
+        let call = call.refusals(&FENCED).refusals(&ENDED).refusals(&NO_MEMBER);
+        let input = client.partition(TxnTopic::Input.part(bookmark.index));
+        // The metadata of the offset names the transaction.
+        let metadata = format!("{}.{}", self.txn.actor.0, self.txn.number);
+        let request = self.session.commit_offset(who, input, to, metadata);
         if client.dice.chance(STRAY_PERCENT) {
-            self.keep(Stray::Offsets(
-                bookmark.group,
-                call.api,
-                call.request.clone(),
-            ));
+            self.keep(&call, Stray::Offsets(request.clone()));
         }
-        let code = |it: &TxnOffsetCommitResponse| {
-            let parts = it.topics.iter().flat_map(|topic| &topic.partitions);
-            first_error(parts.map(|part| part.error_code))
-        };
-        client.insist(&call, code).await.map(drop)
+        client.insist(&call, &request).await.map(drop)
     }
 
     /// Commits or aborts. A commit needs every write of the transaction to be acknowledged.
@@ -292,8 +261,7 @@ impl Producer {
         if commit {
             client.tell(TxnFact::Commits(self.txn));
         }
-        let (api, request) = (self.end_api(client), self.end_request(commit));
-        let answer = self.ask_end(client, api, &request).await;
+        let answer = self.ask_end(client, commit).await;
         self.needs_init |= answer.is_err();
         let response = answer?;
         if self.records == 0 {
@@ -303,11 +271,11 @@ impl Producer {
         // Under protocol 1, a late request may have begun another transaction since.
         let is_clear = self.protocol == Protocol::Two || !client.is_in_doubt;
         if !is_empty && is_clear && client.dice.chance(8) {
-            self.end_again(client, api, &response, commit).await;
+            self.end_again(client, &response, commit).await;
         }
         if client.dice.chance(STRAY_PERCENT) {
-            let request = self.end_request(client.dice.chance(50) && commit);
-            self.keep(Stray::End(api, request));
+            let request = self.session.end(client.dice.chance(50) && commit);
+            self.keep(&self.end_call(), Stray::End(request));
         }
         if self.protocol == Protocol::Two {
             self.take_id((response.producer_id.0, response.producer_epoch), client);
@@ -316,9 +284,9 @@ impl Producer {
     }
 
     /// Repeats an EndTxn that was acknowledged, or asks for the other end.
-    async fn end_again(&self, client: &mut Client, api: Api, first: &EndTxnResponse, commit: bool) {
+    async fn end_again(&self, client: &mut Client, first: &EndTxnResponse, commit: bool) {
         let again = commit && client.dice.chance(50);
-        let answer = self.ask_end(client, api, &self.end_request(again)).await;
+        let answer = self.ask_end(client, again).await;
         let id = |it: &EndTxnResponse| (it.producer_id.0, it.producer_epoch);
         if let Ok(second) = answer
             && self.is_alone
@@ -334,21 +302,11 @@ impl Producer {
     async fn ask_end(
         &self,
         client: &mut Client,
-        api: Api,
-        request: &EndTxnRequest,
+        committed: bool,
     ) -> Result<EndTxnResponse, Failure> {
-        let call = Call {
-            target: self.coordinator(),
-            api,
-            request,
-            refusals: &NOT_WRITTEN,
-        };
-        let code = |it: &EndTxnResponse| it.error_code;
-        let response = client.insist(&call, code).await?;
-        client.tell(TxnFact::Ended {
-            txn: self.txn,
-            committed: request.committed,
-        });
+        let (txn, request) = (self.txn, self.session.end(committed));
+        let response = client.insist(&self.end_call(), &request).await?;
+        client.tell(TxnFact::Ended { txn, committed });
         Ok(response)
     }
 
@@ -362,88 +320,102 @@ impl Producer {
 
     /// Sends some of the requests of earlier transactions.
     pub(super) async fn send_strays(&mut self, client: &mut Client) {
-        if self.id == NO_PRODUCER {
+        if self.session.id.is_none() {
             // The coordinator may still have the epoch of these requests.
             return;
         }
-        for (stray, barred) in std::mem::take(&mut self.strays) {
-            if barred == self.id || client.dice.chance(50) {
-                self.strays.push((stray, barred));
+        for (call, stray, barred) in std::mem::take(&mut self.strays) {
+            if barred == self.session.id || client.dice.chance(50) {
+                self.strays.push((call, stray, barred));
                 continue;
             }
             client.did(Deed::SendsLate);
             match &stray {
-                Stray::Produce(part, api, request) => {
-                    client.post(&Target::Leader(*part), *api, request).await;
-                }
-                Stray::Offsets(group, api, request) => {
-                    client.post(&Target::Group(*group), *api, request).await;
-                }
-                Stray::End(api, request) => client.post(&self.coordinator(), *api, request).await,
+                Stray::Produce(request) => client.post(&call, request).await,
+                Stray::Offsets(request) => client.post(&call, request).await,
+                Stray::End(request) => client.post(&call, request).await,
             }
         }
     }
 
     /// Keeps a copy of a request until the epoch has changed.
-    fn keep(&mut self, stray: Stray) {
+    fn keep(&mut self, call: &Call, stray: Stray) {
         if self.strays.len() < MOST_STRAYS {
-            self.strays.push((stray, self.id));
+            self.strays.push((call.clone(), stray, self.session.id));
         }
     }
 
-    fn coordinator(&self) -> Target {
-        Target::Transactions(self.name.clone())
+    fn coordinator(&self) -> Call {
+        Call::transaction(&self.name).refusals(&FENCED)
     }
 
-    fn produce_api(&self, client: &mut Client) -> Api {
+    fn end_call(&self) -> Call {
         match self.protocol {
-            Protocol::One => client.api(ApiKey::Produce, 3, 11),
-            Protocol::Two => client.api(ApiKey::Produce, 12, 13),
+            Protocol::One => self.coordinator().refusals(&ENDED).versions(0, 4),
+            Protocol::Two => self.coordinator().refusals(&ENDED).version(5),
         }
     }
 
-    fn end_api(&self, client: &mut Client) -> Api {
-        match self.protocol {
-            Protocol::One => client.api(ApiKey::EndTxn, 0, 4),
-            Protocol::Two => (ApiKey::EndTxn, 5),
+    fn leader(&self, part: Part) -> Call {
+        let call = match self.protocol {
+            Protocol::One => leader_of(part).versions(3, 11),
+            Protocol::Two => leader_of(part).versions(12, 13),
+        };
+        call.refusals(&FENCED).refusals(&ENDED).refusals(&BAD_BATCH)
+    }
+
+    /// The next batch for a partition, as a request.
+    fn batch(&mut self, client: &mut Client, part: Part) -> (ProduceRequest, Vec<Written>) {
+        let (to, wall_ms, dice) = (client.partition(part), client.wall_ms(), &mut client.dice);
+        let codec = dice.pick(&[Codec::None, Codec::None, Codec::Lz4]);
+        let (count, mut records) = (dice.small(1, 3), Vec::new());
+        let mut builder = self.session.batch(to, count, codec);
+        for _ in 0..count {
+            let value = self.txn.value(self.records);
+            self.records += 1;
+            let is_shared = part.topic == TxnTopic::Compacted && dice.chance(80);
+            let shared_key = is_shared.then(|| dice.pick(b"abc"));
+            let (mut key, mut bytes) = (Vec::new(), Vec::new());
+            match shared_key {
+                Some(shared) => key.push(shared),
+                None => write_value(value, 0, &mut key),
+            }
+            write_value(value, dice.pick(&[16, 16, 200]), &mut bytes);
+            let appended = builder.append(wall_ms, Some(&key), Some(&bytes), &[]);
+            appended.expect("a small record");
+            records.push(Written { value, shared_key });
         }
+        let batch = builder.finish().expect("a small batch").into();
+        let request = self.session.produce(to, batch, dice.pick(&[200, 30_000]));
+        (request, records)
     }
 }
 
 /// Sends each batch once. Returns how many of the first are acknowledged.
 async fn produce(
     client: &mut Client,
-    (part, api): (Part, Api),
+    call: &Call,
+    part: Part,
     batches: &[(ProduceRequest, Vec<Written>)],
 ) -> Result<usize, Failure> {
-    // A broker whose clock has leapt back refuses records as those of the future.
-    let too_new = [ErrorCode::InvalidTimestamp];
-    let refusals = [&NOT_WRITTEN[..], &OUT_OF_ORDER, &too_new].concat();
-    let call = |request| Call {
-        target: Target::Leader(part),
-        api,
-        request,
-        refusals: &refusals,
-    };
     let mut tickets = Vec::new();
     for (request, _) in batches {
-        let Some(ticket) = client.send(&call(request)).await else {
+        let Some(ticket) = client.send(call, request).await else {
             break;
         };
         tickets.push(ticket);
     }
-    let first = |it: &ProduceResponse| {
-        let part = it.responses.first()?.partition_responses.first()?;
-        Some((part.error_code, part.base_offset))
-    };
     let (mut acknowledged, mut failure) = (0, None);
-    for (ticket, (request, records)) in tickets.into_iter().zip(batches) {
-        let code = |it: &ProduceResponse| first(it).map_or(i16::MAX, |(code, _)| code);
-        match client.receive(&call(request), ticket, code).await {
+    for (ticket, (_, records)) in tickets.into_iter().zip(batches) {
+        match client.receive::<ProduceRequest>(call, &ticket).await {
             Ok(response) => {
+                let Some(answer) = produced(&response).next() else {
+                    client.complain(format!("Produce has no answer for {part}"));
+                    break;
+                };
                 client.tell(TxnFact::Wrote {
                     part,
-                    base: first(&response).map_or(-1, |(_, base)| base),
+                    base: answer.base_offset,
                     records: records.clone(),
                 });
                 acknowledged += usize::from(failure.is_none());
@@ -457,7 +429,6 @@ async fn produce(
     }
 }
 
-const NO_PRODUCER: (i64, i16) = (-1, -1);
 /// Of a hundred requests, those that are sent again in a later transaction.
 const STRAY_PERCENT: u64 = 12;
 const MOST_STRAYS: usize = 4;
@@ -467,15 +438,11 @@ const FENCED: [ErrorCode; 3] = [
     ErrorCode::InvalidProducerEpoch,
     ErrorCode::InvalidProducerIdMapping,
 ];
-/// The same, or the transaction has ended.
-const NOT_WRITTEN: [ErrorCode; 5] = [
-    ErrorCode::ProducerFenced,
-    ErrorCode::InvalidProducerEpoch,
-    ErrorCode::InvalidProducerIdMapping,
-    ErrorCode::InvalidTxnState,
-    ErrorCode::TransactionAbortable,
-];
-const OUT_OF_ORDER: [ErrorCode; 2] = [
+/// The transaction has ended.
+const ENDED: [ErrorCode; 2] = [ErrorCode::InvalidTxnState, ErrorCode::TransactionAbortable];
+const BAD_BATCH: [ErrorCode; 3] = [
+    // A broker whose clock has leapt back refuses records as those of the future.
+    ErrorCode::InvalidTimestamp,
     ErrorCode::OutOfOrderSequenceNumber,
     ErrorCode::UnknownProducerId,
 ];

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use chronik_model::ErrorCode;
 
 use super::GROUPS;
-use super::fetch::{EARLIEST, Wish, fetch, list, read_offset};
-use crate::client::script::{Client, Failure, Target};
+use super::fetch::{Wish, fetch, list, read_offset};
+use crate::client::requests::EARLIEST;
+use crate::client::script::{Client, Failure};
 use crate::history::{Bookmark, Part};
 
 pub(super) async fn run(client: &mut Client) {
@@ -30,17 +31,12 @@ pub(super) async fn run(client: &mut Client) {
 
 /// Reads on from `furthest`, or from somewhere before it.
 async fn read(client: &mut Client, part: Part, furthest: &mut i64) {
-    let anywhere = client.dice.between(0, furthest.unsigned_abs());
     let seeks = client.dice.chance(35);
     let wish = Wish {
-        target: if client.brokers > 1 && client.dice.chance(50) {
-            Target::Broker(client.any_broker())
-        } else {
-            Target::Leader(part)
-        },
+        replica: (client.is_cluster() && client.dice.chance(50)).then(|| client.any_broker()),
         part,
         position: if seeks {
-            i64::try_from(anywhere).unwrap_or(0)
+            client.dice.up_to(*furthest)
         } else {
             *furthest
         },

@@ -6,40 +6,61 @@ use chronik_model::{Mono, mutant};
 
 use super::TRANSFORMERS_GROUP;
 use super::fetch::{Wish, fetch, read_offset};
-use super::member::{Member, SESSION_MS};
 use super::producer::Producer;
-use crate::client::script::{Client, Failure, Target};
+use crate::client::group::{Member, Membership, Protocol};
+use crate::client::script::{Client, Failure};
 use crate::history::{Bookmark, TxnTopic};
 
 /// By then most faults of a cluster have happened.
 const LATE: Mono = Mono(8_000_000_000);
+/// The session of a member of a classic group.
+const SESSION_MS: u16 = 1_700;
 
 pub(super) async fn run(client: &mut Client, mut producer: Producer, in_new_group: bool) {
-    let mut member = Member::new(in_new_group);
+    let protocol = match in_new_group {
+        true => Protocol::Consumer,
+        false => Protocol::Eager,
+    };
+    let topics = vec![TxnTopic::Input.name()];
+    let mut fresh = Membership::new(TRANSFORMERS_GROUP, protocol, topics, SESSION_MS);
+    (fresh.rebalance_ms, fresh.protocol_type) = (1_000, "transform");
+    let mut group = fresh.clone();
     let mut positions = BTreeMap::new();
     client.await_topics().await;
     if mutant!(InputRepeated) {
         collect_answers(client).await;
     }
     while client.may_begin() {
-        let before = (member.who.clone(), member.owned.clone());
-        let is_member = member.stay(client).await.is_ok();
-        if !is_member || before != (member.who.clone(), member.owned.clone()) {
+        let before = (group.member.clone(), group.assigned.clone());
+        let is_member = stay(client, &mut group).await.is_ok();
+        if !is_member || before != (group.member.clone(), group.assigned.clone()) {
             positions.clear();
         }
-        if is_member && !member.owned.is_empty() {
-            let index = client.dice.pick(&member.owned);
+        if is_member && !group.assigned.is_empty() {
+            let index = client.dice.pick(&group.assigned).partition;
             let position = positions.remove(&index);
-            let next = transform(client, &mut producer, &member, (index, position)).await;
+            let next = transform(client, &mut producer, &group.member, (index, position)).await;
             positions.extend(next.ok().map(|next| (index, next)));
             producer.send_strays(client).await;
         }
         if client.dice.chance(2) {
             // The process dies and starts again.
-            member = Member::new(in_new_group);
+            group = fresh.clone();
             producer.restart();
         }
         client.think(600).await;
+    }
+}
+
+/// Sends a heartbeat, or joins. It talks to its coordinator only between two transactions, so it takes each assignment at once.
+async fn stay(client: &mut Client, group: &mut Membership) -> Result<(), Failure> {
+    loop {
+        let owned = group.assigned.iter();
+        let owned: Vec<_> = owned.filter_map(|it| client.catalog().by_id(*it)).collect();
+        group.step(client, &owned).await?;
+        if group.is_stable() {
+            return Ok(());
+        }
     }
 }
 
@@ -68,7 +89,7 @@ async fn transform(
         None => read_offset(client, bookmark, true).await?.unwrap_or(0),
     };
     let wish = Wish {
-        target: Target::Leader(part),
+        replica: None,
         part,
         position: from,
         max_bytes: client.dice.pick(&[1, 1, 400]),
@@ -80,12 +101,13 @@ async fn transform(
     }
     if client.dice.chance(2) {
         // Its partitions go to others, and it does not notice.
-        client.pause(SESSION_MS, 2 * SESSION_MS).await;
+        let session_ms = SESSION_MS.into();
+        client.pause(session_ms, 2 * session_ms).await;
     }
     producer.begin(client).await?;
     let filled = async {
         producer.write(client, TxnTopic::Output.part(0)).await?;
-        let owner = (bookmark, &member.who);
+        let owner = (bookmark, member);
         producer.advance(client, owner, (Some(from), to)).await
     };
     if let Err(failure) = filled.await {

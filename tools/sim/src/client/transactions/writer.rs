@@ -2,7 +2,7 @@
 
 use super::operator::abort_by_hand;
 use super::producer::Producer;
-use crate::client::offsets::Credentials;
+use crate::client::group::{Member, group_name};
 use crate::client::script::{Client, Failure};
 use crate::history::{Bookmark, Deed, Part};
 
@@ -44,7 +44,8 @@ async fn fill(
         }
     }
     if client.dice.chance(25) {
-        let (who, offset) = (Credentials::outsider(), producer.txn.number.into());
+        let who = Member::outside(group_name(tally.group));
+        let offset = producer.txn.number.into();
         producer
             .advance(client, (tally, &who), (None, offset))
             .await?;
@@ -75,7 +76,7 @@ async fn end(client: &mut Client, producer: &mut Producer) -> bool {
         }
         94..=96 => {
             for part in producer.parts().to_vec() {
-                abort_by_hand(client, part, producer.id).await;
+                abort_by_hand(client, part, producer.id()).await;
             }
             producer.abandon();
             return false;

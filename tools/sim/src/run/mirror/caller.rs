@@ -13,7 +13,9 @@ use super::case::Terms;
 use super::desk::{Desk, Shared, Site};
 use crate::actor::BrokerId;
 use crate::checker::Rule;
+use crate::client::api::Request;
 use crate::client::dice::{Dice, MS};
+use crate::client::script::RETRIABLE;
 use crate::host::client_address;
 
 /// One client. It has connections of its own.
@@ -103,18 +105,18 @@ impl Caller {
         Some(answer)
     }
 
-    /// The same, with the error that `code` finds in the answer. No answer is REQUEST_TIMED_OUT.
-    pub(super) async fn check<A: Api>(
+    /// The same, with the first error in the answer. No answer is REQUEST_TIMED_OUT.
+    pub(super) async fn check<R, A: Api<Response = R> + Request<Reply = R>>(
         &mut self,
-        (site, target): (Site, &Target),
+        site: Site,
+        target: &Target,
         request: &A,
-        code: impl Fn(&A::Response) -> Option<i16>,
-    ) -> Result<A::Response, ErrorCode> {
+    ) -> Result<R, ErrorCode> {
         let answer = self.ask(site, target, request).await;
         let answer = answer.ok_or(ErrorCode::RequestTimedOut)?;
-        let code = code(&answer).and_then(ErrorCode::from_code);
-        let code = code.unwrap_or(ErrorCode::UnknownServerError);
-        if code == ErrorCode::None {
+        let code = ErrorCode::from_code(A::error(&answer)).unwrap_or(ErrorCode::UnknownServerError);
+        // The second comes with the id that a new member needs.
+        if matches!(code, ErrorCode::None | ErrorCode::MemberIdRequired) {
             return Ok(answer);
         }
         self.clusters[site as usize]
@@ -171,7 +173,9 @@ impl Caller {
 
 /// Whether a client sends the same request again after this error.
 pub(super) fn passes(error: ErrorCode) -> bool {
-    PASSING.contains(&error)
+    // These clients name their topics, and repeat no read.
+    RETRIABLE.contains(&error)
+        && ![ErrorCode::UnknownTopicId, ErrorCode::OffsetNotAvailable].contains(&error)
 }
 
 /// `Ok` if `holds`, and otherwise the reason.
@@ -183,19 +187,3 @@ pub(super) fn unless(holds: bool, why: impl FnOnce() -> String) -> Result<(), St
 const MOST_RESTS: u64 = 6;
 const TIMEOUT: Duration = Duration::from_millis(800);
 const PATIENCE: Duration = Duration::from_secs(120);
-const PASSING: [ErrorCode; 14] = [
-    ErrorCode::UnknownTopicOrPartition,
-    ErrorCode::LeaderNotAvailable,
-    ErrorCode::NotLeaderOrFollower,
-    ErrorCode::NotController,
-    ErrorCode::RequestTimedOut,
-    ErrorCode::NetworkException,
-    ErrorCode::CoordinatorLoadInProgress,
-    ErrorCode::CoordinatorNotAvailable,
-    ErrorCode::NotCoordinator,
-    ErrorCode::NotEnoughReplicas,
-    ErrorCode::NotEnoughReplicasAfterAppend,
-    ErrorCode::ConcurrentTransactions,
-    ErrorCode::KafkaStorageError,
-    ErrorCode::UnknownServerError,
-];

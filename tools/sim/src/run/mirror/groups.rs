@@ -2,49 +2,41 @@
 
 use std::ops::RangeInclusive;
 
-use bytes::{BufMut, Bytes, BytesMut};
 use chronik_mirror::runtime::Target;
 use chronik_model::ErrorCode;
-use chronik_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use chronik_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use chronik_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use chronik_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use chronik_protocol::messages::{
-    GroupId, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, StrBytes, SyncGroupRequest,
-};
+use chronik_protocol::messages::{JoinGroupRequest, StrBytes};
 
 use super::caller::{Broken, Caller};
 use super::desk::Site;
 use super::ledger::{DEALS, PLAIN, Part};
-use super::reading::{read, topic};
+use super::reading::read;
 use crate::checker::Rule;
+use crate::client::group::Member;
+use crate::client::group::assignment::{assignment, subscription};
 
 /// A group without members, in a partition whose offsets change on the way back to Kafka.
 pub(super) const BOOKMARK: (&str, Part) = ("bookmark", DEALS[0]);
 
 #[derive(Debug)]
-pub(super) struct Member {
+pub(super) struct Consumer {
     caller: Caller,
     group: &'static str,
     site: Site,
     /// The highest offset that it has sent to the other site.
     left_at: i64,
-    id: StrBytes,
+    member: Member,
     /// From the last commit that was acknowledged to the highest that was sent.
     offsets: RangeInclusive<i64>,
 }
 
-impl Member {
+impl Consumer {
     pub(super) fn new(caller: Caller, group: &'static str) -> Self {
         Self {
             caller,
             group,
             site: Site::Old,
             left_at: 0,
-            id: StrBytes::default(),
+            member: Member::outside(group.into()),
             offsets: 0..=0,
         }
     }
@@ -83,16 +75,15 @@ impl Member {
     /// Another consumer knocks at the other cluster, while this member goes on. It does not join again, as the group may move
     /// once it has no member.
     async fn overlap(&mut self, site: Site) -> Result<(), ErrorCode> {
-        let generation = self.join().await?;
+        self.join().await?;
         let knock = self.join_request().with_member_id(StrBytes::default());
         self.caller.ask(site, &self.target(), &knock).await;
-        self.commit_on(generation, 10).await
+        self.commit_on(10).await
     }
 
     async fn go(&mut self, site: Site) {
-        let request = LeaveGroupRequest::default()
-            .with_group_id(self.group_id())
-            .with_member_id(std::mem::take(&mut self.id));
+        let request = self.member.leave(2);
+        self.member.id = StrBytes::new();
         self.caller.ask(self.site, &self.target(), &request).await;
         (self.site, self.left_at) = (site, *self.offsets.end());
         self.caller.desk().members.insert(self.group, site);
@@ -106,7 +97,7 @@ impl Member {
 
     /// Joins, checks the group's offset, and commits a few times.
     async fn session(&mut self) -> Result<(), ErrorCode> {
-        let generation = self.join().await?;
+        self.join().await?;
         let found = committed(&mut self.caller, self.site, (self.group, PLAIN[0])).await?;
         if !self.offsets.contains(&found) {
             let rule = match found < *self.offsets.start() {
@@ -118,15 +109,19 @@ impl Member {
             self.caller.accuse(rule, what);
         }
         let times = self.caller.dice.between(1, 4);
-        self.commit_on(generation, times).await
+        self.commit_on(times).await
     }
 
-    async fn commit_on(&mut self, generation: i32, times: u64) -> Result<(), ErrorCode> {
+    async fn commit_on(&mut self, times: u64) -> Result<(), ErrorCode> {
         for _ in 0..times {
             let inputs = self.caller.desk().ledger.inputs;
             let offset = (*self.offsets.end() + 1).min(inputs);
             self.offsets = *self.offsets.start()..=offset;
-            self.commit(generation, (PLAIN[0], offset)).await?;
+            let (target, request) = (
+                self.target(),
+                self.member.commit(&[(PLAIN[0].named(), offset)]),
+            );
+            self.caller.check(self.site, &target, &request).await?;
             self.offsets = offset..=offset;
             self.caller.desk().ledger.succeeded(self.group, self.site);
             self.caller.pause(50, 300).await;
@@ -135,91 +130,47 @@ impl Member {
     }
 
     fn join_request(&self) -> JoinGroupRequest {
-        let protocol = JoinGroupRequestProtocol::default()
-            .with_name(StrBytes::from_static_str("range"))
-            .with_metadata(consumer_protocol(&[]));
-        JoinGroupRequest::default()
-            .with_group_id(self.group_id())
-            .with_member_id(self.id.clone())
+        let subscription = subscription(0, &[PLAIN[0].0], &[], -1);
+        (self.member.join("range", subscription))
             .with_session_timeout_ms(1_500)
             .with_rebalance_timeout_ms(500)
-            .with_protocol_type(StrBytes::from_static_str("consumer"))
-            .with_protocols(vec![protocol])
     }
 
-    async fn join(&mut self) -> Result<i32, ErrorCode> {
+    async fn join(&mut self) -> Result<(), ErrorCode> {
         let (site, target, request) = (self.site, self.target(), self.join_request());
-        let is_first = |it: &JoinGroupResponse| it.error_code == ErrorCode::MemberIdRequired.code();
-        let code = |it: &JoinGroupResponse| Some(if is_first(it) { 0 } else { it.error_code });
-        let joined = self.caller.check((site, &target), &request, code).await;
-        if joined.as_ref().err() == Some(&ErrorCode::UnknownMemberId) {
-            self.id = StrBytes::default();
+        let joined = self.caller.check(site, &target, &request).await;
+        if joined == Err(ErrorCode::UnknownMemberId) {
+            self.member.id = StrBytes::new();
         }
         let joined = joined?;
-        self.id = joined.member_id.clone();
-        if is_first(&joined) {
+        (self.member.id, self.member.epoch) = (joined.member_id.clone(), joined.generation_id);
+        if joined.error_code != 0 {
             return Err(ErrorCode::MemberIdRequired);
         }
-        let own = SyncGroupRequestAssignment::default()
-            .with_member_id(self.id.clone())
-            .with_assignment(consumer_protocol(&[1, 0]));
-        let request = SyncGroupRequest::default()
-            .with_group_id(self.group_id())
-            .with_generation_id(joined.generation_id)
-            .with_member_id(self.id.clone())
-            .with_protocol_type(joined.protocol_type)
-            .with_protocol_name(joined.protocol_name)
-            .with_assignments(vec![own]);
-        let synced = (self.caller).check((site, &target), &request, |it| Some(it.error_code));
-        synced.await.map(|_| joined.generation_id)
-    }
-
-    async fn commit(
-        &mut self,
-        generation: i32,
-        (part, offset): (Part, i64),
-    ) -> Result<(), ErrorCode> {
-        let partition = OffsetCommitRequestPartition::default()
-            .with_partition_index(part.1)
-            .with_committed_offset(offset);
-        let offsets = OffsetCommitRequestTopic::default()
-            .with_name(topic(part))
-            .with_partitions(vec![partition]);
-        let request = OffsetCommitRequest::default()
-            .with_group_id(self.group_id())
-            .with_generation_id_or_member_epoch(generation)
-            .with_member_id(self.id.clone())
-            .with_topics(vec![offsets]);
-        let code =
-            |it: &OffsetCommitResponse| Some(it.topics.first()?.partitions.first()?.error_code);
-        let (site, target) = (self.site, self.target());
-        let committed = self.caller.check((site, &target), &request, code).await;
-        committed.map(drop)
+        let own = (self.member.id.clone(), assignment(&[PLAIN[0].named()]));
+        let request = self.member.sync(joined, vec![own]);
+        self.caller.check(site, &target, &request).await.map(drop)
     }
 
     fn target(&self) -> Target {
         Target::Group(self.group.to_owned())
-    }
-
-    fn group_id(&self) -> GroupId {
-        GroupId(StrBytes::from_static_str(self.group))
     }
 }
 
 /// Commits an offset close to the end for [`BOOKMARK`], at the new cluster.
 pub(super) async fn set_bookmark(caller: &mut Caller) -> Result<(), Broken> {
     let (group, part) = BOOKMARK;
-    let mut member = Member::new(caller.another(), group);
-    member.site = Site::New;
+    let (mut committer, target) = (caller.another(), Target::Group(group.to_owned()));
     let back = i64::from(caller.dice.small(0, 12));
     let end = caller
         .until("a bookmark", async |it| read(it, Site::New, part).await)
         .await?
         .extent
         .end;
+    let request = Member::outside(group.into()).commit(&[(part.named(), (end - back).max(0))]);
     let commit = async |_: &mut Caller| {
-        let done = member.commit(-1, (part, (end - back).max(0))).await;
-        done.map_err(|it| it.name().to_owned())
+        let done = committer.check(Site::New, &target, &request).await;
+        done.map(drop).map_err(|it| it.name().to_owned())
     };
     caller.until("a bookmark", commit).await
 }
@@ -230,34 +181,9 @@ pub(super) async fn committed(
     site: Site,
     (group, part): (&'static str, Part),
 ) -> Result<i64, ErrorCode> {
-    let wanted = OffsetFetchRequestTopic::default()
-        .with_name(topic(part))
-        .with_partition_indexes(vec![part.1]);
-    let request = OffsetFetchRequest::default()
-        .with_group_id(GroupId(StrBytes::from_static_str(group)))
-        .with_topics(Some(vec![wanted]))
-        .with_require_stable(true);
-    let first = |it: &OffsetFetchResponse| {
-        let found = it.topics.first()?.partitions.first()?;
-        Some((found.error_code, found.committed_offset))
-    };
-    let code = |it: &OffsetFetchResponse| match it.error_code {
-        0 => Some(first(it)?.0),
-        code => Some(code),
-    };
+    let request = Member::outside(group.into()).fetch_offsets(&[part.named()]);
+    let request = request.with_require_stable(true);
     let target = Target::Group(group.to_owned());
-    let answer = caller.check((site, &target), &request, code).await?;
-    Ok(first(&answer).map_or(0, |it| it.1.max(0)))
-}
-
-/// A subscription to [`PLAIN`] in version 0. With a count and indexes of partitions it is an assignment.
-fn consumer_protocol(partitions: &[i32]) -> Bytes {
-    let (mut bytes, name) = (BytesMut::new(), PLAIN[0].0);
-    bytes.put_i16(0);
-    bytes.put_i32(1);
-    bytes.put_u16(u16::try_from(name.len()).unwrap_or(0));
-    bytes.put_slice(name.as_bytes());
-    partitions.iter().for_each(|it| bytes.put_i32(*it));
-    bytes.put_i32(-1);
-    bytes.freeze()
+    let answer = caller.check(site, &target, &request).await?;
+    Ok(answer.topics[0].partitions[0].committed_offset.max(0))
 }

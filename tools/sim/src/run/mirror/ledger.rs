@@ -9,6 +9,7 @@ use chronik_model::{PartitionIndex, TopicName};
 use super::case::{MirrorCase, Terms};
 use super::desk::Site;
 use crate::checker::Rule;
+use crate::client::catalog::Partition;
 
 /// A partition, by the name of its topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,6 +26,10 @@ pub(super) const FRAIL: Part = Part("frail", 0);
 pub(super) const PARTS: [Part; 6] = [PLAIN[0], PLAIN[1], DEALS[0], DEALS[1], KEYS, FRAIL];
 
 impl Part {
+    pub(super) const fn named(self) -> Partition {
+        Partition::named(self.0, self.1)
+    }
+
     pub(super) fn leader(self) -> Target {
         let name = TopicName::new(self.0).expect("the name is valid");
         Target::Leader(name, PartitionIndex(self.1))

@@ -6,17 +6,11 @@ use bytes::Bytes;
 use chronik_mirror::verify::{Batch, Extent};
 use chronik_model::batch::{BatchView, RecordView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use chronik_protocol::messages::fetch_response::PartitionData;
-use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use chronik_protocol::messages::{
-    BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, StrBytes,
-    TopicName,
-};
 
 use super::caller::Caller;
 use super::desk::Site;
 use super::ledger::{Claim, PARTS, Part, RecordId};
+use crate::client::requests::{self, EARLIEST};
 
 /// The header that says which record of the ledger this is.
 pub(super) const ID_HEADER: &[u8] = b"id";
@@ -97,12 +91,15 @@ pub(super) fn note(caller: &Caller, log: &Log) {
 /// One attempt to read a partition.
 pub(super) async fn read(caller: &mut Caller, site: Site, part: Part) -> Result<Log, String> {
     let failed = |error: chronik_model::ErrorCode| format!("{site} {part}: {}", error.name());
-    let start = log_start(caller, site, part).await.map_err(failed)?;
+    let request = requests::list_offsets(&[part.named()], EARLIEST);
+    let listed = caller.check(site, &part.leader(), &request).await;
+    let (_, start) = requests::listed(&listed.map_err(failed)?)[0];
     let (mut found, mut position) = (Vec::new(), start);
     loop {
-        let data = fetch(caller, (site, part), position)
-            .await
-            .map_err(failed)?;
+        let request = requests::fetch(part.named(), position, FETCH_BYTES);
+        let request = request.with_max_bytes(FETCH_BYTES).with_isolation_level(1);
+        let reply = caller.check(site, &part.leader(), &request).await;
+        let data = requests::fetched(reply.map_err(failed)?).ok_or("no partition is answered")?;
         let (bytes, before) = (data.records.clone().unwrap_or_default(), position);
         let mut listed: BTreeSet<_> = (data.aborted_transactions.iter().flatten())
             .map(|it| (it.producer_id.0, it.first_offset))
@@ -132,50 +129,6 @@ pub(super) async fn read(caller: &mut Caller, site: Site, part: Part) -> Result<
     }
 }
 
-async fn log_start(
-    caller: &mut Caller,
-    site: Site,
-    part: Part,
-) -> Result<i64, chronik_model::ErrorCode> {
-    let partition = ListOffsetsPartition::default()
-        .with_partition_index(part.1)
-        .with_timestamp(EARLIEST);
-    let wanted = ListOffsetsTopic::default()
-        .with_name(topic(part))
-        .with_partitions(vec![partition]);
-    let request = ListOffsetsRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_topics(vec![wanted]);
-    let code = |it: &ListOffsetsResponse| Some(it.topics.first()?.partitions.first()?.error_code);
-    let answer = caller.check((site, &part.leader()), &request, code).await?;
-    Ok(answer.topics[0].partitions[0].offset)
-}
-
-async fn fetch(
-    caller: &mut Caller,
-    (site, part): (Site, Part),
-    position: i64,
-) -> Result<PartitionData, chronik_model::ErrorCode> {
-    let partition = FetchPartition::default()
-        .with_partition(part.1)
-        .with_fetch_offset(position)
-        .with_partition_max_bytes(FETCH_BYTES);
-    let wanted = FetchTopic::default()
-        .with_topic(topic(part))
-        .with_partitions(vec![partition]);
-    let request = FetchRequest::default()
-        .with_max_bytes(FETCH_BYTES)
-        .with_isolation_level(1)
-        .with_topics(vec![wanted]);
-    let code = |it: &FetchResponse| Some(it.responses.first()?.partitions.first()?.error_code);
-    let mut answer = caller.check((site, &part.leader()), &request, code).await?;
-    Ok(answer.responses.swap_remove(0).partitions.swap_remove(0))
-}
-
-pub(super) fn topic(part: Part) -> TopicName {
-    TopicName(StrBytes::from_static_str(part.0))
-}
-
 /// Which record of the ledger this is. A marker is none.
 pub(super) fn id(record: &RecordView<'_>) -> Option<RecordId> {
     let value = header(record, ID_HEADER)?;
@@ -187,5 +140,4 @@ fn header<'a>(record: &RecordView<'a>, key: &[u8]) -> Option<&'a [u8]> {
     headers.find(|it| it.key == key)?.value
 }
 
-const EARLIEST: i64 = -2;
 const FETCH_BYTES: i32 = 1 << 20;

@@ -7,7 +7,7 @@ use super::audit::{self, Ending};
 use super::caller::{Broken, Caller, unless};
 use super::case::MirrorCase;
 use super::desk::{Desk, Shared, Site};
-use super::groups::{Member, set_bookmark};
+use super::groups::{Consumer, set_bookmark};
 use super::ledger::{DEALS, FRAIL, KEYS, PLAIN};
 use super::writers::{MILL, Producer};
 use super::{operator, reading, traps};
@@ -114,8 +114,8 @@ impl Story {
             handle.spawn(producer("frail").scatter()),
             handle.spawn(producer("dealer").deal()),
             handle.spawn(producer(MILL).transform()),
-            handle.spawn(Member::new(caller.another(), GROUPS[0]).consume(true)),
-            handle.spawn(Member::new(caller.another(), GROUPS[1]).consume(false)),
+            handle.spawn(Consumer::new(caller.another(), GROUPS[0]).consume(true)),
+            handle.spawn(Consumer::new(caller.another(), GROUPS[1]).consume(false)),
             handle.spawn(reading::witness(caller.another())),
             // These are refused until the topics are promoted.
             handle.spawn(local.write_on(PLAIN[0])),

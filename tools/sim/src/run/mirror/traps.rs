@@ -4,32 +4,20 @@ use chronik_mirror::runtime::Target;
 use chronik_model::NodeId;
 use chronik_node::PartitionImage;
 use chronik_protocol::api::Api;
-use chronik_protocol::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
 use chronik_protocol::messages::create_acls_request::AclCreation;
-use chronik_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use chronik_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use chronik_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
 use chronik_protocol::messages::elect_leaders_request::TopicPartitions;
-use chronik_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
 use chronik_protocol::messages::{
-    self, AlterPartitionReassignmentsRequest, CreateAclsRequest, CreatePartitionsRequest,
-    CreateTopicsRequest, DeleteAclsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    ElectLeadersRequest, IncrementalAlterConfigsRequest, StrBytes,
+    CreateAclsRequest, DeleteAclsRequest, ElectLeadersRequest, StrBytes,
 };
 
 use super::caller::{Broken, Caller, unless};
 use super::case::MirrorCase;
 use super::desk::{Desk, Site};
 use super::ledger::{DEALS, FRAIL, KEYS, PLAIN, Part};
-use super::reading::{read, topic};
+use super::reading::read;
 use crate::actor::BrokerId;
+use crate::client::requests::{self, TOPIC};
 use crate::plan::FaultKind;
 
 /// `delete.retention.ms` where tombstones are to go.
@@ -55,31 +43,15 @@ pub(super) async fn create(caller: &mut Caller, last: Part) -> Result<(), Broken
         // The election is asked for. `unclean.leader.election.enable` would be copied, and let the copy lose records too.
         configs.push(("min.insync.replicas", "1".to_owned()));
     }
-    let config = |(key, value)| {
-        CreatableTopicConfig::default()
-            .with_name(StrBytes::from_static_str(key))
-            .with_value(Some(StrBytes::from_string(value)))
-    };
-    let wanted = CreatableTopic::default()
-        .with_name(topic(last))
-        .with_num_partitions(last.1 + 1)
-        .with_replication_factor(if is_unclean { 2 } else { -1 })
-        .with_configs(configs.into_iter().map(config).collect());
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![wanted])
-        .with_timeout_ms(500);
+    let topic = requests::new_topic(last.0, last.1 + 1, &configs);
+    let topic = topic.with_replication_factor(if is_unclean { 2 } else { -1 });
+    let request = requests::create_topics(vec![topic], 500);
     bring_about(caller, &request, |desk| state(desk, last).is_some()).await
 }
 
 /// Gives [`DEALS`] a partition more.
 pub(super) async fn grow(caller: &mut Caller) -> Result<(), Broken> {
-    let wanted = CreatePartitionsTopic::default()
-        .with_name(topic(DEALS[0]))
-        .with_assignments(None)
-        .with_count(3);
-    let request = CreatePartitionsRequest::default()
-        .with_topics(vec![wanted])
-        .with_timeout_ms(500);
+    let request = requests::grow(DEALS[0].0, 3, 500);
     bring_about(caller, &request, |it| {
         state(it, Part(DEALS[0].0, 2)).is_some()
     })
@@ -89,9 +61,7 @@ pub(super) async fn grow(caller: &mut Caller) -> Result<(), Broken> {
 /// Removes [`FRAIL`], and creates it again.
 pub(super) async fn recreate(caller: &mut Caller) -> Result<(), Broken> {
     caller.tell("the source's topic is created again");
-    let request = DeleteTopicsRequest::default()
-        .with_topic_names(vec![topic(FRAIL)])
-        .with_timeout_ms(500);
+    let request = requests::delete_topic(FRAIL.0, 500);
     bring_about(caller, &request, |it| {
         it.image(Site::Old).is_some() && state(it, FRAIL).is_none()
     })
@@ -102,7 +72,7 @@ pub(super) async fn recreate(caller: &mut Caller) -> Result<(), Broken> {
 /// Denies everybody everything on [`FRAIL`], or ends that.
 pub(super) async fn deny(caller: &mut Caller, is_denied: bool) -> Result<(), Broken> {
     caller.tell(format!("the source denies {FRAIL}: {is_denied}"));
-    let (name, anybody) = (topic(FRAIL).0, StrBytes::from_static_str("User:*"));
+    let (name, anybody) = (FRAIL.0.into(), StrBytes::from_static_str("User:*"));
     let acl = AclCreation::default()
         .with_resource_type(TOPIC)
         .with_resource_name(name)
@@ -133,14 +103,8 @@ pub(super) async fn deny(caller: &mut Caller, is_denied: bool) -> Result<(), Bro
 
 /// Raises `delete.retention.ms` of [`KEYS`]. A copier asks for that if faults make a new copy take longer.
 pub(super) async fn keep_tombstones(caller: &mut Caller) -> Result<(), Broken> {
-    let config = AlterableConfig::default()
-        .with_name(StrBytes::from_static_str("delete.retention.ms"))
-        .with_value(Some(StrBytes::from_static_str("86400000")));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(topic(KEYS).0)
-        .with_configs(vec![config]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let configs = vec![("delete.retention.ms", "86400000".to_owned())];
+    let request = requests::set_configs(TOPIC, vec![(KEYS.0.into(), configs)]);
     let attempt = async |caller: &mut Caller| {
         let answer = caller.ask(Site::Old, &Target::Any, &request).await;
         let code = answer.map(|it| it.responses[0].error_code);
@@ -158,12 +122,7 @@ pub(super) async fn delete_records(caller: &mut Caller) {
     caller.tell(format!("the source deletes the records before {offset}"));
     let below = caller.desk().ledger.deleted_below;
     caller.desk().ledger.deleted_below = below.max(offset);
-    let wanted = DeleteRecordsTopic::default()
-        .with_name(topic(FRAIL))
-        .with_partitions(vec![DeleteRecordsPartition::default().with_offset(offset)]);
-    let request = DeleteRecordsRequest::default()
-        .with_topics(vec![wanted])
-        .with_timeout_ms(500);
+    let request = requests::delete_records(FRAIL.named(), offset, 500);
     caller.ask(Site::Old, &FRAIL.leader(), &request).await;
 }
 
@@ -178,14 +137,8 @@ pub(super) async fn elect(caller: &mut Caller, part: Part, times: i32) -> Result
         }
         let mut replicas = known.replicas.to_vec();
         replicas.sort_by_key(|it| Some(*it) == known.leader);
-        let replicas = replicas.iter().map(|it| messages::BrokerId(it.0));
-        let order = ReassignablePartition::default()
-            .with_partition_index(part.1)
-            .with_replicas(Some(replicas.collect()));
-        let order = ReassignableTopic::default()
-            .with_name(topic(part))
-            .with_partitions(vec![order]);
-        let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![order]);
+        let nodes = replicas.iter().map(|it| it.0).collect();
+        let request = requests::reassign(part.named(), Some(nodes));
         caller.ask(Site::Old, &Target::Any, &request).await;
         ask_for_election(caller, part, PREFERRED).await;
         caller.pause(0, 15).await;
@@ -236,7 +189,7 @@ pub(super) const ELECTED: [(Part, i32); 3] = [
 
 async fn ask_for_election(caller: &mut Caller, part: Part, kind: i8) {
     let wanted = TopicPartitions::default()
-        .with_topic(topic(part))
+        .with_topic(part.named().name())
         .with_partitions(vec![part.1]);
     let request = ElectLeadersRequest::default()
         .with_election_type(kind)
@@ -265,8 +218,7 @@ fn state(desk: &Desk, part: Part) -> Option<PartitionImage> {
     topic.partitions.get(usize::try_from(part.1).ok()?).cloned()
 }
 
-/// Kafka's numbers in an ACL, and that of a topic among resources.
-const TOPIC: i8 = 2;
+/// Kafka's numbers in an ACL.
 const ALL: i8 = 2;
 const DENY: i8 = 2;
 /// Kinds of ElectLeaders.

@@ -1,29 +1,25 @@
 //! Producers. They follow the operator from one cluster to the other, with their ids and the batch that they are sending.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_mirror::runtime::Target;
-use chronik_model::batch::{BatchBuilder, BatchSpec, Header, ProducerState};
+use chronik_model::ErrorCode;
+use chronik_model::batch::Header;
 use chronik_model::compression::Codec;
-use chronik_model::{ErrorCode, ProducerEpoch, ProducerId};
-use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use chronik_protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
-use chronik_protocol::messages::{
-    self, EndTxnRequest, GroupId, InitProducerIdRequest, ProduceRequest, ProduceResponse, StrBytes,
-    TransactionalId, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
-};
+use chronik_protocol::api::Api;
 
 use super::caller::{Caller, passes};
 use super::case::MirrorCase;
 use super::desk::Site;
 use super::groups::committed;
 use super::ledger::{Claim, DEALS, End, FRAIL, KEYS, PLAIN, Part, RecordId, Sent};
-use super::reading::{ID_HEADER, topic};
+use super::reading::ID_HEADER;
 use crate::checker::Rule;
+use crate::client::api::Request;
+use crate::client::group::Member;
+use crate::client::producer::ProducerSession;
+use crate::client::requests::produced;
 
 /// The transformer's name, which is also that of its group and its transactional id.
 pub(super) const MILL: &str = "mill";
@@ -35,9 +31,9 @@ pub(super) struct Producer {
     name: &'static str,
     /// `None` follows the operator.
     site: Option<Site>,
-    /// With the site of its last use.
-    id: Option<(i64, i16, Site)>,
-    sequences: BTreeMap<Part, i32>,
+    session: ProducerSession,
+    /// The site that has given it its id or epoch.
+    id_from: Site,
     /// The open one, by its place in the ledger.
     transaction: Option<usize>,
     /// Its batches are no larger than a marker.
@@ -47,13 +43,13 @@ pub(super) struct Producer {
 }
 
 impl Producer {
-    pub(super) const fn new(caller: Caller, name: &'static str, site: Option<Site>) -> Self {
+    pub(super) fn new(caller: Caller, name: &'static str, site: Option<Site>) -> Self {
         Self {
             caller,
             name,
             site,
-            id: None,
-            sequences: BTreeMap::new(),
+            session: ProducerSession::default(),
+            id_from: Site::Old,
             transaction: None,
             is_tiny: false,
             linger_ms: 0,
@@ -64,7 +60,7 @@ impl Producer {
     pub(super) async fn write_on(mut self, part: Part) {
         while self.caller.is_working() {
             self.caller.rest(30, 300).await;
-            if self.id.is_none() && self.init(false).await.is_err() {
+            if self.session.id.is_none() && self.init(false).await.is_err() {
                 continue;
             }
             if let Err(error) = self.write(part, None, u32::MAX).await {
@@ -73,7 +69,7 @@ impl Producer {
                     let what = format!("{} gets {} in {part}", self.name, error.name());
                     self.caller.accuse(Rule::Protocol, what);
                 }
-                self.id = None;
+                self.session.id = None;
             }
         }
     }
@@ -124,7 +120,7 @@ impl Producer {
                 continue;
             };
             let Some((_, input)) = position.take().filter(|(known, _)| *known == site) else {
-                if self.id.is_some() || self.init(true).await.is_ok() {
+                if self.session.id.is_some() || self.init(true).await.is_ok() {
                     let found = committed(&mut self.caller, site, (MILL, PLAIN[0]))
                         .await
                         .ok();
@@ -149,16 +145,16 @@ impl Producer {
     /// One transaction. Returns the site that has acknowledged its commit.
     async fn transact(&mut self, parts: &[Part], input: Option<i64>) -> Option<Site> {
         let site = self.site.or_else(|| self.caller.serving())?;
-        if self.id.is_none() {
+        if self.session.id.is_none() {
             self.init(true).await.ok()?;
         }
-        let (began, has_moved) = (self.caller.now(), self.id?.2 != site);
+        let (began, has_moved) = (self.caller.now(), self.id_from != site);
         let number = self.caller.desk().ledger.transactions.len();
         self.caller.desk().ledger.transactions.push(End::Aborted);
         self.transaction = Some(number);
         let mut filled = self.fill(parts, input).await;
         if has_moved && self.caller.terms.case == MirrorCase::Fenced {
-            let is_in_time = self.caller.now().since(began) < TRANSACTION_TIMEOUT;
+            let is_in_time = self.caller.now() < began.plus_ms(TRANSACTION_TIMEOUT_MS.into());
             if let Some(error) = filled.err().filter(|it| !passes(*it) && is_in_time) {
                 let what = format!("{} gets {} after the move", self.name, error.name());
                 self.caller.accuse(Rule::Protocol, what);
@@ -175,7 +171,7 @@ impl Producer {
             self.caller.desk().ledger.transactions[number] = End::Unknown;
         }
         let ended = self.end(commits).await;
-        self.id = self.id.filter(|_| ended.is_ok());
+        self.session.id = self.session.id.filter(|_| ended.is_ok());
         let site = ended.ok().filter(|_| commits)?;
         let ledger = &mut self.caller.desk().ledger;
         ledger.transactions[number] = End::Committed(site);
@@ -189,58 +185,35 @@ impl Producer {
             let most_ms = self.caller.dice.pick(&[0, 0, 150]);
             self.caller.pause(0, most_ms).await;
         }
-        let (Some(input), Some((id, epoch, _))) = (input, self.id) else {
+        let Some(input) = input else {
             return Ok(());
         };
-        let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(input + 1);
-        let offsets = TxnOffsetCommitRequestTopic::default()
-            .with_name(topic(PLAIN[0]))
-            .with_partitions(vec![partition]);
-        let request = TxnOffsetCommitRequest::default()
-            .with_transactional_id(self.transactional_id())
-            .with_group_id(GroupId(StrBytes::from_static_str(MILL)))
-            .with_producer_id(messages::ProducerId(id))
-            .with_producer_epoch(epoch)
-            .with_generation_id(-1)
-            .with_topics(vec![offsets]);
-        let code =
-            |it: &TxnOffsetCommitResponse| Some(it.topics.first()?.partitions.first()?.error_code);
+        let (member, from) = (Member::outside(MILL.into()), PLAIN[0].named());
+        let request = (self.session).commit_offset(&member, from, input + 1, String::new());
         let group = Target::Group(MILL.to_owned());
-        self.insist(&group, &request, ATTEMPTS, code)
-            .await
-            .map(drop)
+        self.insist(&group, &request, ATTEMPTS).await.map(drop)
     }
 
     async fn end(&mut self, commits: bool) -> Result<Site, ErrorCode> {
-        let (id, epoch, _) = self.id.ok_or(ErrorCode::UnknownProducerId)?;
-        let request = EndTxnRequest::default()
-            .with_transactional_id(self.transactional_id())
-            .with_producer_id(messages::ProducerId(id))
-            .with_producer_epoch(epoch)
-            .with_committed(commits);
+        let request = self.session.end(commits);
         let target = Target::Transaction(self.name.to_owned());
-        let ended = self.insist(&target, &request, ATTEMPTS, |it| Some(it.error_code));
-        let (site, answer) = ended.await?;
-        self.id = Some((answer.producer_id.0, answer.producer_epoch, site));
-        self.sequences.clear();
+        let (site, answer) = self.insist(&target, &request, ATTEMPTS).await?;
+        (self.session).begin(answer.producer_id.0, answer.producer_epoch);
+        self.id_from = site;
         Ok(site)
     }
 
     /// Takes a new id or epoch.
     pub(super) async fn init(&mut self, is_transactional: bool) -> Result<(), ErrorCode> {
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(is_transactional.then(|| self.transactional_id()))
-            .with_transaction_timeout_ms(
-                i32::try_from(TRANSACTION_TIMEOUT.as_millis()).unwrap_or(0),
-            );
-        let target = match is_transactional {
-            true => Target::Transaction(self.name.to_owned()),
-            false => Target::Any,
-        };
-        let given = self.insist(&target, &request, ATTEMPTS, |it| Some(it.error_code));
-        let (site, answer) = given.await?;
-        self.id = Some((answer.producer_id.0, answer.producer_epoch, site));
-        self.sequences.clear();
+        let mut target = Target::Any;
+        if is_transactional {
+            self.session = ProducerSession::transactional(self.name);
+            target = Target::Transaction(self.name.to_owned());
+        }
+        let request = self.session.init(TRANSACTION_TIMEOUT_MS);
+        let (site, answer) = self.insist(&target, &request, ATTEMPTS).await?;
+        (self.session).begin(answer.producer_id.0, answer.producer_epoch);
+        self.id_from = site;
         Ok(())
     }
 
@@ -252,28 +225,13 @@ impl Producer {
         attempts: u32,
     ) -> Result<(), ErrorCode> {
         let (records, batch) = self.batch(part, input);
-        let data = PartitionProduceData::default()
-            .with_index(part.1)
-            .with_records(Some(batch));
-        let data = TopicProduceData::default()
-            .with_name(topic(part))
-            .with_partition_data(vec![data]);
-        let request = ProduceRequest::default()
-            .with_transactional_id(self.transaction.map(|_| self.transactional_id()))
-            .with_acks(-1)
-            .with_timeout_ms(500)
-            .with_topic_data(vec![data]);
-        let first = |it: &ProduceResponse| {
-            let found = it.responses.first()?.partition_responses.first()?;
-            Some((found.error_code, found.base_offset))
-        };
-        let (began_at, leader) = (self.caller.serving(), part.leader());
-        let sent = self.insist(&leader, &request, attempts, |it| Some(first(it)?.0));
-        let (site, answer) = sent.await?;
-        let (desk, base) = (
-            &mut *self.caller.desk(),
-            first(&answer).map_or(-1, |it| it.1),
+        let (request, began_at) = (
+            self.session.produce(part.named(), batch, 500),
+            self.caller.serving(),
         );
+        let (site, answer) = self.insist(&part.leader(), &request, attempts).await?;
+        let base = produced(&answer).next().map_or(-1, |it| it.base_offset);
+        let desk = &mut *self.caller.desk();
         if began_at == Some(site.other()) && self.site.is_none() {
             desk.count("batches-repeated-across-a-move");
         }
@@ -295,13 +253,12 @@ impl Producer {
     }
 
     /// Sends a request to the cluster that serves at each attempt, while its error may pass.
-    async fn insist<A: chronik_protocol::api::Api>(
+    async fn insist<R, A: Api<Response = R> + Request<Reply = R>>(
         &mut self,
         target: &Target,
         request: &A,
         attempts: u32,
-        code: impl Fn(&A::Response) -> Option<i16>,
-    ) -> Result<(Site, A::Response), ErrorCode> {
+    ) -> Result<(Site, R), ErrorCode> {
         let terms = self.caller.terms;
         let has_no_gap = attempts == u32::MAX && !terms.case.has_failover() && !terms.shares_ids;
         let mut doubted_at = None;
@@ -314,10 +271,10 @@ impl Producer {
                 continue;
             };
             // The new cluster has given this id to another producer, so this one can not go on there.
-            if self.caller.terms.shares_ids && self.id.is_some_and(|it| it.2 != site) {
+            if terms.shares_ids && self.session.id.is_some() && self.id_from != site {
                 break;
             }
-            match self.caller.check((site, target), request, &code).await {
+            match self.caller.check(site, target, request).await {
                 // That is the fence of a source without an authorizer.
                 Err(ErrorCode::MessageTooLarge) if self.transaction.is_none() => {}
                 // A deposed leader lacks the batches that its heir has taken. A true gap outlasts it.
@@ -346,18 +303,8 @@ impl Producer {
         };
         let count = self.caller.dice.small(1, most);
         let is_packed = !self.is_tiny && self.caller.dice.chance(33);
-        let sequence = self.sequences.entry(part).or_default();
-        let mut builder = BatchBuilder::new(BatchSpec {
-            producer: self.id.map(|(id, epoch, _)| ProducerState {
-                id: ProducerId(id),
-                epoch: ProducerEpoch(epoch),
-                base_sequence: *sequence,
-            }),
-            transactional: self.transaction.is_some(),
-            codec: if is_packed { Codec::Lz4 } else { Codec::None },
-            ..BatchSpec::default()
-        });
-        *sequence += count;
+        let codec = if is_packed { Codec::Lz4 } else { Codec::None };
+        let mut builder = self.session.batch(part.named(), count, codec);
         let first = self.caller.desk().ledger.sent.len();
         for record in (first..).take(count.unsigned_abs() as usize) {
             let keys = match (self.site, self.transaction) {
@@ -395,15 +342,11 @@ impl Producer {
             builder.finish().expect("a small batch").into(),
         )
     }
-
-    fn transactional_id(&self) -> TransactionalId {
-        TransactionalId(StrBytes::from_static_str(self.name))
-    }
 }
 
 /// Of a request in a transaction.
 const ATTEMPTS: u32 = 7;
-const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(3);
+const TRANSACTION_TIMEOUT_MS: i32 = 3_000;
 const VALUE: [u8; 60] = [b'v'; 60];
 /// A leader that was deposed learns of it, or loses its lease, within this time.
 const DEPOSED_LEADER: Duration = Duration::from_secs(5);

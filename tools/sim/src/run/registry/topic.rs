@@ -1,68 +1,81 @@
-//! The registry's topic for code that blocks, in an actor that may not.
+//! The registry's topic for code that blocks, in a script that may not.
 //!
-//! A call without an answer sends its request and fails. When the reply is there, the actor runs the same code again from
+//! A call without an answer sends its request and fails. When the reply is there, the script runs the same code again from
 //! the same state, and the calls get the replies in their order.
-
-use std::slice::Iter;
 
 use bytes::Bytes;
 use chronik_model::batch::batches;
-use chronik_model::{ErrorCode, Mono, Offset};
+use chronik_model::{ErrorCode, Offset};
 use chronik_protocol::ApiKey;
-use chronik_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use chronik_protocol::messages::{
-    CreateTopicsRequest, CreateTopicsResponse, Decodable, Encodable, FetchRequest, FetchResponse,
-    StrBytes, TopicName,
-};
+use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::registry::{
     Append, DEFAULT_TOPIC, End, EndAnswer, Field, RegistryRequest,
 };
-use chronik_protocol::own::{OwnRequest, OwnResponse};
 use chronik_registry::{Appended, Log, Read};
 
-use crate::actor::ActorOutputs;
-use crate::client::connection::{Connection, Reply};
+use crate::actor::Link;
+use crate::client::api::Request;
+use crate::client::catalog::Partition;
+use crate::client::connection::Ticket;
+use crate::client::requests;
+use crate::client::script::Client;
 
-/// One run of the blocking code.
+/// What the blocking code is given.
 #[derive(Debug)]
 pub(super) struct Topic<'a> {
-    /// `None` where the connection has ended.
-    pub(super) replies: Iter<'a, Option<Reply<()>>>,
-    pub(super) connection: &'a mut Connection<()>,
-    pub(super) out: &'a mut ActorOutputs,
-    pub(super) now: Mono,
-    pub(super) segment_bytes: u64,
+    client: &'a mut Client,
+    link: Link,
+    segment_bytes: u64,
+    /// The requests of all runs so far.
+    sent: &'a mut Vec<Ticket>,
+    /// The calls of this run.
+    calls: usize,
     /// What the leader has told in this run.
-    pub(super) end: Offset,
+    end: Offset,
+}
+
+/// Runs `act` again and again, until it has the replies to all its calls.
+pub(super) async fn run<T>(
+    client: &mut Client,
+    segment_bytes: u64,
+    act: impl Fn(&mut Topic<'_>) -> T,
+) -> T {
+    let mut sent = Vec::new();
+    loop {
+        let Some(link) = client.reconnect().await else {
+            continue;
+        };
+        let result = act(&mut Topic {
+            client,
+            link,
+            segment_bytes,
+            sent: &mut sent,
+            calls: 0,
+            end: Offset::ZERO,
+        });
+        match sent.last().filter(|it| !it.is_over()) {
+            Some(ticket) => client.await_end(ticket).await,
+            None => return result,
+        }
+    }
 }
 
 impl Topic<'_> {
-    fn call<A: Decodable>(
-        &mut self,
-        api: (ApiKey, i16),
-        request: &impl Encodable,
-    ) -> Result<A, String> {
-        let Some(reply) = self.replies.next() else {
-            self.connection.send(self.now, api, request, (), self.out);
-            return Err("the request is on its way".to_owned());
-        };
-        reply.as_ref().ok_or("the connection has ended")?.decode()
+    fn call<Q: Request>(&mut self, version: i16, request: &Q) -> Result<Q::Reply, String> {
+        if self.calls == self.sent.len() {
+            let call = self.client.here().version(version);
+            let ticket = self.client.send_on(self.link, &call, request);
+            self.sent.push(ticket);
+        }
+        self.calls += 1;
+        let reply = self.client.read(&self.sent[self.calls - 1]);
+        reply.ok_or_else(|| "there is no reply".to_owned())
     }
 
     fn fetch(&mut self, from: Offset) -> Result<Bytes, String> {
-        let partition = FetchPartition::default()
-            .with_fetch_offset(from.0)
-            .with_partition_max_bytes(FETCH_BYTES);
-        let topic = FetchTopic::default()
-            .with_topic(NAME)
-            .with_partitions(vec![partition]);
-        let request = FetchRequest::default()
-            .with_max_bytes(FETCH_BYTES)
-            .with_topics(vec![topic]);
-        let answer: FetchResponse = self.call((ApiKey::Fetch, 12), &request)?;
-        let mut partitions = answer.responses.into_iter().flat_map(|it| it.partitions);
-        let found = partitions.next().ok_or("no partition is answered")?;
+        let request = requests::fetch(Partition::named(DEFAULT_TOPIC, 0), from.0, 1 << 20);
+        let found =
+            requests::fetched(self.call(12, &request)?).ok_or("no partition is answered")?;
         match found.error_code {
             0 => Ok(found.records.unwrap_or_default()),
             code => Err(format!("Fetch gets error {code}")),
@@ -71,7 +84,7 @@ impl Topic<'_> {
 
     fn ask(&mut self, request: &RegistryRequest) -> Result<EndAnswer, String> {
         let request = OwnRequest::<{ ApiKey::Registry.code() }>(request.encode());
-        let answer: OwnResponse = self.call((ApiKey::Registry, 0), &request)?;
+        let answer = self.call(0, &request)?;
         Ok(EndAnswer::decode(&answer.0).expect("a broker's answer is well formed"))
     }
 }
@@ -113,18 +126,8 @@ impl Log for Topic<'_> {
             ("flush.messages", "1".to_owned()),
             ("segment.bytes", self.segment_bytes.to_string()),
         ];
-        let settings = settings.map(|(key, value)| {
-            let setting = CreatableTopicConfig::default().with_name(key.into());
-            setting.with_value(Some(value.into()))
-        });
-        let topic = CreatableTopic::default()
-            .with_name(NAME)
-            .with_num_partitions(1)
-            .with_replication_factor(-1)
-            .with_configs(settings.into());
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]);
-        let request = request.with_timeout_ms(2_000);
-        let answer: CreateTopicsResponse = self.call((ApiKey::CreateTopics, 7), &request)?;
+        let topic = requests::new_topic(DEFAULT_TOPIC, 1, &settings);
+        let answer = self.call(7, &requests::create_topics(vec![topic], 2_000))?;
         let code = answer.topics.first().map(|it| it.error_code);
         match code.and_then(ErrorCode::from_code) {
             Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => Ok(()),
@@ -140,6 +143,3 @@ impl Log for Topic<'_> {
         }
     }
 }
-
-const NAME: TopicName = TopicName(StrBytes::from_static_str(DEFAULT_TOPIC));
-const FETCH_BYTES: i32 = 1 << 20;
