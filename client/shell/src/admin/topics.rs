@@ -16,7 +16,7 @@ use super::records::Deletion;
 use super::{Outcomes, outcome};
 use crate::args::KeyValue;
 use crate::client::Client;
-use crate::error::{ClientError, ClientResult, OrRefused};
+use crate::error::{ClientResult, OrRefused};
 use crate::offsets::{KnownOffsets, list_offset};
 
 /// What a new topic is like.
