@@ -147,7 +147,7 @@ impl PartitionStatus {
             end: log.end,
             amounts: Amounts {
                 bucket_bytes: committed.map_or(0, |it| it.all.bytes),
-                local_bytes: log.bytes.and_then(|it| it.try_into().ok()),
+                local_bytes: log.bytes,
                 waiting: log.end.map(|end| waiting(end).unwrap_or(0)),
                 uploaded_ms: committed.and_then(|it| it.root.map(|_| it.uploaded_ms)),
             },

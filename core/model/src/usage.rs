@@ -42,6 +42,7 @@ pub struct StateUsage([Usage; StateKind::ALL.len()]);
 
 /// What a node has of one kind.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::partial_pub_fields, reason = "only `owners` has a bound")]
 pub struct Usage {
     /// How many there are.
     pub count: usize,

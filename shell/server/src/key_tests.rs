@@ -18,6 +18,7 @@ const VALUES: &[&str] = &[
     "0",
     "1",
     "2",
+    "3",
     "7",
     "100",
     "5000",
@@ -114,6 +115,7 @@ fn names_in_code() -> BTreeSet<String> {
         "core/frontend/src/api/tokens.rs",
         "core/controller/src/config_validator.rs",
         "core/model/src/tier/attach.rs",
+        "core/model/src/usage.rs",
         "core/shard/src/throttle.rs",
         "features/schemas/client/src/outside.rs",
         "shell/tls/src/settings.rs",
@@ -121,7 +123,10 @@ fn names_in_code() -> BTreeSet<String> {
         own += &code_of(&repository().join(file));
     }
     let bounds = code_of(&repository().join("core/model/src/config/group_keys.rs"));
-    let bounds = bounds.split('"').filter(|text| text.starts_with("group."));
+    let rows = bounds.split(";\n");
+    let rows = rows.filter(|row| !row.contains("PerTopic AcceptedNoEffect"));
+    let texts = rows.flat_map(|row| row.split('"'));
+    let bounds = texts.filter(|text| text.starts_with("group."));
     // The keys for an outside registry are those of a client, behind a prefix.
     let client = [
         "client/shell/src/login/registry.rs",

@@ -41,6 +41,7 @@ impl Form<'_> {
     #[must_use]
     #[inline]
     #[rustfmt::skip] // A table has one line for each row.
+    #[expect(clippy::too_many_lines, reason = "it is one table")]
     pub fn since(self) -> Option<Level> {
         const ZERO: Option<Level> = Some(Level::ZERO);
         const ONE: Option<Level> = Some(Level::ONE);

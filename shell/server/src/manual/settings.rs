@@ -27,10 +27,10 @@ fn the_page_lists_every_key() {
         let idle = keys.into_iter().filter(|key| !works(key) && !key.internal);
         quoted(idle.map(|key| key.name))
     };
-    assert_eq!(idle(group_keys().collect()), "", "these need a line too");
     page += &format!(
-        "{IDLE}\n- **Topics:** {}\n- **Brokers:** {}\n",
+        "{IDLE}\n- **Topics:** {}\n- **Groups:** {}\n- **Brokers:** {}\n",
         idle(topic_keys().collect()),
+        idle(group_keys().collect()),
         idle(broker_keys().collect())
     );
     check_page("settings.md", &page);

@@ -190,7 +190,8 @@ fn a_reply_gives_up_on_followers_after_eight_seconds_and_the_decision_stays() {
         bench.now.mono = due;
         assert_eq!(bench.step(ShardInput::Tick), vec![timed_out.clone(); count]);
     }
-    assert_eq!(bench.shard.coordinators.transactions.deadline(), None);
+    let id_expiry = Some(start.plus_ms(7 * 24 * 3_600_000));
+    assert_eq!(bench.shard.coordinators.transactions.deadline(), id_expiry);
     assert_eq!((bench.log_end(), bench.jobs()), (Offset(3), 0));
     let shared = &bench.shard.coordinators.transactions.shared;
     assert_eq!(shared.uncommitted.len(), 1);
