@@ -17,6 +17,8 @@ use crate::client::script::{ATTEMPTS, Call, Client, Failure};
 use crate::client::values::write_value;
 use crate::history::{Bookmark, Deed, Part, TxnFact, TxnId, TxnTopic, Written};
 
+type IdAndEpoch = (i64, i16);
+
 /// See KIP-890.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Protocol {
@@ -53,7 +55,7 @@ pub(super) struct Producer {
     /// Records of this transaction.
     records: u64,
     /// Each with the id and epoch under which it may not be sent.
-    strays: Vec<(Call, Stray, Option<(i64, i16)>)>,
+    strays: Vec<(Call, Stray, Option<IdAndEpoch>)>,
 }
 
 impl Producer {
@@ -101,7 +103,7 @@ impl Producer {
     }
 
     /// Producer id and epoch.
-    pub(super) fn id(&self) -> (i64, i16) {
+    pub(super) fn id(&self) -> IdAndEpoch {
         self.session.wire_id()
     }
 
@@ -150,7 +152,7 @@ impl Producer {
         Ok(())
     }
 
-    fn take_id(&mut self, id: (i64, i16), client: &Client) {
+    fn take_id(&mut self, id: IdAndEpoch, client: &Client) {
         let is_next = id.0 != self.id().0 || id.1 > self.id().1;
         if id.0 < 0 || !(0..i16::MAX).contains(&id.1) || !is_next {
             client.complain(format!("{} goes from {:?} to {id:?}", self.name, self.id()));
