@@ -149,13 +149,6 @@ impl Change {
             name: name.to_string(),
             detail,
         };
-        let acl_line = |action, it: &Acl| {
-            let detail = format!(
-                "{} {} on {} {} ({}) from {}",
-                it.permission, it.operation, it.resource_type, it.name, it.pattern, it.host
-            );
-            line(action, "acl", &it.principal, detail)
-        };
         match self {
             Self::CreateTopic(name, new) => {
                 let counts = [
@@ -188,12 +181,9 @@ impl Change {
                     .map(|it| it.unwrap_or("default"));
                 line("alter", "topic", name, format!("{key}: {old} -> {new}"))
             })),
-            Self::DeleteTopic(name) => vec![line(
-                "delete",
-                "topic",
-                name,
-                "with all its records".to_owned(),
-            )],
+            Self::DeleteTopic(name) => {
+                vec![line("delete", "topic", name, "with all its records".into())]
+            }
             Self::SetPassword(user, mechanisms) => {
                 let action = if current.users.contains_key(user) {
                     "alter"
@@ -221,6 +211,18 @@ impl Change {
             Self::CreateAcls(new) => new.iter().map(|it| acl_line("create", it)).collect(),
             Self::DeleteAcls(old) => old.iter().map(|it| acl_line("delete", it)).collect(),
         }
+    }
+}
+
+fn acl_line(action: &'static str, acl: &Acl) -> Difference {
+    Difference {
+        action,
+        kind: "acl",
+        name: acl.principal.clone(),
+        detail: format!(
+            "{} {} on {} {} ({}) from {}",
+            acl.permission, acl.operation, acl.resource_type, acl.name, acl.pattern, acl.host
+        ),
     }
 }
 

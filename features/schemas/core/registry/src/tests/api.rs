@@ -29,7 +29,7 @@ fn reads_and_refusals_make_no_topic() {
         POST /subjects/a/versions => error 400
         POST /subjects/a/versions {} => error 42201
         POST /subjects/a/versions {"schema": "{"} => error 42201
-        POST /subjects/a/versions {"schema": "\"int\"", "schemaType": "XML"} => error 422
+        POST /subjects/a/versions {"schema": "\"int\"", "schemaType": "XML"} => error 42201
         POST /subjects/a%0a/versions {"schema": "\"int\""} => error 42208
         POST /subjects/:.a:/versions {"schema": "\"int\""} => error 42208
         PUT /config {"compatibility": "SIDEWAYS"} => error 42203
