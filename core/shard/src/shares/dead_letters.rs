@@ -297,14 +297,18 @@ fn target(view: &ClusterView, key: &ShareKey, config: &DeadLetters) -> Result<Le
     Leader::of(topic, index).map_err(Failure::Passing)
 }
 
+/// As Kafka creates it.
 fn new_topic(config: &DeadLetters) -> NewTopic {
-    let agrees = "errors.deadletterqueue.group.enable".to_owned();
+    let configs = [
+        ("errors.deadletterqueue.group.enable", "true"),
+        ("message.timestamp.type", "CreateTime"),
+    ];
     NewTopic {
         name: config.topic.to_string(),
         partitions: -1,
         replication_factor: -1,
         assignments: Vec::new(),
-        configs: vec![(agrees, Some("true".to_owned()))],
+        configs: Vec::from(configs.map(|it| (it.0.to_owned(), Some(it.1.to_owned())))),
     }
 }
 
