@@ -70,8 +70,8 @@ OF_THE_PROCESS = (
     r"(formation|shutdown)\.timeout\.ms",
     r"log\.(format|level)",
     r"metrics\.(kafka\.names\.enable|partition\.level)",
-    r"(metrics|rest|search)\.listener",
-    r"registry\.[a-z.]+",
+    r"(metrics|search)\.listener",
+    r"(registry|rest)\.[a-z.]+",
     r"org\.apache\.kafka\.sasl\.oauthbearer\.allowed\.urls",
 )
 # They change while a broker runs, where Kafka needs a restart.
