@@ -45,7 +45,7 @@ def jars(profile: str) -> str:
 
 
 class Deployment:
-    """The program runs in `folder`, where `client.properties` has the settings of `client`. The test is a super user."""
+    """The program runs in `folder`, where `client.properties` has the settings of `client`."""
 
     def __init__(self, cluster: Cluster, folder: Path, is_secure: bool):
         self.cluster, self.folder, self.is_secure = cluster, folder, is_secure
@@ -125,7 +125,7 @@ class Deployment:
             self.program.wait()
 
     def kill_each_node(self, work: Callable[[], object]) -> None:
-        """Kills and starts one node after the other, so every leader and coordinator. `work` is done around each kill."""
+        """Kills and starts each node in turn, so every leader and coordinator. `work` is done around each kill."""
         for node in self.cluster.nodes:
             work()
             node.kill9()

@@ -1,4 +1,4 @@
-"""Flink's exactly-once sink. Flink 1 uses transaction protocol 1. Flink 2 writes with protocol 2, and resumes with 1."""
+"""Flink's exactly-once sink. Flink 1 uses protocol 1. Flink 2 writes with protocol 2, and resumes with 1."""
 
 from itertools import accumulate, count, islice
 
