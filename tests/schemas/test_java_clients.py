@@ -124,4 +124,4 @@ def test_json_schemas_get_javas_verdict():
     ours = {case["schema"] for case, answer in zip(cases, ask(cases)) if "error" in answer}
     assert theirs - ours == set()
     # The library for draft 2020-12 loads any type, and does not look at the keywords of older drafts.
-    assert {it for it in ours - theirs if not re.search('2020.*"(type|dependencies)"', it)} == set()
+    assert {it for it in ours - theirs if not re.search('2020.*"(type|dependencies|additionalItems)"', it)} == set()

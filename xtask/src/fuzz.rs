@@ -7,10 +7,9 @@ use crate::tidy;
 const GROUPS: &str = include_str!("../../tools/hostile/groups.txt");
 const USUAL_SECONDS: u32 = 600;
 /// Naming the server gives the dependencies the features that they have in the dev build.
-const BUILD: [&str; 7] = [
+const BUILD: [&str; 6] = [
     "build",
     "--locked",
-    "--target-dir=target",
     "--package=chronik-server",
     "--package=chronik-hostile",
     "--features=chronik-hostile/libfuzzer",
@@ -52,6 +51,7 @@ pub(crate) fn run(arguments: &[&str]) -> Result<(), String> {
         }
     }
     let root = tidy::root();
+    let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
     if builds {
         let wrapper = root.join("tools/hostile/instrument");
         succeed(
@@ -70,7 +70,7 @@ pub(crate) fn run(arguments: &[&str]) -> Result<(), String> {
             format!("-artifact_prefix={corpus}-"),
             corpus,
         ];
-        let mut fuzzer = Command::new(root.join("target/debug/examples/fuzz"));
+        let mut fuzzer = Command::new(target.join("debug/examples/fuzz"));
         succeed(fuzzer.env("CHRONIK_FUZZ", group).args(FLAGS).args(own))?;
     }
     Ok(())

@@ -53,9 +53,9 @@ pub enum EntityType {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Entity<'a> {
     pub kind: EntityType,
-    path: &'a str,
+    pub path: &'a str,
     /// Another path by which a request may name it. Several may share it.
-    alias: &'a str,
+    pub alias: &'a str,
 }
 
 /// Is given an entity and its tags. It returns new tags, or `None` to keep them.

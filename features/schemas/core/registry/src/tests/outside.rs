@@ -102,7 +102,7 @@ fn every_read_gets_the_answer_of_the_outside_registry_and_no_write_reaches_it() 
     let (end, body) = (node.far.registry.log.end, order(1));
     for line in lines(&node) {
         let answer = node.send(&line, &body);
-        if line.starts_with("PUT") || line.starts_with("DELETE") {
+        if line.starts_with("PUT") || line.starts_with("DELETE") || line.ends_with("/tags") {
             assert_eq!((answer, node.far.heard.len()), (Err(42205), 0), "{line}");
         } else if !line.ends_with("survey") {
             assert_eq!(answer, node.far.registry.send(&line, &body), "{line}");

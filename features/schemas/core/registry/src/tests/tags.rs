@@ -8,6 +8,33 @@ const PROTOBUF: &str = r#"syntax = "proto3"; package shop; message Order { map<s
     message Pay { oneof by { string card = 1 [(confluent.field_meta).doc = "kept"]; } } }"#;
 const JSON: &str = r#"{"type":"object","properties":{"pay":{"oneOf":[
     {"type":"object","properties":{"card":{"type":"string"}}},{"type":"null"}]}}}"#;
+const IN_JSON: &str = r#""type":"string","confluent:tags":["PII","PCI"]"#;
+const IN_PROTOBUF: &str = r#"[(confluent.field_meta) = { doc: "kept", tags: ["PII", "PCI"] }]"#;
+/// Each with a text, the paths of a record and of a field, another path of that field, and its printed tags.
+const FORMATS: [(&str, &str, [&str; 3], &str); 3] = [
+    (
+        "AVRO",
+        AVRO,
+        ["shop.Order", "shop.Pay.card", "Pay.card"],
+        IN_JSON,
+    ),
+    (
+        "PROTOBUF",
+        PROTOBUF,
+        ["Order", "Order.Pay.card", ".Order.Pay.by.card"],
+        IN_PROTOBUF,
+    ),
+    (
+        "JSON",
+        JSON,
+        [
+            "object",
+            "object.pay.oneof.1.object.card",
+            "allof.1.object.pay.oneof.1.object.card",
+        ],
+        IN_JSON,
+    ),
+];
 
 fn tags(kind: &str, path: &str, tags: &[&str]) -> Value {
     json!({"schemaEntity": {"entityPath": path, "entityType": kind}, "tags": tags})
@@ -21,32 +48,7 @@ fn latest(registry: &mut Registry, query: &str) -> Value {
 
 #[test]
 fn tags_are_added_found_propagated_and_removed_in_each_format() {
-    let in_json = r#""type":"string","confluent:tags":["PII","PCI"]"#;
-    let in_protobuf = r#"[(confluent.field_meta) = { doc: "kept", tags: ["PII", "PCI"] }]"#;
-    for (format, text, [record, field, alias], printed) in [
-        (
-            "AVRO",
-            AVRO,
-            ["shop.Order", "shop.Pay.card", "Pay.card"],
-            in_json,
-        ),
-        (
-            "PROTOBUF",
-            PROTOBUF,
-            ["Order", "Order.Pay.card", ".Order.Pay.by.card"],
-            in_protobuf,
-        ),
-        (
-            "JSON",
-            JSON,
-            [
-                "object",
-                "object.pay.oneof.1.object.card",
-                "allof.1.object.pay.oneof.1.object.card",
-            ],
-            in_json,
-        ),
-    ] {
+    for (format, text, [record, field, alias], printed) in FORMATS {
         let registry = &mut Registry::default();
         let body = |text: &str, more| with(json!({"schemaType": format, "schema": text}), &more);
         let of_field = |path| tags("sr_field", path, &["PII", "PCI"]);

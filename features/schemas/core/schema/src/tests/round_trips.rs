@@ -181,18 +181,12 @@ fn written(
 /// A type, and a value of it. Types of different `kind` can be branches of one union.
 fn avro(rng: &mut Rng, depth: u32, kind: Option<u64>) -> (String, Vec<u8>) {
     let name = format!("'name':'{}N{}'", pick(rng, &["", "b."]), rng.next_u64());
-    let (text, integer, float) = (
-        pick(rng, &TEXTS).as_bytes(),
-        *pick(rng, &INTEGERS),
-        *pick(rng, &FLOATS),
-    );
-    let sized = |bytes: &[u8]| [&zigzag(bytes.len().try_into().unwrap()), bytes].concat();
+    let (text, integer, float) = scalars(rng);
     let logical = |kind: &str, logical: &str| {
         format!("{{'type':'{kind}','logicalType':'{logical}','precision':5,'scale':2}}")
     };
     let fixed =
         |size: usize, it| logical("fixed", it).replace('}', &format!(",{name},'size':{size}}}"));
-    let inner = |rng: &mut Rng| avro(rng, depth.saturating_sub(1), None);
     match kind.unwrap_or_else(|| rng.below(if depth == 0 { 11 } else { 30 })) {
         0 => ("'null'".to_owned(), Vec::new()),
         1 => ("'boolean'".to_owned(), vec![(integer > 0).into()]),
@@ -246,6 +240,13 @@ fn avro(rng: &mut Rng, depth: u32, kind: Option<u64>) -> (String, Vec<u8>) {
             let (size, logical) = *pick(rng, &[(3, "none"), (12, "duration"), (16, "uuid")]);
             (fixed(size, logical), rng.bytes16()[..size].into())
         }
+        kind => avro_container(rng, depth, kind, &name),
+    }
+}
+
+fn avro_container(rng: &mut Rng, depth: u32, kind: u64, name: &str) -> (String, Vec<u8>) {
+    let inner = |rng: &mut Rng| avro(rng, depth.saturating_sub(1), None);
+    match kind {
         11 => {
             let (items, item) = inner(rng);
             (
@@ -257,7 +258,7 @@ fn avro(rng: &mut Rng, depth: u32, kind: Option<u64>) -> (String, Vec<u8>) {
             let (values, value) = inner(rng);
             (
                 format!("{{'type':'map','values':{values}}}"),
-                [vec![2], sized(text), value, vec![0]].concat(),
+                [vec![2], sized(pick(rng, &TEXTS).as_bytes()), value, vec![0]].concat(),
             )
         }
         13..18 => {
@@ -345,11 +346,7 @@ fn message(rng: &mut Rng, depth: u32, declared: &mut Vec<String>) -> (String, Ve
 
 /// A type, its wire type, and a value without a tag.
 fn protobuf(rng: &mut Rng, depth: u32, declared: &mut Vec<String>) -> (String, u64, Vec<u8>) {
-    let (text, integer, float) = (
-        pick(rng, &TEXTS).as_bytes(),
-        *pick(rng, &INTEGERS),
-        *pick(rng, &FLOATS),
-    );
+    let (text, integer, float) = scalars(rng);
     let (kinds, wire_type, value): (&[&str], _, _) =
         match rng.below(if depth == 0 { 6 } else { 12 }) {
             0 => (
@@ -438,6 +435,19 @@ fn any_message(rng: &mut Rng, depth: u32, declared: &mut Vec<String>) -> (String
 
 fn nested(number: u64, bytes: &[u8]) -> Vec<u8> {
     [&varint(number << 3 | 2), &varint(bytes.len() as u64), bytes].concat()
+}
+
+fn sized(bytes: &[u8]) -> Vec<u8> {
+    [&zigzag(bytes.len().try_into().unwrap()), bytes].concat()
+}
+
+/// A text, an integer and a float.
+fn scalars(rng: &mut Rng) -> (&'static [u8], i64, f32) {
+    (
+        pick(rng, &TEXTS).as_bytes(),
+        *pick(rng, &INTEGERS),
+        *pick(rng, &FLOATS),
+    )
 }
 
 fn zigzag(number: i64) -> Vec<u8> {

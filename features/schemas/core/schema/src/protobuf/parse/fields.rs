@@ -225,7 +225,7 @@ fn default_value(field: &Field, option: &UninterpretedOption) -> Option<String> 
         }
         _ => scalar
             .number(&text)
-            .and(text.parse::<i128>().ok())
+            .and_then(|_| text.parse::<i128>().ok())
             .map(|it| it.to_string()),
     }
 }
