@@ -16,7 +16,7 @@ from confluent_kafka.admin import NewPartitions
 from support import flink_ids, raw, wire
 from support.admin import admin, create_topic, delete_topic, error_code
 from support.codes import final_code
-from support.commands import command, output_of
+from support.commands import command, json_of, output_of
 from support.deadline import PATIENCE_S, watch
 from support.harness import SMALL_JOURNAL, ChronikBroker
 from support.metrics import state_of, true_account
@@ -255,3 +255,11 @@ def test_partitions_that_the_memory_has_no_room_for_are_refused(start_broker):
     assert error_code(client.create_partitions([NewPartitions("first", 120)])["first"]) == POLICY_VIOLATION
     delete_topic(broker.bootstrap, "first")
     create_topic(broker.bootstrap, "second", 60)
+
+
+def test_a_restore_brings_more_partitions_than_clients_may_create(start_broker, tmp_path):
+    source, target = start_broker(SETTINGS), start_broker(SETTINGS | {LIMIT: "200000"})
+    create_topic(source.bootstrap, "orders", 120)
+    output_of(source.bootstrap, "backup", "create", tmp_path / "backup")
+    assert json_of(target.bootstrap, "backup", "restore", tmp_path / "backup")["partitions"] == 120
+    assert LIMIT in command(target.bootstrap, "topic", "create", "new").stderr

@@ -7,7 +7,7 @@ use crate::codec::metadata;
 use crate::controller::{Context, Outcome};
 use crate::record::MetadataRecord;
 use crate::request::{ControllerReply, CreateTopics, RequestError};
-use crate::topics_create::create_topics;
+use crate::topics_create::{ReplicaRoom, create_topics};
 
 /// Leader epochs of a backup lie below this one, so that those of the topic have room to rise.
 const MAX_EPOCH: i32 = i32::MAX / 2;
@@ -40,7 +40,7 @@ pub(crate) fn begin(
         return Outcome::unchanged(ControllerReply::CreateTopics(results.collect()));
     }
     let first_epoch = LeaderEpoch(restore.newest_epoch.0 + 1);
-    let mut outcome = create_topics(context, rng, request);
+    let mut outcome = create_topics(context, rng, request, ReplicaRoom::UNLIMITED);
     let mut more = Vec::new();
     for record in &mut outcome.records {
         if let MetadataRecord::PartitionCreated(partition) = record {

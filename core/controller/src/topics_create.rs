@@ -23,9 +23,10 @@ pub(crate) fn create_topics(
     context: &Context<'_>,
     rng: &mut Rng,
     request: &CreateTopics,
+    room: ReplicaRoom,
 ) -> Outcome {
     let mut batch = Batch::new(context, rng, request.validate_only);
-    batch.room = ReplicaRoom::of(context);
+    batch.room = room;
     let mut results = Vec::with_capacity(request.topics.len());
     for (topic, is_repeated) in once_each(&request.topics, |topic| &topic.name) {
         let result = if is_repeated {
@@ -73,10 +74,13 @@ pub(crate) fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSe
     items.filter(|item| !seen.insert(*item)).collect()
 }
 
-/// How many more replicas a client's request may create. What mirrors and recoveries bring is not limited.
+/// How many more replicas a request may create.
 pub(crate) struct ReplicaRoom(usize);
 
 impl ReplicaRoom {
+    /// For mirrors, restores and recoveries, whose topics exist already.
+    pub(crate) const UNLIMITED: Self = Self(usize::MAX);
+
     pub(crate) fn of(context: &Context<'_>) -> Self {
         let (image, each) = (context.image, context.settings.max_replicas_per_broker);
         let all = each.map(|it| it.saturating_mul(image.brokers().count()));
@@ -112,7 +116,7 @@ impl<'a> Batch<'a> {
             context,
             rng,
             collisions: BTreeMap::new(),
-            room: ReplicaRoom(usize::MAX),
+            room: ReplicaRoom::UNLIMITED,
             partitions: 0,
             validate_only,
             records: Vec::new(),

@@ -12,6 +12,7 @@ use crate::members::unregister::unregister;
 use crate::moves::requests::{elect_leaders, reassign};
 use crate::record::{MetadataRecord, encode_batch};
 use crate::request::{ControllerReply, ControllerRequest};
+use crate::topics_create::ReplicaRoom;
 use crate::{brokers, configs, producer_ids, topics, topics_create};
 
 /// Requests that may wait at once, before and after they are proposed.
@@ -251,7 +252,7 @@ fn handle(
         ControllerRequest::Acls(request) => crate::acls::alter(context.image, request),
         ControllerRequest::DescribeQuorum => unreachable!("consensus answers it"),
         ControllerRequest::CreateTopics(request) => {
-            topics_create::create_topics(context, rng, request)
+            topics_create::create_topics(context, rng, request, ReplicaRoom::of(context))
         }
         ControllerRequest::BeginRestore(request, restore) => {
             crate::restore::begin(context, rng, request, *restore)
