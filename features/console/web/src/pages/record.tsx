@@ -34,8 +34,8 @@ function best(record: KafkaRecord, part: "key" | "value"): Bytes {
   return record[`${part}_error`] ? { ...raw, text: null, hex: hexOf(raw) } : raw;
 }
 
-/** A few controls in a text may be its separators, as in FIX. */
-const isBinary = ({ text, hex }: Bytes) => !!hex || (!!text && 4 * (text.split(BINARY).length - 1) >= text.length);
+/** A few controls in a text may be its separators, as in FIX. And hex would hide the words between many. */
+const isBinary = ({ text, hex }: Bytes) => !!hex || (!!text && !/[ -~]{5}/.test(text) && 4 * (text.split(BINARY).length - 1) >= text.length);
 
 function inline(bytes: Bytes, most = Infinity): ComponentChildren {
   const { text, whole } = bytes;
