@@ -39,9 +39,6 @@ def start(request: pytest.FixtureRequest, scale: float) -> Cluster:
     properties = {
         # The journal's size bounds an entry of the metadata, such as the one that opens all topics.
         "chronik.journal.bytes": str((32 if scale < 0.5 else 64) << 20),
-        # Up to 14 nodes share the cores and the disk of one machine, so a busy one makes the others look sick.
-        "chronik.slow.node.detection.enable": "false",
-        "broker.session.timeout.ms": "60000",
     }
     return Cluster(adopt_all(request, make_nodes(scratch(request), properties, NODES))).start()
 
