@@ -60,8 +60,8 @@ impl<'a> Context<'a> {
     /// Whether the client may do this. The audit log gets a refusal, and an allowed change.
     pub(crate) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let Some(decision) = self.decide(operation, resource) else {
-            // What deletes data leaves a trace without an authorizer, too.
-            if operation == Delete {
+            // A deleted topic has its own event, and Kafka Streams deletes records all the time.
+            if operation == Delete && resource.kind == ResourceType::Group {
                 self.audit(AuditKind::Allowed, || (subject(operation, resource), None));
             }
             return true;
