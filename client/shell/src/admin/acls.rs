@@ -108,7 +108,9 @@ pub fn list(client: &mut Client, selection: &Selection) -> ClientResult<Vec<Acl>
 /// without Alter on the cluster.
 pub fn create(client: &mut Client, selection: &Selection) -> ClientResult<Vec<Acl>> {
     let acls = selection.acls().map_err(ClientError::Usage)?;
-    selection.check_topics().map_err(ClientError::Usage)?;
+    for acl in &acls {
+        acl.check().map_err(ClientError::Usage)?;
+    }
     add(client, &acls).map(|()| acls)
 }
 

@@ -85,10 +85,8 @@ impl Acl {
         if self.resource_type == "cluster" && self.name != CLUSTER_NAME {
             return Err(format!("the name of the cluster is {CLUSTER_NAME}"));
         }
-        let is_foreign = |it: char| !it.is_ascii_alphanumeric() && !"._-".contains(it);
-        if self.resource_type == "topic" && self.name != WILDCARD && self.name.contains(is_foreign)
-        {
-            return Err("no topic can match: give one name, '*' for all, or a prefix without '*' and the pattern prefixed".to_owned());
+        if self.resource_type == "topic" && self.name != WILDCARD {
+            self.check_topic()?;
         }
         // The names of all other resources follow the same rules.
         let alike = Selection {
@@ -100,6 +98,23 @@ impl Acl {
             ..Selection::default()
         };
         alike.check()
+    }
+
+    /// Refuses a name or prefix that no topic can have. Such an ACL of another client can still be found and deleted.
+    fn check_topic(&self) -> Result<(), String> {
+        let name = &self.name;
+        let is_prefix = |text: &str| matches!(text, "." | "..") || TopicName::new(text).is_ok();
+        let why = match TopicName::new(name) {
+            Err(why) if self.pattern != "prefixed" || !is_prefix(name) => why,
+            Ok(_) | Err(_) => return Ok(()),
+        };
+        let remedy = match name.strip_suffix('*').filter(|it| is_prefix(it)) {
+            Some(prefix) => format!(
+                "a prefix has no '*' and the pattern prefixed, as in --topic {prefix} --pattern prefixed"
+            ),
+            None => format!("{why}. Give one name, '*' for all, or a prefix"),
+        };
+        Err(format!("no topic can match '{}': {remedy}", plain(name)))
     }
 }
 
@@ -205,27 +220,6 @@ impl Selection {
                 let name = plain(name);
                 return Err(format!("a principal's type is exact: write User:{name}"));
             }
-        }
-        Ok(())
-    }
-
-    /// Refuses a name or prefix that no topic can have. Such an ACL of another client can still be found and deleted.
-    pub(super) fn check_topics(&self) -> Result<(), String> {
-        let is_prefix = |text: &str| matches!(text, "." | "..") || TopicName::new(text).is_ok();
-        for name in self.topic.iter().filter(|it| *it != WILDCARD) {
-            let why = match TopicName::new(name) {
-                Err(why) if self.pattern != Some("prefixed") || !is_prefix(name) => why,
-                Ok(_) | Err(_) => continue,
-            };
-            let remedy = match name.strip_suffix('*').filter(|it| is_prefix(it)) {
-                Some(prefix) => format!(
-                    "for all that begin with {prefix}, write --topic {prefix} --pattern prefixed"
-                ),
-                None => format!(
-                    "{why}. Give one name to each --topic, '*' for all, or a prefix with --pattern prefixed"
-                ),
-            };
-            return Err(format!("no topic can match '{}': {remedy}", plain(name)));
         }
         Ok(())
     }
