@@ -179,7 +179,7 @@ pub struct DeleteRecordsArgs {
     /// Topics, or some of their partitions (orders:0,2).
     #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
     pub topics: Vec<TopicSelection>,
-    /// The first record that stays: an offset, a time (2026-03-01T12:30:00, -7d), -5 to keep five, or `latest` to delete all.
+    /// The first record that stays: an offset, a time (2026-03-01T12:30:00 in UTC, -7d), -5 to keep five, or `latest` to delete all.
     #[arg(long, alias = "offset", allow_hyphen_values = true)]
     pub before: ResetTo,
     /// Also delete records of an internal topic, if the broker allows it.

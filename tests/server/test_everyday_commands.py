@@ -105,16 +105,28 @@ def test_consume_commits_and_leaves_on_a_signal(run: Shell, tmp_path: Path, kind
     with printed.open("w") as out, subprocess.Popen(line, stdout=out, stderr=out) as consumer:
         try:
             wait_until("the records", PATIENCE_S, lambda: "9" in printed.read_text())
-            assert "NON_EMPTY_GROUP" in run("group delete $T --dry-run", 1)
-            assert "Stop its consumers" in run("group delete-offsets $T --topic $T", 1)
             consumer.send_signal(stop)
             assert consumer.wait(PATIENCE_S) == -stop
         finally:
             consumer.kill()
     assert printed.read_text().split() == list("0123456789")
-    run("group delete $T --dry-run")
     assert run.committed("$T")[0] == 10
     run("group delete $T")
+
+
+@pytest.mark.parametrize("kind", ["", "--share"])
+def test_a_group_with_members_keeps_its_offsets(run: Shell, kind: str):
+    run(f"group reset-offsets $T --topic $T --to-earliest --execute {kind}")
+    run("group delete $T --dry-run")
+    assert run.committed("$T") == [0, 0]
+    line = command_line(run.at, *run.words(f"consume $T -g $T --timeout 2m {kind}"))
+    with subprocess.Popen(line, stdout=subprocess.PIPE) as consumer:
+        try:
+            assert consumer.stdout and consumer.stdout.readline()
+            assert "NON_EMPTY_GROUP" in run("group delete $T --dry-run", 1)
+            assert "Stop its consumers" in run("group delete-offsets $T --topic $T", 1)
+        finally:
+            consumer.kill()
 
 
 def test_a_signal_ends_a_consumer_whose_output_nobody_reads(run: Shell):
@@ -135,6 +147,7 @@ def test_records_are_deleted_after_a_dry_run_or_a_question(run: Shell):
     run("group reset-offsets $T-new --topic $T:1 --to-latest --execute")
     assert "-new has not read 10 " in run("topic delete $T --dry-run")
     assert "[1] ends at offset 0" in run("topic delete-records $T --before 4", 2)
+    assert "in the future" in run("topic delete-records $T --before @1700000000000000000", 2)
     assert "--internal" in run("topic delete-records $T _schemas --before latest", 2)
     run("topic create $T-keys -c cleanup.policy=compact")
     assert "--tombstone" in run("topic delete-records $T $T-keys --before latest", 2)
@@ -238,9 +251,12 @@ def test_the_log_names_who_has_changed_a_topic_without_an_authorizer(run: Shell,
     run("topic alter $T -p 9 --dry-run")
     run("topic alter $T -p 1", 1)
     assert "--internal" in run("topic alter $T __consumer_offsets -p 9", 2)
+    run("group reset-offsets $T --topic $T --to-latest --execute")
+    run("group delete $T")
     for line in ["topic alter $T -p 3", "topic delete-records $T:2 --before 0", "topic delete $T", "produce $T x"]:
         run(line)
-    expected = ["topic created", "partitions added", "DeleteRecords", "DeleteTopics", "topic deleted", "topic created"]
+    # Kafka Streams deletes records all the time, so that has no line.
+    expected = ["topic created", "DeleteGroups", "partitions added", "topic deleted", "topic created"]
     wait_until("the last line", PATIENCE_S, lambda: len(broker.wait_for_line("topic created", topic)) == 2)
     events = [json.loads(it) for it in broker.wait_for_line("chronik_server::audit", topic, "127.0.0.1")]
     assert [it.get("api") or it["message"] for it in events] == expected

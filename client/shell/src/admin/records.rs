@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_client_core::calls::{self, EARLIEST, LATEST, PartitionName};
-use chronik_model::{ErrorCode, Offset, TopicName};
+use chronik_model::{ErrorCode, Offset, TopicName, calendar};
 use chronik_status::config::DeletedRange;
 use serde::Serialize;
 
@@ -24,15 +24,17 @@ pub struct Deletion {
     pub records: u64,
     /// Who would miss some of them.
     pub unread: Unread,
+    /// Those of `partitions`, in the same order.
     #[serde(skip)]
-    names: Vec<PartitionName>,
+    pub names: Vec<PartitionName>,
 }
 
 impl Deletion {
     /// Of all records before a place in each partition.
     ///
     /// # Errors
-    /// Those of [`TopicSelection::resolve`] and [`crate::list_offset`], and [`ClientError::Usage`] for an offset beyond an end.
+    /// Those of [`TopicSelection::resolve`] and [`crate::list_offset`], and [`ClientError::Usage`] for an offset beyond an end
+    /// or a time in the future.
     pub fn plan(
         client: &mut Client,
         topics: &[TopicSelection],
@@ -40,6 +42,13 @@ impl Deletion {
     ) -> ClientResult<Self> {
         let names = TopicSelection::resolve(client, topics)?;
         let (mut known, mut partitions, now_ms) = (KnownOffsets::default(), Vec::new(), now_ms());
+        // A local time, a wrong year or a finer unit would delete everything.
+        if matches!(before, ResetTo::Time(time_ms) if time_ms > now_ms) {
+            return Err(ClientError::Usage(format!(
+                "that time is in the future: it is now {}, or @{now_ms}. Nothing was changed. Delete all records with --before latest",
+                calendar::format(now_ms)
+            )));
+        }
         for (topic, index) in &names {
             let mut offset_at = |time_ms| known.require(client, (topic, *index), time_ms);
             let (start, end) = (offset_at(EARLIEST)?, offset_at(LATEST)?);
