@@ -130,6 +130,8 @@ def test_produce_writes_fastavros_bytes_and_consume_prints_the_line_again(node: 
     options = ("--schema", tmp_path / "order.avsc", "--key-schema", "latest", "-K", "|")
     lines = f'"k"|{LINE}\n\n"k"|{LINE.replace(".10", ".105")}\n"k"|{LINE}\n'
     _, err = node.run("produce", "orders", *options, stdin=lines, status=2)
+    created, err = err.splitlines()
+    assert created == "created topic orders"
     assert err.startswith("line 3 does not fit the schema: total: expected bytes (decimal of precision 30 and scale 2)")
     (record,) = node.records("orders")
     assert record["value_schema"] == {"id": key_id + 1, "type": "AVRO", "name": "shop.Order"}
