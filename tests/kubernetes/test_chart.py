@@ -148,7 +148,7 @@ def test_a_tag_that_yaml_changes_needs_quotes(helm: Helm, tmp_path, tag: str):
 
 def test_labels_and_annotations_reach_their_objects_and_no_selector(helm: Helm):
     values = "--set=commonLabels.team=a,service.annotations.b=c,storage.annotations.d=e,storage.labels.f=g"
-    objects = helm.render("--values", CHART / "examples/production.yaml", values)
+    objects = helm.render("--values", CHART / "examples/production.yaml", values, "--set=apply.file.topics[0].name=t")
     pods = [it["spec"]["template"] for it in objects.values() if "template" in it.get("spec", {})]
     assert {it["metadata"]["labels"]["team"] for it in [*objects.values(), *pods]} == {"a"}
     assert "team" not in str([it.get("spec", {}).get("selector") for it in objects.values()])

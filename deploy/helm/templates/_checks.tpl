@@ -1,6 +1,5 @@
 {{/* Refuses values that can not work. values.schema.json has checked their names and types. */}}
 {{- define "chronik.checks" -}}
-{{- include "chronik.checkTag" . -}}
 {{- include "chronik.checkNodes" . -}}
 {{- include "chronik.checkConfig" . -}}
 {{- include "chronik.checkSecurity" . -}}
@@ -8,6 +7,7 @@
 {{- include "chronik.checkExternalTls" . -}}
 {{- include "chronik.checkChange" . -}}
 {{- include "chronik.checkStep" . -}}
+{{- include "chronik.checkTag" . -}}
 {{- end -}}
 
 {{/*
@@ -19,8 +19,10 @@ to give. So does a tag that is deployed, because --reuse-values makes a float of
   {{- $tag := toJson .Values.image.tag -}}
   {{- $name := include "chronik.name" . -}}
   {{- $isMeant := regexMatch "^20[2-9][0-9](0[1-9]|1[0-2])(0[1-9]|[12][0-9]|3[01])[0-9]{0,6}$" $tag -}}
-  {{- $pod := (lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "template" dict) | default (lookup "v1" "Pod" .Release.Namespace (print $name "-0")) -}}
-  {{- range dig "spec" "containers" list $pod -}}
+  {{- $wanted := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "template" "spec" "containers" list -}}
+  {{- /* After a failed rollout, only the pods have the tag of the last good release. */ -}}
+  {{- $running := lookup "v1" "Pod" .Release.Namespace (print $name "-0") | dig "spec" "containers" list -}}
+  {{- range concat $wanted $running -}}
     {{- $isMeant = or $isMeant (splitList "@" .image | first | hasSuffix (print ":" $tag)) -}}
   {{- end -}}
   {{- if not $isMeant -}}
@@ -36,7 +38,7 @@ to give. So does a tag that is deployed, because --reuse-values makes a float of
   {{- fail "image.repository is missing: build deploy/image/Dockerfile, push it to your registry, and set image.repository and image.tag" -}}
 {{- else if regexMatch "[:@][^/]*$" .image.repository -}}
   {{- fail "image.repository has a tag or a digest: move it to image.tag or image.digest" -}}
-{{- else if not (or .image.tag .image.digest) -}}
+{{- else if not (or .image.tag .image.digest (kindIs "float64" .image.tag)) -}}
   {{- fail "image.tag is missing: set it to the tag that you pushed, or set image.digest" -}}
 {{- else if not (regexMatch "^[a-z]([-a-z0-9]{0,49}[a-z0-9])?$" $name) -}}
   {{- fail (printf "%s can not name Services and pods: set fullnameOverride to a letter and up to 50 lower-case letters, digits and dashes" $name) -}}

@@ -36,7 +36,7 @@ spec:
       labels:
         {{- include "chronik.releaseSelector" . | nindent 8 }}
         app.kubernetes.io/component: hook
-        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- with include "chronik.podLabels" . }}{{ nindent 8 . }}{{ end }}
       annotations:
         {{- with .Values.hooks.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
         chronik/client.properties: | {{- include "chronik.clientProperties" . | nindent 10 }}
