@@ -132,7 +132,7 @@ def test_an_empty_group_is_reset_described_and_deleted(servers: Cluster, topic: 
     queue.fill(1, 10)
     reset = lambda *words, status=0: run(queue, "group", "reset-offsets", queue.group, *words, status=status)
     reset("--topic", topic, "--to-offset", 4, "--share", "--execute")
-    listed = {"group": queue.group, "type": "share", "protocol": "share", "state": "Empty", "lag": 6}
+    listed = {"group": queue.group, "type": "share", "protocol": "share", "state": "Empty", "lag": 2 * (10 - 4)}
     assert listed in ask(queue, "group", "list")
     reset("--all-topics", "--to-latest")
     reset("--topic", f"{topic}:1", "--shift-by", 3, "--execute")
