@@ -24,6 +24,7 @@ pub use self::check::{MarkerError, SequenceCheck, SequenceError};
 pub use self::entry::{Entry, RememberedBatch, Unsequenced};
 use self::forgotten::Forgotten;
 use self::idle::{Bounds, IdleProducers};
+use self::packed::Packed;
 use self::producer::{Activity, Producer};
 
 /// Batches remembered per producer, as many as a client may have in flight. Older ones stay until these are durable and
@@ -164,25 +165,26 @@ impl ProducerTable {
         });
     }
 
-    /// Forgets the batches below `start` of the chosen producers, and those of them that have no others.
-    pub(crate) fn forget_before(&mut self, start: Offset, is_chosen: impl Fn(ProducerId) -> bool) {
-        self.retain(
-            |_| true,
-            |id, producer| {
-                if !is_chosen(ProducerId(id)) {
-                    return true;
-                }
-                let gone = producer
-                    .batches
-                    .partition_point(|it| it.last_offset < start);
-                if gone > 0 {
-                    producer.batches.drain(..gone);
-                    producer.forgotten = Forgotten::default();
-                }
-                producer.unsequenced.retain(|it| it.last_offset >= start);
-                producer.newest().is_some()
-            },
-        );
+    /// Forgets the batches below `start` of the producers up to `last_id`, and those of them that have no others.
+    ///
+    /// Each leader of a restored or promoted partition repeats this, so it unpacks nothing when nothing is left to forget.
+    pub(crate) fn forget_before(&mut self, start: Offset, last_id: ProducerId) {
+        let may_have_any =
+            |block: Bounds| block.first_offset < start && block.first_id <= last_id.0;
+        self.retain(may_have_any, |id, producer| {
+            if id > last_id.0 {
+                return true;
+            }
+            let gone = producer
+                .batches
+                .partition_point(|it| it.last_offset < start);
+            if gone > 0 {
+                producer.batches.drain(..gone);
+                producer.forgotten = Forgotten::default();
+            }
+            producer.unsequenced.retain(|it| it.last_offset >= start);
+            producer.newest().is_some()
+        });
     }
 
     /// Whether all entries lie below `end`.
@@ -235,7 +237,9 @@ impl ProducerTable {
     /// The entries that end in a part of the log, by producer.
     pub(crate) fn entries_in(&self, part: Range<Offset>) -> Vec<(ProducerId, Entry)> {
         let mut found = Vec::new();
-        for (id, producer) in self.by_id() {
+        let overlaps =
+            |block: Bounds| block.first_offset < part.end && block.last_offset >= part.start;
+        for (id, producer) in self.active_and(self.idle.iter(overlaps)) {
             let entries = producer.entries();
             let inside = entries.filter(|entry| part.contains(&entry.last_offset()));
             found.extend(inside.map(|entry| (id, entry)));
@@ -367,14 +371,18 @@ impl ProducerTable {
         active.or_else(|| self.idle.get(id.0).map(Cow::Owned))
     }
 
-    /// Unpacks one at a time.
     fn by_id(&self) -> impl Iterator<Item = (ProducerId, Cow<'_, Producer>)> {
+        self.active_and(self.idle.iter(|_| true))
+    }
+
+    /// All active producers and these idle ones, by id. Unpacks one at a time.
+    fn active_and<'a>(
+        &'a self,
+        idle: impl Iterator<Item = Packed<'a>>,
+    ) -> impl Iterator<Item = (ProducerId, Cow<'a, Producer>)> {
         let mut active = Vec::from_iter(&self.active);
         active.sort_unstable_by_key(|(id, _)| **id);
-        let (mut active, mut idle) = (
-            active.into_iter().peekable(),
-            self.idle.iter(|_| true).peekable(),
-        );
+        let (mut active, mut idle) = (active.into_iter().peekable(), idle.peekable());
         std::iter::from_fn(move || {
             match active.next_if(|(id, _)| idle.peek().is_none_or(|it| **id < it.id)) {
                 Some((id, producer)) => Some((ProducerId(*id), Cow::Borrowed(producer))),

@@ -21,7 +21,7 @@ impl LogStore {
     pub fn note_foreign(&mut self, slot: LogSlot, end: Offset, own_ids_end: ProducerId) {
         let producers = &mut self.held_mut(slot).producers;
         if !mutant!(MirroredProducersMistaken) {
-            producers.forget_before(end, |id| id < own_ids_end);
+            producers.forget_before(end, ProducerId(own_ids_end.0.saturating_sub(1)));
         }
         if !mutant!(MirroredCoordinatorEpochCounts) {
             producers.foreign_end = end;

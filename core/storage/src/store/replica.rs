@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use chronik_model::batch::{BatchHeader, batches};
-use chronik_model::{LogId, Offset};
+use chronik_model::{LogId, Offset, ProducerId};
 
 use super::{LogStore, goes_past_journal};
 use crate::journal::frame::WritingFrame;
@@ -88,7 +88,8 @@ impl LogStore {
 
     /// Forgets what producers have written below `start`. Nothing is written: a start may know it again.
     pub fn forget_producers(&mut self, slot: LogSlot, start: Offset) {
-        self.held_mut(slot).producers.forget_before(start, |_| true);
+        let producers = &mut self.held_mut(slot).producers;
+        producers.forget_before(start, ProducerId(i64::MAX));
     }
 
     /// Sets the high watermark of a log that has other replicas. Producer state is kept for any truncation above it.

@@ -23,9 +23,14 @@ impl ProducerTable {
             let offsets = producer.entries().map(|entry| entry.last_offset());
             offsets.filter(is_below).max()
         };
-        let producers = self.by_id();
-        let mut newest: Vec<_> = producers
-            .filter_map(|(id, producer)| Some((last_of(&producer)?, id)))
+        let active = self.active.iter().map(|(id, it)| (last_of(it), *id));
+        let idle = self.idle.iter(|block| block.first_offset < end).map(|it| {
+            let last = Some(it.last_offset).filter(is_below);
+            (last.or_else(|| last_of(&it.unpack())), it.id)
+        });
+        let mut newest: Vec<_> = active
+            .chain(idle)
+            .filter_map(|(last, id)| Some((last?, ProducerId(id))))
             .collect();
         if most < newest.len() {
             newest.select_nth_unstable_by_key(most, |it| Reverse(*it));
@@ -46,7 +51,8 @@ impl ProducerTable {
 
     /// The producers whose newest entry is a batch of a transaction, by id, each with the last offset of that batch.
     pub(crate) fn in_transaction(&self) -> Vec<(ProducerId, Offset)> {
-        let open = self.by_id().filter(|it| it.1.is_in_transaction());
+        let idle = self.idle.iter(|_| true).filter(|it| it.is_in_transaction);
+        let open = self.active_and(idle).filter(|it| it.1.is_in_transaction());
         let lasts = open.filter_map(|(id, it)| Some((id, it.newest()?.last_offset())));
         lasts.collect()
     }

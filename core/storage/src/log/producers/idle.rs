@@ -35,6 +35,10 @@ struct Block {
 /// What holds for all producers of a block. A removal does not narrow it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
+    /// No id is lower.
+    pub(super) first_id: i64,
+    /// No entry ends before this.
+    pub(super) first_offset: Offset,
     /// No entry lies behind this.
     pub(super) last_offset: Offset,
     /// The least [`Producer::active_until_ms`].
@@ -86,7 +90,8 @@ impl IdleProducers {
 
     /// Replaces a producer with the same id.
     pub(super) fn insert(&mut self, id: i64, producer: &Producer) {
-        let (bytes, bounds, index) = (pack(id, producer), Bounds::of(producer), self.block_of(id));
+        let (bytes, bounds) = (pack(id, producer), Bounds::of(id, producer));
+        let index = self.block_of(id);
         let Some(block) = self.blocks.get_mut(index) else {
             return self.push(id, &bytes, bounds);
         };
@@ -111,7 +116,7 @@ impl IdleProducers {
                 this.push(
                     packed.id,
                     &pack(packed.id, &producer),
-                    Bounds::of(&producer),
+                    Bounds::of(packed.id, &producer),
                 );
             }
         });
@@ -218,16 +223,20 @@ impl Block {
 }
 
 impl Bounds {
-    fn of(producer: &Producer) -> Self {
-        let offsets = producer.entries().map(|it| it.last_offset());
+    fn of(id: i64, producer: &Producer) -> Self {
+        let offsets = || producer.entries().map(|it| it.last_offset());
         Self {
-            last_offset: offsets.max().expect("each producer has an entry"),
+            first_id: id,
+            first_offset: offsets().min().expect("each producer has an entry"),
+            last_offset: offsets().max().expect("each producer has an entry"),
             active_until_ms: producer.active_until_ms(),
             has_backlog: producer.has_backlog(),
         }
     }
 
     fn widen(&mut self, other: Self) {
+        self.first_id = self.first_id.min(other.first_id);
+        self.first_offset = self.first_offset.min(other.first_offset);
         self.last_offset = self.last_offset.max(other.last_offset);
         self.active_until_ms = self.active_until_ms.min(other.active_until_ms);
         self.has_backlog |= other.has_backlog;

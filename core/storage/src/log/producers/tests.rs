@@ -385,6 +385,28 @@ fn a_steady_set_of_producers_stays_unpacked_and_is_never_forgotten_for_memory() 
     assert!(!table.has_batches(ProducerId(99)) && table.has_batches(ProducerId(100)));
 }
 
+#[test]
+fn a_leader_that_has_nothing_to_forget_rewrites_no_idle_producer() {
+    let mut table = ProducerTable::default();
+    for id in 0..1_000 {
+        let batch = Sequenced {
+            producer_id: ProducerId(id),
+            ..batch(0, 0, 0)
+        };
+        table.record(&batch, (Offset(id), Offset(id)), Offset(0));
+    }
+    let places = |table: &ProducerTable| {
+        Vec::from_iter(table.idle.iter(|_| true).map(|it| it.bytes.as_ptr()))
+    };
+    for (start, last_id, left) in [(1_000, 299, 700), (500, i64::MAX, 500)] {
+        table.forget_before(Offset(start), ProducerId(last_id));
+        assert_eq!(table.len(), left);
+        let shared = table.clone();
+        table.forget_before(Offset(start), ProducerId(last_id));
+        assert_eq!(places(&table), places(&shared));
+    }
+}
+
 fn random_entry(rng: &mut Rng, offset: i64) -> Entry {
     let mut pick = || usize::try_from(rng.below(4)).unwrap();
     let (last_offset, flag) = (Offset(offset), pick() < 2);
@@ -451,6 +473,14 @@ fn packing_changes_nothing_that_is_known_of_a_producer() {
             "{now}"
         );
         assert_eq!(table.len(), plain.len());
+        let part = Offset(now - 400)..Offset(now - 300);
+        let entries = plain.values().flat_map(Producer::entries);
+        let inside = entries
+            .filter(|it| part.contains(&it.last_offset()))
+            .count();
+        assert_eq!(table.entries_in(part).len(), inside);
+        let open = plain.values().filter(|it| it.is_in_transaction());
+        assert_eq!(table.in_transaction().len(), open.count());
     }
     assert!(table.idle.len() > 100);
 }
