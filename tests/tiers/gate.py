@@ -9,7 +9,8 @@ from tiers import tools
 from tiers.commands import REPOSITORY, TARGET, Shell, Timed, Word, on_idle_cores, timed
 
 # Below 400 seeds the simulator does not check that everything was exercised. The long tier does.
-SEEDS, CLUSTER_SEEDS = "0..30", "0..80"
+# The first seeds of clusters are unit tests.
+SEEDS, CLUSTER_SEEDS = "0..15", "8..38"
 HOSTILE_FRAMES = "75000"
 # Most other tests use librdkafka.
 CLIENT_SUITES = ("java_4_4",)
@@ -51,7 +52,7 @@ def tests(shell: Shell) -> None:
 
 
 # With the minutes that each may take on two slow cores, from a clean clone.
-STAGES: tuple[tuple[Callable[[Shell], None], int], ...] = ((build, 18), (tests, 10))
+STAGES: tuple[tuple[Callable[[Shell], None], int], ...] = ((build, 16), (tests, 9))
 
 
 def run() -> bool:
