@@ -31,7 +31,7 @@ def test_a_week_of_transactional_ids_is_promoted_within_a_second(start_broker, r
     mirror("status", "old", "--wait", WITHIN)
 
     began = time.monotonic()
-    pause = pause_ms(mirror("promote", "old", "--all"))
+    pause = pause_ms(mirror("promote", "old", "--all", "--within", WITHIN))
 
     peaks = f"peaks of {memory_mib(source.pid):.0f} MiB at the source and {memory_mib(target.pid):.0f} MiB here"
     record_property(f"{len(ids)} ids", f"promoted in {time.monotonic() - began:.1f} s, {pause} ms fenced, {peaks}")

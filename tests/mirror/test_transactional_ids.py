@@ -74,7 +74,8 @@ def behind_the_fence(here: Side, source: Side, topic: str) -> Iterator[None]:
 
 def assert_same_ids(here: Side, source: Side, *described: str) -> None:
     assert flink_ids.listed(here.bootstrap) == flink_ids.listed(source.bootstrap)
-    ours, theirs = (it.must("DescribeTransactions", transactionalIds=[*described, *IDS[::50]]) for it in (here, source))
+    some = sorted({*described, *IDS[::50]})
+    ours, theirs = (it.must("DescribeTransactions", transactionalIds=some) for it in (here, source))
     assert ours == theirs
 
 

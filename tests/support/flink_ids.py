@@ -101,6 +101,13 @@ class Pipeline(ExitStack):
         code = _java_hash(key)
         return min(code, 2**32 - code) % 2**31 % len(self._leaders_of(topic))
 
+    def by_leader(self, topic: str, partitions: Iterable[int]) -> list[list[int]]:
+        """The partitions that can share a request."""
+        led = defaultdict(list)
+        for partition in partitions:
+            led[self._leaders_of(topic)[partition]].append(partition)
+        return list(led.values())
+
     def ask(self, requests: Sequence[Routed], code_of: Callable[[bytes], int]) -> list[bytes]:
         """The bodies of the answers, in order. Each must end without an error."""
         answers, deadline = [b""] * len(requests), Deadline(PATIENCE_S)
@@ -149,11 +156,11 @@ def _commit(pipeline: Pipeline, producers: dict[str, tuple[int, int]], topic: st
         wire.string(one): batch_of([one.encode()], (*own, 0), attributes=TRANSACTIONAL).encode()
         for one, own in producers.items()
     }
-    for partition in partitions:
+    for some in pipeline.by_leader(topic, partitions):
         # The transactional id takes the place of the null at the front.
-        bodies = (name + raw.produce_body(topic, {partition: batch})[2:] for name, batch in batches.items())
+        bodies = (name + raw.produce_body(topic, dict.fromkeys(some, batch))[2:] for name, batch in batches.items())
         frames = (wire.request(wire.PRODUCE, raw.PRODUCE_VERSION, 1, body) for body in bodies)
-        pipeline.ask([(topic, partition, frame) for frame in frames], raw.produce_error)
+        pipeline.ask([(topic, some[0], frame) for frame in frames], _produce_code)
     pipeline.ask(of_each(END_TXN, b"\1"), _code)
 
 
@@ -164,6 +171,11 @@ def _to_coordinator(pipeline: Pipeline, api: int, name: str, rest: bytes) -> Rou
 def _code(answer: bytes) -> int:
     """The error code behind the throttle time."""
     return int.from_bytes(answer[4:6], signed=True)
+
+
+def _produce_code(answer: bytes) -> int:
+    """The first error code of any partition, or 0."""
+    return next((code for code, _ in raw.produced(answer).values() if code), 0)
 
 
 @lru_cache(maxsize=4 * AT_ONCE)

@@ -136,7 +136,7 @@ impl Import<'_> {
             // New coordinators load, and each line of progress gives the mirror a new version.
             let over = || Failure::Lost("the order has changed".to_owned());
             while let Err(failure) = self
-                .store(warrant().ok_or_else(over)?, idle.clone(), &mut in_use)
+                .store(warrant().ok_or_else(over)?, &mut idle, &mut in_use)
                 .await
             {
                 let pause = backoff.next_pause(handle.now().mono, handle.random());
@@ -162,8 +162,8 @@ impl Import<'_> {
         for piece in self.left(rest).await?.chunks(PIECE_IDS) {
             let states = describe(self.source, piece).await?;
             states.iter().try_for_each(|it| check_ended(it, topics))?;
-            let copies = states.iter().filter_map(copy_of).collect();
-            self.store(warrant, copies, &mut in_use).await?;
+            let mut copies = states.iter().filter_map(copy_of).collect();
+            self.store(warrant, &mut copies, &mut in_use).await?;
         }
         self.warn(&in_use);
         Ok(())
@@ -197,20 +197,23 @@ impl Import<'_> {
         source::whole(self.source, TRANSACTIONS_TOPIC, list(self.source, &call)).await
     }
 
+    /// After an error, `copies` has those that are still to be stored.
     async fn store(
         &self,
         warrant: Warrant,
-        copies: Vec<ProducerCopy>,
+        copies: &mut Vec<ProducerCopy>,
         in_use: &mut InUse,
     ) -> Result<(), Failure> {
-        let mut left = Vec::new();
-        for (id, answer) in here::import(self.here, self.mirror, warrant, copies).await {
-            left.extend((answer? == Standing::Local).then_some(id));
+        let answers = here::import(self.here, self.mirror, warrant, copies.clone()).await;
+        copies.retain(|it| answers.get(&it.transactional_id).is_none_or(Result::is_err));
+        for (id, answer) in &answers {
+            if matches!(answer, Ok(Standing::Local)) {
+                in_use.count += 1;
+                in_use.named.push(id.clone());
+            }
         }
-        in_use.count += left.len();
-        in_use.named.extend(left);
         in_use.named.truncate(NAMED_IDS);
-        Ok(())
+        answers.into_values().try_for_each(|it| it.map(drop))
     }
 
     fn warn(&self, InUse { count, named }: &InUse) {
