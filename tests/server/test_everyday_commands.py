@@ -110,7 +110,8 @@ def test_consume_commits_and_leaves_on_a_signal(run: Shell, tmp_path: Path, kind
         finally:
             consumer.kill()
     assert printed.read_text().split() == list("0123456789")
-    assert run.committed("$T")[0] == 10
+    # Kafka's start offset of a share group can stay behind the acknowledged records.
+    assert run.json("group describe $T")[0]["partitions"][0]["lag"] == 0
     run("group delete $T")
 
 
