@@ -99,12 +99,13 @@ pub struct PartitionLog {
 }
 
 impl PartitionLog {
-    /// About what its segments, their indexes and its transactions take in memory.
+    /// About what its segments, their indexes, its transactions and the lists of its tail take in memory.
     #[must_use]
     pub fn index_bytes(&self) -> usize {
         let indexes: usize = self.segments.iter().map(|it| it.index.size_bytes()).sum();
         indexes
             + self.segments.capacity() * size_of::<Segment>()
+            + self.tail.list_bytes()
             + self.transactions.ledger.memory_bytes()
     }
 

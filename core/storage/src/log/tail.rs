@@ -13,6 +13,9 @@ use chronik_model::Offset;
 
 use super::segment::TailRun;
 
+/// Room for so many runs is never given back.
+const MIN_CAPACITY: usize = 64;
+
 /// The newest batches of one log, in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
@@ -161,6 +164,16 @@ impl Tail {
             .pop_front_if(|run| run.last_offset < offset)
             .is_some()
         {}
+        // Otherwise each log would keep the room of its largest burst of small batches.
+        if self.runs.capacity() > MIN_CAPACITY.max(4 * self.runs.len()) {
+            self.runs.shrink_to(MIN_CAPACITY.max(2 * self.runs.len()));
+        }
+    }
+
+    /// What its lists take, without the batches.
+    pub(super) fn list_bytes(&self) -> usize {
+        let runs = self.runs.capacity() + self.writing.capacity() + self.held.capacity();
+        runs * size_of::<TailRun>()
     }
 
     /// Drops the batches that do not end before `end`.
@@ -180,5 +193,28 @@ impl Tail {
     pub(crate) fn is_in_order(&self) -> bool {
         self.all()
             .is_sorted_by(|run, next| run.last_offset < next.base_offset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_evicted_burst_leaves_no_large_list() {
+        let mut tail = Tail::default();
+        for offset in (0..10_000).map(Offset) {
+            tail.push_committed(TailRun {
+                base_offset: offset,
+                last_offset: offset,
+                segment: Offset::ZERO,
+                position: 0,
+                bytes: "batch".into(),
+            });
+        }
+        let before = tail.list_bytes();
+        tail.evict_below(Offset(9_990));
+        assert_eq!(tail.iter().count(), 10);
+        assert!(tail.list_bytes() < before / 100);
     }
 }
