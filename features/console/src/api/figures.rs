@@ -59,11 +59,12 @@ pub(super) fn sorted_page<T>(
     let column = names.iter().position(|it| it.name == input.text("sort"));
     let (figures, (shown, page)) = if let Some(column) = column {
         let figures = ask(&all);
-        let sign = if is_reversed { 1.0 } else { -1.0 };
-        let key = |index| (figures.reading(index)).map_or(f64::INFINITY, |it| sign * it[column]);
-        let keys = Vec::from_iter((0..all.len()).map(key));
-        let mut numbered = Vec::from_iter(all.into_iter().enumerate());
-        numbered.sort_by(|a, b| keys[a.0].total_cmp(&keys[b.0]));
+        let sign: f64 = if is_reversed { 1.0 } else { -1.0 };
+        let figure = |index| Some(sign * figures.reading(index)?.get(column)?);
+        let keys = (0..all.len()).map(|index| figure(index).unwrap_or(f64::INFINITY));
+        let mut keyed = Vec::from_iter(keys.zip(all.into_iter().enumerate()));
+        keyed.sort_by(|a, b| a.0.total_cmp(&b.0));
+        let numbered = keyed.into_iter().map(|it| it.1).collect();
         (figures, input.page(numbered))
     } else {
         if is_reversed {
