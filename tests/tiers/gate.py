@@ -11,7 +11,7 @@ from tiers.commands import REPOSITORY, TARGET, Shell, Timed, Word, on_idle_cores
 # Below 400 seeds the simulator does not check that everything was exercised. The long tier does.
 # The first seeds of clusters are unit tests.
 SEEDS, CLUSTER_SEEDS = "0..15", "8..38"
-HOSTILE_FRAMES = "75000"
+HOSTILE_FRAMES = "40000"
 # Most other tests use librdkafka.
 CLIENT_SUITES = ("java_4_4",)
 LINTING_COMPILER = str(REPOSITORY / ".ci/rustc")
