@@ -1,6 +1,7 @@
 //! The simulator with the deliberate bugs compiled in, as a program that is asked.
 
 use std::fmt;
+use std::fs;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -76,12 +77,15 @@ pub(super) struct Simulator {
 }
 
 impl Simulator {
-    /// Builds it.
+    /// Builds it, and moves it from the place of the usual simulator.
     pub(super) fn build() -> Result<Self, String> {
         cargo_with_mutants(&["build", "--locked", "--bin", "chronik-sim"])?;
-        Ok(Self {
-            program: target_folder().join("mutants/debug/chronik-sim"),
-        })
+        let built = target_folder().join("debug/chronik-sim");
+        let program = built.with_file_name("chronik-sim-mutants");
+        fs::copy(&built, &program)
+            .and_then(|_bytes| fs::remove_file(&built))
+            .map_err(|error| format!("cannot move {}: {error}", built.display()))?;
+        Ok(Self { program })
     }
 
     /// All mutants that it has.
@@ -162,16 +166,15 @@ pub(super) fn killed_by_tests() -> Result<Vec<String>, String> {
     Ok(names.map(str::to_owned).collect())
 }
 
-/// Runs cargo with a target folder of its own, as everything is compiled anew for mutants. Returns its output.
+/// Runs cargo with the mutants compiled in. Returns its output.
 fn cargo_with_mutants(args: &[&str]) -> Result<String, String> {
+    let wrapper = tidy::root().join("tools/sim/with-mutants");
     let output = tidy::cargo_command()
         .args(args)
         .current_dir(tidy::root())
-        .env("RUSTFLAGS", "--cfg mutants")
+        .env("RUSTC_WORKSPACE_WRAPPER", wrapper)
         // An incremental build is slower to run.
         .env("CARGO_INCREMENTAL", "0")
-        .env("CARGO_PROFILE_DEV_DEBUG", "0")
-        .env("CARGO_TARGET_DIR", target_folder().join("mutants"))
         .stderr(Stdio::inherit())
         .output()
         .map_err(|error| format!("cannot start cargo: {error}"))?;
