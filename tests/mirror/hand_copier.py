@@ -1,4 +1,4 @@
-"""A copier and a steward by hand: API 10008 with batches that no source has to write."""
+"""A copier and a mirror coordinator by hand: API 10008 with batches that no source has to write."""
 
 import struct
 import uuid

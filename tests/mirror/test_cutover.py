@@ -35,7 +35,7 @@ only_chronik = pytest.mark.parametrize("source", [ChronikBroker], indirect=True)
 
 PROMOTIONS = int(os.environ.get("CHRONIK_PROMOTIONS", "100"))
 GUARDED = AUTHORIZER | {"super.users": "User:ANONYMOUS"}
-# What the steward logs at the beginning of each step.
+# What the mirror coordinator logs at the beginning of each step.
 STEPS = {
     "checking": b"promote: checking",
     "fencing": b"promote: fencing",
@@ -220,19 +220,19 @@ def test_a_fence_is_lifted_to_what_the_operator_has_set(here: Side, source: Side
 @only_chronik
 def test_a_controller_without_a_majority_sets_no_fence(cluster: Cluster, source: Side, topic: str) -> None:
     """The others may have chosen a new one, which has undone the promotion."""
-    steward = cluster.controller()
-    mirrored(Side(steward), source, topic)
+    controller = cluster.controller()
+    mirrored(Side(controller), source, topic)
     producer = source.transaction(topic)
     producer.produce(topic, "in a transaction", partition=0)
     producer.flush(PATIENCE_S)
     command = promotion(cluster.bootstrap, topic)
-    Side(steward).wait_for_status(topic, "transaction open")
+    Side(controller).wait_for_status(topic, "transaction open")
     command.kill()
     command.wait(PATIENCE_S)
-    steward = cluster.controller()
-    for node in cluster.others(steward):
+    controller = cluster.controller()
+    for node in cluster.others(controller):
         os.kill(node.pid, signal.SIGSTOP)
-    wait_until("the controller to step down", PATIENCE_S, lambda: not steward.is_controller())
+    wait_until("the controller to step down", PATIENCE_S, lambda: not controller.is_controller())
 
     source.run("mirror", "unfence", "--topic", topic)
 
@@ -660,7 +660,7 @@ def promotion(bootstrap: str, mirror: str, topic: str | None = None) -> subproce
 def kill_at(
     cluster: Cluster, victim: Node, aim: str, delay_s: float, begin: Callable[[], subprocess.Popen]
 ) -> tuple[subprocess.Popen, str]:
-    """Begins a command, and kills a node once the steward has come to a step. Returns the step at its death."""
+    """Begins a command, and kills a node once the mirror coordinator reaches a step. Returns the step at its death."""
     with ExitStack() as stack:
         logs, said = [stack.enter_context(node.log_path.open("rb")) for node in cluster.nodes], bytearray()
         for log in logs:

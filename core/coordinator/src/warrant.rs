@@ -6,7 +6,7 @@ use chronik_model::{ErrorCode, mutant};
 
 use crate::topics::Topics;
 
-/// The mirror that asks, as its steward knows it.
+/// The mirror that asks, as the mirror coordinator knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warrant {
     /// Its name.

@@ -29,7 +29,7 @@ use super::tiering::Tiering;
 pub(super) struct LedMirror {
     phase: Option<Phase>,
     is_fenced: bool,
-    /// The topic is open, but the log may still lack what follows the seam.
+    /// The topic is open, but the log may still lack what follows the cutover point.
     opening: Option<CutoverPoint>,
     /// The source's log start. The log follows it as far as the high watermark allows, with each append.
     start: Offset,
@@ -78,7 +78,7 @@ pub(super) fn missed_cuts(
     let (partition, known) = (log.partition, log.cut_in);
     let missed = topic.cut_after(partition.partition, known.unwrap_or(LeaderEpoch::NONE));
     let seam = topic.seam(partition.partition);
-    // A log with batches from behind the seam has been compared since all cuts. So has, as a rule, one that lost its note.
+    // A log with batches from after the cutover point has been compared since all cuts. So has, as a rule, one that lost its note.
     let is_behind_seam = seam.is_some_and(|it| log.epochs.latest() > Some(it.leader_epoch));
     let ordered = missed.filter(|_| known.is_some()).map(|cut| cut.end);
     let has_batches = log.log_start < log.log_end && log.epochs.latest().is_some();

@@ -1,8 +1,8 @@
-//! What follows the seam of an opened topic (rule C7). Each leader derives it from its log, so it is written once.
+//! What follows the cutover point of an opened topic (rule C7). Each leader derives it from its log, so it is written once.
 //!
 //! ```text
 //!  the source's batches --|-- a batch without records, for a skip --|-- abort markers --|-- this cluster's batches
-//!                        seam
+//!                   cutover point
 //! ```
 
 use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec, ControlKind, Marker};
