@@ -9,7 +9,7 @@ import pytest
 
 from bench_tool.benching import BOUND_MISSED, OK, Bench, bench, measured, wait_for_records
 from support.admin import admin, create_topic
-from support.deadline import wait_until
+from support.deadline import watch
 from support.harness import Broker
 
 DRIVERS = ["librdkafka", "native"]
@@ -148,4 +148,5 @@ def test_transactions_are_counted_and_read_back(broker: Broker, topic: str, tmp_
     # Each producer has three whole transactions and one of 10 records.
     assert (results["records"], round(results["transactions_per_s"] * results["seconds"])) == (200, 8)
     read = [*common, "--mode", "consume", "--isolation-level", "read_committed"]
-    wait_until("the last markers", 30, lambda: measured(tmp_path, *read)["results"]["records"] == 200)
+    records = lambda: measured(tmp_path, *read)["results"]["records"]
+    assert watch("the last markers", records, lambda count: count >= 200) == 200

@@ -2,6 +2,7 @@
 
 import json
 import logging
+import re
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -22,6 +23,11 @@ LANES = range(3)
 INTERNAL = ("__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas")
 # No fault excuses these errors of a consumer.
 INEXCUSABLE = {*REFUSALS, KafkaError._AUTO_OFFSET_RESET, KafkaError._BAD_MSG}
+# What a command says while a node is away, or a leader, coordinator or controller is elected.
+NOT_YET = re.compile(
+    "cannot (reach|connect)|lost the connection|did not answer|REQUEST_TIMED_OUT|NOT_ENOUGH_REPLICAS"
+    "|NOT_(LEADER|CONTROLLER|COORDINATOR)|_NOT_AVAILABLE|LOAD_IN_PROGRESS"
+)
 # A look may start a process.
 LOOK_INTERVAL_S = 0.5
 
@@ -84,7 +90,7 @@ class Stage:
         return log
 
     def run(self, *words: object) -> Any:
-        """The JSON of an administrator's command. It is repeated until it succeeds."""
+        """The JSON of an administrator's command. It is repeated only after an error of `NOT_YET`."""
         return run_at(self.door.bootstrap, *words, "--command-config", self.door.admin.properties)
 
     def look(self, *words: object) -> Any:
@@ -136,7 +142,8 @@ class Stage:
 
 def run_at(bootstrap: str, *words: object) -> Any:
     attempt = lambda: command(bootstrap, "--output=json", *words)
-    done = watch(f"the success of {words}", attempt, lambda done: done.returncode == 0)
+    done = watch(f"an answer to {words}", attempt, lambda it: it.returncode == 0 or not NOT_YET.search(it.stderr))
+    assert done.returncode == 0, done
     return json.loads(done.stdout or "null")
 
 
@@ -149,9 +156,13 @@ def read_at(bootstrap: str, topic: str, partitions: int, least: int) -> list[lis
         )
         return [Entry(one.offset(), one.key(), one.value()) for one in found]
 
-    deadline = Deadline(PATIENCE_S)
-    while sum(map(len, logs := [read(index) for index in range(partitions)])) < least and not deadline.expired():
+    deadline, logs = Deadline(PATIENCE_S), [read(index) for index in range(partitions)]
+    while sum(map(len, logs)) < least and not deadline.expired():
         time.sleep(LOOK_INTERVAL_S)
+        for index, earlier in enumerate(logs):
+            later = logs[index] = read(index)
+            # Only the end may have been missing.
+            assert_same(later[: len(earlier)], earlier[: len(later)], f"{topic}-{index}, read again")
     return logs
 
 

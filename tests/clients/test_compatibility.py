@@ -65,6 +65,10 @@ def test_only_a_listed_error_of_a_listed_library_and_check_is_repeated():
     assert is_listed("librdkafka_old", "admin-offsets", "Broker: Not leader for partition")
     assert not is_listed("librdkafka_old", "produce-none", "Broker: Not leader for partition")
     assert not is_listed("librdkafka_old", "admin-offsets", "got (0, 69), expected (0, 70)")
+    assert is_listed("sarama", "admin-groups", "list groups: dial tcp: connect: connection refused")
+    assert not is_listed("sarama", "group-of-two", "waited for 9 records: got 8, trouble: connect: connection refused")
+    assert not is_listed("kafka_python", "group-of-two", "waiting for 1 members to share 4 partitions after a join")
+    assert is_listed("kafkajs", "admin-delete-records", "Cannot read properties of undefined (reading 'some')")
     assert not is_listed("franz_go", "admin-offsets", "Broker: Not leader for partition")
 
 

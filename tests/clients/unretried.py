@@ -27,8 +27,22 @@ UNRETRIED = (
         "librdkafka",
         LIBRDKAFKA,
         OF_OFFSETS,
-        "Not leader for partition|Leader high watermark is not caught up",
-        "Calls that ask for offsets or delete records return NOT_LEADER_OR_FOLLOWER and OFFSET_NOT_AVAILABLE.",
+        "Not leader for partition|Leader high watermark is not caught up|No leaders found",
+        "Calls that list offsets or delete records return NOT_LEADER_OR_FOLLOWER, OFFSET_NOT_AVAILABLE or no leader.",
+    ),
+    Unretried(
+        "librdkafka",
+        LIBRDKAFKA,
+        "admin-groups",
+        "Not coordinator|got 16, expected 6[89]$",
+        "The deletion of a group returns NOT_COORDINATOR.",
+    ),
+    Unretried(
+        "KafkaJS",
+        "kafkajs",
+        OF_OFFSETS,
+        r"error (6|78):|undefined \(reading 'some'\)",
+        "Calls for offsets do not follow a new leader. `deleteTopicRecords` throws a TypeError if the old one is gone.",
     ),
     Unretried(
         "kafka-python 2.0, kafka-go, Sarama",
@@ -48,7 +62,8 @@ UNRETRIED = (
         "kafka-go, Sarama",
         "kafka_go|sarama",
         ".*",
-        "connect: connection refused",
+        # A wait for members quotes their earlier trouble, which does not excuse missing records.
+        "(?s)^(?!.*trouble:).*connect: connection refused",
         "An admin call fails if the node that the library has chosen from its last Metadata refuses the connection.",
     ),
     Unretried(
@@ -73,17 +88,10 @@ UNRETRIED = (
         "`kafka-reassign-partitions` refuses a plan that names a node which is down.",
     ),
     Unretried(
-        "Java 2.8",
-        "java_2_8",
-        ".*",
-        r"UnknownTopicOrPartitionException: .*\(at Cluster\.java",
-        "`listOffsets` fails at a node that does not know a new topic yet. CreateTopics waits for unfenced nodes only.",
-    ),
-    Unretried(
         "kafka-python",
         "kafka_python",
         "group-of-two",
-        "waiting for 1 members to share",
+        "partitions after a member has left",
         "LeaveGroup is sent once. If it misses the coordinator, the member stays until its session times out.",
     ),
 )

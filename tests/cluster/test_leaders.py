@@ -10,18 +10,18 @@ from contextlib import closing
 from functools import partial
 
 import pytest
-from confluent_kafka import KafkaException, TopicPartition
+from confluent_kafka import TopicPartition
 
 from bench_tool.benching import OK, Bench, wait_for_records
 from support import raw, wire
 from support.clusters import Cluster
-from support.codes import final_code, is_moving
+from support.codes import final_code
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import server_binary
 from support.metrics import scrape
 from support.packages import assert_whole, read_index
 from support.producing import RecordingProducer
-from support.reading import consumer
+from support.reading import consumer, offsets_call
 from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
@@ -95,22 +95,6 @@ def test_a_rolling_restart_fails_no_record(cluster: Cluster, record_property):
     writer.check()
 
 
-def offsets_call(call):
-    """The result of a commit or a lookup. The library gives up after a few retries while a coordinator moves."""
-
-    def attempt():
-        try:
-            answers = call()
-        except KafkaException as failure:
-            if not is_moving(failure.args[0].code()):
-                raise
-            return None
-        assert all(is_moving(one.error.code()) for one in answers if one.error), answers
-        return [one.offset for one in answers if one.error is None]
-
-    return wait_until("a coordinator to answer", PATIENCE_S, attempt)
-
-
 @pytest.mark.gate
 def test_committed_offsets_outlive_their_coordinator(cluster: Cluster):
     cluster.start({"offsets.topic.num.partitions": "1"})
@@ -122,7 +106,7 @@ def test_committed_offsets_outlive_their_coordinator(cluster: Cluster):
             offsets_call(partial(client.commit, offsets=[TopicPartition("t", 0, offset)], asynchronous=False))
             cluster.leader("__consumer_offsets").kill9()
 
-            assert offsets_call(partial(client.committed, [TopicPartition("t", 0)], 5)) == [offset]
+            assert offsets_call(partial(client.committed, [TopicPartition("t", 0)], 5))[0].offset == offset
             cluster.start()
             cluster.wait_in_sync("__consumer_offsets")
 

@@ -5,7 +5,7 @@ import re
 import signal
 
 import pytest
-from confluent_kafka import KafkaException, TopicPartition
+from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewTopic
 
 from cluster.prometheus import MONITORING, Prometheus, scraping
@@ -14,7 +14,7 @@ from support.deadline import PATIENCE_S, wait_until
 from support.disks import stand_still
 from support.metrics import scrape
 from support.nodes import Node
-from support.reading import consumer
+from support.reading import consumer, offsets_call
 from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
@@ -36,15 +36,8 @@ def panel(title: str) -> str:
 def commit_start(cluster: Cluster, topic: str) -> None:
     """The group "readers" has read nothing of the topic's three partitions."""
     client = consumer(cluster.bootstrap, group_id="readers")
-
-    def is_committed() -> bool:
-        try:
-            answers = client.commit(offsets=[TopicPartition(topic, index, 0) for index in range(3)], asynchronous=False)
-        except KafkaException:
-            return False
-        return not any(answer.error for answer in answers)
-
-    wait_until("a commit", PATIENCE_S, is_committed)
+    starts = [TopicPartition(topic, index, 0) for index in range(3)]
+    offsets_call(lambda: client.commit(offsets=starts, asynchronous=False))
     client.close()
 
 

@@ -92,8 +92,10 @@ class Site:
         self.run("chronik remote status | grep -E '^orders .* 0( bytes)? +0 +20'", retry=True)
 
     def assert_orders(self, *cents: int, topic: str = "orders") -> None:
-        shown = "\n".join(f'{{"cents":{it}}}' for it in cents)
-        self.run(f"chronik consume {topic} -b -e --decode -f value", shown, retry=True)
+        """Waits for the last one. The others have to be right by then."""
+        read, orders = f"chronik consume {topic} -b -e --decode -f value", [f'{{"cents":{it}}}' for it in cents]
+        self.run(f"{read} | grep -F '{orders[-1]}'", retry=True)
+        self.run(read, "\n".join(orders))
 
     def assert_goes_on(self, *kept: int) -> None:
         self.upload(2)

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from support import wire
 from support.batches import CONTROL, NO_PRODUCER, TRANSACTIONAL, batch_of
+from support.codes import MOVING
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker
 
@@ -96,7 +97,9 @@ class Copy:
             for node in self.nodes():
                 try:
                     ends = _ends(ask(node, bytes([ENDS]) + wire.array([self.partition])))
-                except RefusedError:
+                except RefusedError as refused:
+                    if refused.args[0] not in MOVING:
+                        raise
                     continue
                 if holds(ends):
                     return node, ends

@@ -20,7 +20,7 @@ from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import REPOSITORY, SMALL_JOURNAL, Broker, KafkaBroker, free_port
 from support.kafka_tools import CONSUMER, DUMP_LOG, run_tool
-from support.reading import assert_same, consumer, messages
+from support.reading import assert_same, consumer, messages, offsets_call
 from support.serving import enter, must_stop, new_cluster, scratch, serve
 from support.threads import Working
 from transactions.copying import QUICK, Input
@@ -118,10 +118,7 @@ def wait_committed(bootstrap: str, group: str, topic: str, test: Callable[[list[
     """The offsets of a group, once they pass the test."""
 
     def passed() -> list[TopicPartition] | None:
-        try:
-            found = client.committed([TopicPartition(topic, one) for one in range(PARTITIONS)], 5)
-        except KafkaException:
-            return None
+        found = offsets_call(lambda: client.committed([TopicPartition(topic, one) for one in range(PARTITIONS)], 5))
         return found if test([one.offset for one in found]) else None
 
     with closing(consumer(bootstrap, group_id=group)) as client:

@@ -43,7 +43,8 @@ def add(flow: Flow) -> Flow:
 
 def tier_again(flow: Flow) -> None:
     ask = lambda: command(flow.bootstrap, "config", "set", "--topic", flow.topic, "remote.storage.enable=true")
-    watch("the end of the old heads", ask, lambda done: done.returncode == 0)
+    done = watch("the end of the old heads", ask, lambda it: "still being deleted" not in it.stdout + it.stderr)
+    assert done.returncode == 0, done
     add(flow)
     wait_no_trouble(flow.bootstrap)
 

@@ -15,7 +15,7 @@ from rest.proxies import PATIENCE_S, SMALL, Proxy, media, open_port, write
 from security.quotas import limited
 from support import raw, wire
 from support.admin import create_topic, delete_topic
-from support.deadline import wait_until
+from support.deadline import wait_until, watch
 from support.exchange import Peer
 from support.reading import read_topic
 
@@ -73,7 +73,8 @@ def test_answers_that_nobody_reads_share_a_limit(proxy: Proxy, stall: Stall, boo
     assert proxy.produce(topic, [{"value": "x" * 500_000}])["offsets"][0]["offset"] == 2
     for connection in stalled:
         connection.close()
-    whole = wait_until("room for the record", PATIENCE_S, lambda: (it := proxy.send(line))[0] == 200 and it[1])
+    status, whole, *_ = watch("room for the record", lambda: proxy.send(line), lambda it: it[0] != 429)
+    assert status == 200, whole
     assert len(json.loads(whole)[0]["value"]) == 12 << 20
 
 

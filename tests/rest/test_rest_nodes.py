@@ -12,7 +12,7 @@ from confluent_kafka.admin import NewTopic
 
 from rest.proxies import SMALL, Instance, Proxy, values
 from support.clusters import Cluster, partitions_of
-from support.deadline import PATIENCE_S, wait_until
+from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import free_port
 from support.nodes import Node
 
@@ -171,7 +171,8 @@ def test_a_read_of_a_partition_without_a_leader_is_told_to_ask_again(cluster: Cl
     wait_until("no leader", PATIENCE_S, lambda: partitions_of(cluster.node(1), "lone")[0].leader == -1)
     assert proxies[1].error(line, says="lone") == 50003
     cluster.node(3).start()
-    wait_until("the leader", PATIENCE_S, lambda: proxies[1].send(line)[0] == 200)
+    answer = watch("the leader", lambda: proxies[1].send(line), lambda it: "50003" not in str(it[1]))
+    assert answer[0] == 200, answer
     assert values(proxies[1].read("lone")) == [7]
 
 

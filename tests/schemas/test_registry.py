@@ -17,6 +17,7 @@ from backup.backups import attempt, backup, produce
 from schemas.registries import PATIENCE_S, Registry, call, call_frame, fixed, receive_call
 from support import proc, wire
 from support.admin import admin, create_topic
+from support.codes import HTTP_UNAVAILABLE, final_code
 from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, server_binary
 from support.metrics import scrape
@@ -264,7 +265,7 @@ def test_a_mirror_brings_the_registry_along_which_takes_writes_after_the_promoti
 
     source.register("a", fixed(1))
     mirror("create", "old", "--from", source.broker.bootstrap)
-    wait_until("the first schema", PATIENCE_S, lambda: target.ask("GET /schemas/ids/1")[0] == 200)
+    assert final_code(lambda: target.ask("GET /schemas/ids/1")[0], PATIENCE_S, HTTP_UNAVAILABLE | {404}) == 200
     status, refusal = target.ask("POST /subjects/b/versions", fixed(3))
     assert status == 422 and "mirror" in refusal["message"]
     # A record may be copied before its schema. A reader of it gets no 404 until the mirror has had a second.
@@ -292,7 +293,7 @@ def test_10000_schemas_load_in_little_memory(start: Start, record_property):
     registry.broker.restart()
 
     before, began = memory_mib(registry.broker.pid, "RssAnon"), time.monotonic()
-    wait_until("the last schema", PATIENCE_S, lambda: registry.ask("GET /schemas/ids/10000")[0] == 200)
+    assert final_code(lambda: registry.ask("GET /schemas/ids/10000")[0], PATIENCE_S, HTTP_UNAVAILABLE) == 200
     seconds, added = time.monotonic() - began, memory_mib(registry.broker.pid, "RssAnon") - before
     counted = scrape(registry.broker)["chronik_registry_bytes"] / 2**20
     figure = f"{seconds:.2f} s, {added:.1f} MB, of which {counted:.1f} MB count against the budget"

@@ -13,6 +13,7 @@ from search.indexing import KEY, fetched_bytes, wait_indexed
 from search.searching import Port, place, run, search
 from support import packages
 from support.admin import create_topic, delete_topic, set_config
+from support.codes import final_code
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import ChronikBroker, free_port
 from support.producing import RecordingProducer
@@ -156,7 +157,7 @@ def test_the_eleventh_request_is_told_to_try_again(port: Port):
     wait_until("a refusal", PATIENCE_S, fill)
     for connection in connections:
         connection.close()
-    wait_until("a free place", PATIENCE_S, lambda: port.ask("/orders/_count")[0] == 200)
+    assert final_code(lambda: port.ask("/orders/_count")[0], PATIENCE_S, frozenset({429})) == 200
 
 
 def test_a_token_ends_with_its_topic(port: Port, topic: str):

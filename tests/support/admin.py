@@ -11,6 +11,7 @@ from confluent_kafka.admin import (
     OffsetSpec,
 )
 
+from support.codes import is_moving
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import PEER
 
@@ -75,7 +76,8 @@ def committed(bootstrap: str, group: str) -> dict[tuple[str, int], tuple[int, st
 
     def ask() -> list | None:
         answer = client.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group]
-        return None if answer.exception(PATIENCE_S) else [answer.result().topic_partitions]
+        code = error_code(answer, PATIENCE_S)
+        return None if code and is_moving(code) else [answer.result().topic_partitions]
 
     (found,) = wait_until(f"the offsets of {group}", PATIENCE_S, ask)
     return {(it.topic, it.partition): (it.offset, it.metadata or "") for it in found}

@@ -10,6 +10,8 @@ NO_COORDINATOR = frozenset({14, 15, 16})
 MOVING = NO_COORDINATOR | {3, 5, 6, 7, 19, 20, 78, 100}
 # REQUEST_TIMED_OUT and NOT_CONTROLLER: an election of the controller leaves open whether a change was made.
 UNDECIDED = frozenset({7, 41})
+# UNSTABLE_OFFSET_COMMIT: the transaction that has committed the offset is still open.
+UNSTABLE = 88
 HTTP_UNAVAILABLE = frozenset({503})
 
 

@@ -1,13 +1,14 @@
 """Reading whole partitions without a consumer group, and comparing what came out with what went in."""
 
 import uuid
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import confluent_kafka
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, TopicPartition
 
-from support.deadline import Deadline
+from support.codes import UNSTABLE, is_moving
+from support.deadline import PATIENCE_S, Deadline, wait_until
 
 READ_DEADLINE_S = 60.0
 
@@ -74,6 +75,21 @@ def read_partitions(bootstrap: str, topic: str, partitions: int) -> list[list[En
     for message in messages(bootstrap, starts):
         entries[message.partition()].append(Entry(message.offset(), message.key(), message.value()))
     return entries
+
+
+def offsets_call(call: Callable[[], list[TopicPartition]], seconds: float = PATIENCE_S) -> list[TopicPartition]:
+    """The result of a commit or a lookup, which librdkafka gives up while a coordinator moves. Other errors fail."""
+
+    def attempt() -> list[TopicPartition] | None:
+        try:
+            answers = call()
+            errors = [one.error for one in answers if one.error]
+        except KafkaException as failure:
+            errors = [failure.args[0]]
+        assert all(is_moving(it.code()) or it.code() == UNSTABLE for it in errors), errors
+        return None if errors else answers
+
+    return wait_until("a coordinator to answer", seconds, attempt)
 
 
 def assert_same(got: Sequence, expected: Sequence, what: str) -> None:

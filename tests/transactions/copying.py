@@ -8,6 +8,7 @@ from contextlib import closing
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 from support.deadline import PATIENCE_S, wait_until
+from support.reading import offsets_call
 from support.threads import Working
 
 QUICK = {"reconnect.backoff.max.ms": 200, "log_level": 0}
@@ -91,14 +92,5 @@ class Copier(Working):
 
     def _rewind(self) -> None:
         """Goes on from what the group has committed, so a wrong offset there loses or repeats records."""
-
-        def committed() -> list[TopicPartition] | None:
-            # The library leaves it to the application to ask again when the coordinator has moved.
-            try:
-                found = self._consumer.committed(self._partitions, ANSWER_S)
-            except KafkaException:
-                return None
-            return None if any(one.error for one in found) else found
-
-        found = wait_until("the committed offsets", PATIENCE_S, committed)
+        found = offsets_call(lambda: self._consumer.committed(self._partitions, ANSWER_S))
         self._consumer.assign([TopicPartition(one.topic, one.partition, max(one.offset, 0)) for one in found])

@@ -7,8 +7,9 @@ import pytest
 from backup.backups import backup, produce
 from schemas.registries import Registry, fixed
 from support.clusters import Cluster
+from support.codes import HTTP_UNAVAILABLE, final_code
 from support.commands import command
-from support.deadline import PATIENCE_S, wait_until
+from support.deadline import PATIENCE_S
 from support.harness import server_binary
 from upgrade.versions import install, report, wait_raisable
 
@@ -41,5 +42,5 @@ def test_it_waits_for_level_1_and_then_serves_the_topic_that_was_there(cluster: 
         cluster.wait_in_sync("_schemas")
     wait_raisable(cluster.bootstrap)
     report(cluster.bootstrap, "--finalize")
-    wait_until("the old schema", PATIENCE_S, lambda: registry.ask("GET /schemas/ids/7")[0] == 200)
+    assert final_code(lambda: registry.ask("GET /schemas/ids/7")[0], PATIENCE_S, HTTP_UNAVAILABLE | {501}) == 200
     assert registry.register("b", fixed(1)) == 8

@@ -12,7 +12,7 @@ from remote.remotes import TIERED, remote, wait_no_trouble, wait_uploaded, with_
 from schemas.registries import call
 from support.clusters import Cluster
 from support.commands import command
-from support.deadline import PATIENCE_S, watch
+from support.deadline import PATIENCE_S, wait_for_all
 from support.harness import SMALL, Broker, server_binary
 from support.nodes import Node
 from support.statuses import NEWEST_LEVEL, WAIT, ask
@@ -73,7 +73,7 @@ class Uses:
         produce(self.source.bootstrap, "mirrored", [(value, value) for value in new])
         node.run("mirror", "status", "old", "--wait=80s")
         copied = lambda: sorted(node.run("consume", "mirrored", *ALL_VALUES))
-        watch("the copy", copied, lambda seen: seen == self.values)
+        wait_for_all("the copy", PATIENCE_S, copied, self.values)
 
     def _register(self, node: Node) -> None:
         """Each schema has another field, so a record that is read under another one shows."""

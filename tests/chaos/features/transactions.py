@@ -10,9 +10,9 @@ from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPa
 
 from chaos.features.feature import PAUSE_S, Feature, Feed, Verdict
 from chaos.stage import LANES, Stage, records
-from support.deadline import PATIENCE_S, wait_until
+from support.deadline import PATIENCE_S
 from support.producing import DURABLE
-from support.reading import Entry
+from support.reading import Entry, offsets_call
 
 SOURCE, TARGET, NAME = "orders", "invoices", "copier"
 # Every third transaction is aborted. Every twentieth is left open, and the next producer with its id aborts it.
@@ -142,15 +142,8 @@ class Transactions(Feature):
 
     def _rewind(self) -> None:
         """Goes on from what the group has committed, so a wrong offset there loses or repeats records."""
-
-        def committed() -> list[TopicPartition] | None:
-            try:
-                found = self._consumer.committed([TopicPartition(SOURCE, lane) for lane in LANES], ANSWER_S)
-            except KafkaException:
-                return None
-            return None if any(one.error for one in found) else found
-
-        found = wait_until("the committed offsets", 2 * PATIENCE_S, committed)
+        asked = [TopicPartition(SOURCE, lane) for lane in LANES]
+        found = offsets_call(lambda: self._consumer.committed(asked, ANSWER_S), 2 * PATIENCE_S)
         self._log.info("goes on at %s", [one.offset for one in found])
         self._consumer.assign([TopicPartition(SOURCE, one.partition, max(one.offset, 0)) for one in found])
 

@@ -125,17 +125,24 @@ func (t *T) Refuses(err error, code int, what string) {
 	}
 }
 
-// Until waits for a condition; an error of the condition itself counts as not yet, and is told if it is the last.
+// No answer, or a leader or coordinator that is moving, as in support/codes.py.
+var notYet = []int{0, 3, 5, 6, 7, 14, 15, 16, 19, 20, 78, 100}
+
+// Until waits for a condition. A final refusal of the broker ends the check. Any other error counts as not yet, and is
+// told if it is the last.
 func (t *T) Until(what string, limit time.Duration, condition func() (bool, error)) {
 	deadline := time.Now().Add(limit)
 	for {
 		holds, err := condition()
 		var skip Skip
+		var refused Refused
 		switch {
 		case errors.As(err, &skip):
 			panic(failure{skip})
 		case holds:
 			return
+		case errors.As(err, &refused) && !slices.Contains(notYet, refused.Code):
+			t.Fail("waited for %s: %w", what, err)
 		case t.Err() != nil:
 			t.Fail("waited for %s until the check's time was over (%w)", what, errors.Join(err, t.Err()))
 		case time.Now().After(deadline):

@@ -1,6 +1,7 @@
 package suite
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 )
@@ -104,7 +105,7 @@ func checkAdminGroups(t *T) {
 	t.Refuses(t.DeleteGroup(t, group), nonEmptyGroup, "delete a group with a member")
 	t.Until("the commit", waitTime, func() (bool, error) {
 		committed, err := t.Committed(t, group, topic, 0)
-		return committed == int64(len(sent)), fmt.Errorf("committed %d (%v)", committed, err)
+		return committed == int64(len(sent)), errors.Join(fmt.Errorf("committed %d", committed), err)
 	})
 	t.Must(member.close(), "the member leaves")
 
@@ -142,7 +143,7 @@ func checkFencedMember(t *T) {
 func hasState(t *T, group string, expected Group) {
 	t.Until(fmt.Sprintf("the group to be %v", expected), waitTime, func() (bool, error) {
 		described, err := t.DescribeGroup(t, group)
-		return described == expected, fmt.Errorf("it is %v (%v)", described, err)
+		return described == expected, errors.Join(fmt.Errorf("it is %v", described), err)
 	})
 }
 

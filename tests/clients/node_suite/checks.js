@@ -181,12 +181,7 @@ async function listOffsets(library, topic, partition) {
   let found;
   // The leader of a new partition may not know yet that it is; some libraries do not ask it again.
   await waitUntil('the leader to list offsets', WAIT_MS, async () => {
-    try {
-      found = await library.offsets(topic, partition);
-    } catch (error) {
-      if (error instanceof Refused && error.code === code.notLeader) return false;
-      throw error;
-    }
+    found = await library.offsets(topic, partition);
     return true;
   });
   return found;

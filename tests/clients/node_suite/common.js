@@ -9,7 +9,6 @@ const { Refused, Skip, settings, waitUntil } = require('./report');
 const code = {
   offsetOutOfRange: 1,
   unknownTopicOrPartition: 3,
-  notLeader: 6,
   messageTooLarge: 10,
   unsupportedVersion: 35,
   topicAlreadyExists: 36,

@@ -9,6 +9,8 @@ const CLEANUP_DEADLINE_MS = 20_000;
 const CONTROL_DEADLINE_MS = 120_000;
 const REASON_LENGTH = 600;
 const POLL_MS = 50;
+// No answer, or a leader or coordinator that is moving, as in support/codes.py.
+const NOT_YET = [0, 3, 5, 6, 7, 14, 15, 16, 19, 20, 78, 100];
 
 // A library that prints must not spoil the report.
 globalThis.console = new Console(process.stderr, process.stderr);
@@ -89,7 +91,10 @@ async function within(milliseconds, what, promise) {
   }
 }
 
-/** Waits for a condition. An error of the condition counts as not yet, and is told if it is the last; a Skip ends it. */
+/**
+ * Waits for a condition. A Skip, an Ended and a final refusal of the broker end the wait. Any other error counts as not
+ * yet, and is told if it is the last.
+ */
 async function waitUntil(what, milliseconds, condition) {
   const end = performance.now() + milliseconds;
   for (;;) {
@@ -98,6 +103,7 @@ async function waitUntil(what, milliseconds, condition) {
       if (await condition()) return;
     } catch (error) {
       if (error instanceof Skip || error instanceof Ended) throw error;
+      if (error instanceof Refused && !NOT_YET.includes(error.code)) throw error;
       last = ` (${error.message})`;
     }
     if (performance.now() > end) throw new Error(`waited ${milliseconds / 1000} s for ${what}${last}`);

@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from clients.program.client import Client, Outgoing, Record, Refused
 from clients.program.report import Settings
+from support.codes import MOVING
 from support.deadline import wait_until
 
 UNKNOWN_TOPIC_OR_PARTITION = 3
@@ -90,7 +91,9 @@ def values(records: list[Record]) -> list[bytes | None]:
 def present_partitions(client: Client, topic: str) -> list[int]:
     try:
         return client.partitions(topic)
-    except Refused:
+    except Refused as refused:
+        if refused.code not in (None, *MOVING):
+            raise
         return []
 
 

@@ -229,11 +229,13 @@ class Confluent(Client):
         return {one.group_id for one in waited(self._admin.list_consumer_groups()).valid}
 
     def describe_group(self, group: str) -> Group:
-        found = waited(self._admin.describe_consumer_groups([group])[group])
+        admin = _admin_for_group()
+        found = waited(admin.describe_consumer_groups([group])[group])
         return Group(found.state.name.lower(), len(found.members))
 
     def delete_group(self, group: str) -> None:
-        waited(self._admin.delete_consumer_groups([group])[group])
+        admin = _admin_for_group()
+        waited(admin.delete_consumer_groups([group])[group])
 
     def committed(self, group: str, topic: str, partition: int) -> int | None:
         asked = TopicPartition(topic, partition)
@@ -306,6 +308,11 @@ class Confluent(Client):
     def _config_entries(self, topic: str) -> dict[str, kafka_admin.ConfigEntry]:
         resource = kafka_admin.ConfigResource(kafka_admin.ConfigResource.Type.TOPIC, topic)
         return waited(self._admin.describe_configs([resource])[resource])
+
+
+def _admin_for_group() -> kafka_admin.AdminClient:
+    """A new client: librdkafka 2.16 keeps waiting for a cached coordinator whose connection it has dropped for good."""
+    return kafka_admin.AdminClient(config())
 
 
 def _call(action: Callable):

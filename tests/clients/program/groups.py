@@ -112,7 +112,7 @@ def _share(client: Client, protocol: str) -> None:
             assert_once(first.records[before[0] :] + second.records[before[1] :], sent, "shared by two")
             assert first.records[before[0] :] and second.records[before[1] :], "one member consumed everything"
             second.close()
-        wait_settled([first], PARTITIONS)
+        wait_settled([first], PARTITIONS, after="a member has left")
         before_alone = len(first.records)
         last = fill(client, topic, "alone again")
         first.wait_records(before_alone + len(last))

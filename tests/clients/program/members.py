@@ -87,7 +87,7 @@ class Running:
         self.records += polled
 
 
-def wait_settled(members: list[Running], partitions: int) -> None:
+def wait_settled(members: list[Running], partitions: int, after: str = "a join") -> None:
     """Returns when the members own all partitions, each one of them at least one, and none twice."""
 
     def settled() -> bool:
@@ -96,4 +96,4 @@ def wait_settled(members: list[Running], partitions: int) -> None:
         owned = [set(member.owned) for member in members]
         return all(owned) and sorted(p for each in owned for p in each) == list(range(partitions))
 
-    wait_until(f"{len(members)} members to share {partitions} partitions", SETTLE_DEADLINE_S, settled)
+    wait_until(f"{len(members)} members to share {partitions} partitions after {after}", SETTLE_DEADLINE_S, settled)

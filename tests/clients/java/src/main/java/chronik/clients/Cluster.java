@@ -75,7 +75,15 @@ final class Cluster {
         for (int partition = 0; partition < topic.numPartitions(); partition++) {
             ends.put(new TopicPartition(topic.name(), partition), OffsetSpec.latest());
         }
-        Wait.get("ListOffsets", admin.listOffsets(ends).all());
+        Wait.until("the offsets of " + topic.name(), () -> {
+            try {
+                Wait.get("ListOffsets", admin.listOffsets(ends).all());
+                return true;
+            } catch (UnknownTopicOrPartitionException notYet) {
+                // The library may ask another node this time, and CreateTopics waits only 500 ms for a slow one.
+                return false;
+            }
+        });
     }
 
     boolean exists(String topic) throws Exception {
