@@ -15,11 +15,11 @@ const BUILD: [&str; 6] = [
     "--features=chronik-hostile/libfuzzer",
     "--example=fuzz",
 ];
-/// An input has at most 256 KiB and 60 s. Quick ones get more turns.
+/// An input has at most 256 KiB and 60 s. With so many edges, the entropic schedule would take most of the time.
 const FLAGS: [&str; 5] = [
     "-max_len=262144",
     "-timeout=60",
-    "-entropic_scale_per_exec_time=1",
+    "-entropic=0",
     "-print_funcs=0",
     "-print_final_stats=1",
 ];
