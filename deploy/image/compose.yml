@@ -15,6 +15,8 @@ x-environment: &environment
   KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
+  # For commands inside a container, which cannot reach the published ports.
+  CHRONIK_BROKERS: localhost:19092
 
 services:
   node-1:

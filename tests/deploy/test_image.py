@@ -1,7 +1,7 @@
 """The image, started as Testcontainers and the compose files of Apache Kafka start theirs.
 
-No container engine takes part. The last stage of the Dockerfile is carried out in a scratch root, with the binary under
-test in the place of the first stage.
+Unlike in test_podman.py, no container engine takes part. The last stage of the Dockerfile is carried out in a
+scratch root, with the binary under test in the place of the first stage.
 """
 
 import json
@@ -230,8 +230,8 @@ def test_the_start_scripts_of_testcontainers_work(new_root, script):
 
 @pytest.mark.parametrize(
     "services",
-    [kafkas_compose(1), kafkas_compose(3), kafkas_isolated_compose(), own_compose()],
-    ids=["single", "combined", "isolated", "own"],
+    [kafkas_compose(1), kafkas_compose(3), kafkas_isolated_compose()],
+    ids=["single", "combined", "isolated"],
 )
 def test_the_settings_of_compose_files_work(new_root, services):
     roots = [build(new_root(name)) for name in services]

@@ -135,10 +135,22 @@ def installed_by_cargo(shell: Shell) -> None:
     shell.run("env", "-u", "SOURCE_COMMIT", "cargo", "install", "--locked", f"--root={TARGET}/installed", *source)
 
 
+def image_base(shell: Shell) -> None:
+    """A minimal Debian in target/image-base.tar, from which Podman builds the image. Only root can make it."""
+    base = TARGET / "image-base.tar"
+    if base.exists() or os.geteuid() != 0 or not shutil.which("debootstrap"):
+        return
+    with tempfile.TemporaryDirectory(dir=TARGET) as folder:
+        shell.run("debootstrap", "--variant=minbase", "bookworm", f"{folder}/root")
+        shell.run("tar", "-C", f"{folder}/root", "--exclude=*.deb", "-cf", f"{folder}/base.tar", ".")
+        Path(folder, "base.tar").rename(base)
+
+
 def everything_to_install(shell: Shell) -> None:
     """All ways in which users get the server."""
     packages(shell)
     installed_by_cargo(shell)
+    image_base(shell)
 
 
 def old_releases() -> dict[int, str]:
