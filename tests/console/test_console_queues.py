@@ -67,7 +67,7 @@ def test_clients_show_their_software_and_what_they_push(servers: Cluster, topic:
     assert producer.flush(PATIENCE_S) == 0
     person.sees("Subscriptions: all")
     person.sees(" ms", person.rows("Clients").filter(has_text="confluent-kafka-python"))
-    person.check_page()
+    person.check_both_widths()
     (client,) = api.get("clients?q=CONFLUENT")["items"]
     assert api.get(f"clients/{client['instance']}?q=latency")["total"] > 0
     api.ask("GET", "clients/nobody", status=404)

@@ -160,7 +160,7 @@ def test_a_subject_from_its_first_version_to_its_end(registry: Registry, visit):
     person.sees("Default compatibility")
     person.page.get_by_label("Deleted").check()
     person.sees("deletedAvro2", person.rows("Subjects").filter(has_text="paid?"))
-    person.check_page()
+    person.check_both_widths()
     person.follow("shop/50% paid?")
     person.click("Delete subject")
     person.sees("can no longer be decoded", person.dialog)
