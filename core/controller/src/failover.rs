@@ -117,10 +117,19 @@ impl Failover {
         (self.settings, self.factors) = (settings, factors);
     }
 
-    /// Whether every live broker has acted on the metadata log up to `offset`.
-    pub(crate) fn is_known_to_all(&self, image: &MetadataImage, offset: Offset) -> bool {
-        let mut brokers = image.live_brokers();
-        brokers.all(|broker| self.sessions.has_applied(broker.node_id, offset))
+    /// Whether every broker that clients may ask has acted on the metadata log up to `offset`. One that stops is fenced,
+    /// but still answers its clients. `gone` has the nodes whose connections have ended.
+    pub(crate) fn is_known_to_all(
+        &self,
+        image: &MetadataImage,
+        gone: &BTreeMap<NodeId, Cause>,
+        offset: Offset,
+    ) -> bool {
+        let is_stopping = |node| self.sessions.is_stopping(node) && !gone.contains_key(&node);
+        image
+            .brokers()
+            .filter(|broker| broker.is_live() || is_stopping(broker.node_id))
+            .all(|broker| self.sessions.has_applied(broker.node_id, offset))
     }
 
     /// `min.insync.replicas` may have changed.
@@ -142,17 +151,13 @@ impl Failover {
             return Vec::new();
         };
         self.sessions.advance(now);
-        self.sessions.heard(node_id, heartbeat.applied);
+        self.sessions.heard(heartbeat);
         self.triage.heard(now, node_id, &heartbeat.readings);
         let mut draft = Draft::on(image);
-        match heartbeat.wish {
-            BrokerWish::Fence(cause) => self.sessions.end(node_id, cause),
-            BrokerWish::Unfence if !broker.is_live() => {
-                draft.set_fenced(node_id, None);
-                // In the same entry: whoever waits for the broker sees the moves to it, too.
-                self.factors.grow(&mut draft, wall_ms);
-            }
-            BrokerWish::Unfence | BrokerWish::Stay => {}
+        if heartbeat.wish == BrokerWish::Unfence && !broker.is_live() {
+            draft.set_fenced(node_id, None);
+            // In the same entry: whoever waits for the broker sees the moves to it, too.
+            self.factors.grow(&mut draft, wall_ms);
         }
         for report in &heartbeat.reports {
             self.take_report(now, &mut draft, broker, report);

@@ -23,7 +23,7 @@ const SPREAD_MS: i64 = 500;
 #[derive(Debug)]
 pub(super) struct Waiting {
     pub(super) offset: Offset,
-    /// Until this time the reply also waits for all live brokers: the next request of the client may go to any of them.
+    /// Until this time the reply also waits for all brokers that serve: the next request of the client may go to any of them.
     pub(super) spread_until: Mono,
     pub(super) ticket: u64,
     pub(super) reply: ControllerReply,
@@ -173,7 +173,7 @@ impl Controller {
         let is_due = |waiting: &mut Waiting| {
             let is_spread = |failover: &Failover| {
                 waiting.spread_until <= self.now
-                    || failover.is_known_to_all(&self.image, waiting.offset)
+                    || failover.is_known_to_all(&self.image, &self.gone, waiting.offset)
             };
             waiting.offset <= applied && active.failover.as_ref().is_none_or(is_spread)
         };

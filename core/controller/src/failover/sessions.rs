@@ -7,6 +7,7 @@ use std::time::Duration;
 use chronik_model::{Mono, NodeId, Offset, mutant};
 
 use crate::cause::Cause;
+use crate::heartbeat::{BrokerWish, Heartbeat};
 use crate::image::MetadataImage;
 
 /// A longer time between two looks at the clock means that the controller stood still.
@@ -31,8 +32,13 @@ pub(super) struct Sessions {
 #[derive(Debug, Clone, Copy)]
 enum Session {
     /// The last heartbeat came when the controller had listened for this long.
-    Heard { at: Duration, applied: Offset },
-    /// The broker asked to be fenced, or its next process has spoken.
+    Heard {
+        at: Duration,
+        applied: Offset,
+        /// Why the broker asks to be fenced, if it does.
+        leaving: Option<Cause>,
+    },
+    /// The broker's next process has spoken.
     Over(Cause),
 }
 
@@ -80,10 +86,16 @@ impl Sessions {
         }
     }
 
-    pub(super) fn heard(&mut self, node_id: NodeId, applied: Offset) {
-        let at = self.listened;
-        self.sessions
-            .insert(node_id, Session::Heard { at, applied });
+    pub(super) fn heard(&mut self, heartbeat: &Heartbeat) {
+        let session = Session::Heard {
+            at: self.listened,
+            applied: heartbeat.applied,
+            leaving: match heartbeat.wish {
+                BrokerWish::Fence(cause) => Some(cause),
+                BrokerWish::Unfence | BrokerWish::Stay => None,
+            },
+        };
+        self.sessions.insert(heartbeat.node_id, session);
     }
 
     pub(super) fn end(&mut self, node_id: NodeId, cause: Cause) {
@@ -96,6 +108,18 @@ impl Sessions {
         matches!(session, Some(Session::Heard { applied, .. }) if *applied >= offset)
     }
 
+    /// Whether the broker is in a controlled shutdown, and still sends heartbeats.
+    pub(super) fn is_stopping(&self, node_id: NodeId) -> bool {
+        matches!(
+            self.sessions.get(&node_id),
+            Some(Session::Heard { at, leaving: Some(Cause::Shutdown), .. }) if !self.is_expired(*at)
+        )
+    }
+
+    fn is_expired(&self, heard_at: Duration) -> bool {
+        heard_at + self.timeout <= self.listened
+    }
+
     /// The live brokers to fence. `gone` has the nodes whose connections have ended.
     ///
     /// There is no verdict before the controller knows of every broker whether it runs. After a power cut they must leave
@@ -105,12 +129,21 @@ impl Sessions {
         image: &MetadataImage,
         gone: &BTreeMap<NodeId, Cause>,
     ) -> Vec<(NodeId, Cause)> {
-        let is_expired = |at: Duration| at + self.timeout <= self.listened;
         let mut verdicts = Vec::new();
         for node_id in image.live_brokers().map(|broker| broker.node_id) {
             let cause = match (self.sessions.get(&node_id), gone.get(&node_id)) {
-                (Some(Session::Over(cause)), _) | (_, Some(cause)) => *cause,
-                (Some(Session::Heard { at, .. }), None) if !is_expired(*at) => continue,
+                (
+                    Some(
+                        Session::Over(cause)
+                        | Session::Heard {
+                            leaving: Some(cause),
+                            ..
+                        },
+                    ),
+                    _,
+                )
+                | (_, Some(cause)) => *cause,
+                (Some(Session::Heard { at, .. }), None) if !self.is_expired(*at) => continue,
                 (None, None) if self.is_awaited(node_id) => return Vec::new(),
                 (Some(Session::Heard { .. }) | None, None) => Cause::Silent,
             };

@@ -461,6 +461,28 @@ fn a_new_topic_is_answered_when_every_live_broker_has_it() {
 }
 
 #[test]
+fn a_new_topic_also_waits_for_a_stopping_broker_that_may_still_answer_clients() {
+    fn stops(bench: &mut Bench) {
+        bench.tell(bench.heartbeat(3, BrokerWish::Fence(Cause::Shutdown), None));
+    }
+    let is_answered = |before: fn(&mut Bench), after: fn(&mut Bench)| {
+        let mut bench = Bench::without_topic(&ALL);
+        stops(&mut bench);
+        before(&mut bench);
+        let replies = bench.node.replies.len();
+        bench.create();
+        bench.passes(100, &[1, 2]);
+        after(&mut bench);
+        bench.node.replies.len() > replies
+    };
+    assert!(!is_answered(|_| (), |_| ()));
+    assert!(is_answered(|_| (), stops));
+    assert!(is_answered(|_| (), |bench| bench.die(&[3])));
+    assert!(is_answered(|_| (), |bench| bench.passes(400, &[1, 2])));
+    assert!(is_answered(|bench| bench.passes(3_000, &[1, 2]), |_| ()));
+}
+
+#[test]
 fn the_directory_of_a_member_does_not_start_alone() {
     let opened = Node::open(config(1), Bench::new().node.disk);
     assert_eq!(opened.err(), Some(OpenError::NotAlone));
