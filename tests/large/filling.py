@@ -4,18 +4,20 @@ import json
 import os
 import struct
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import TypeVar
 
+from confluent_kafka import KafkaError
 from confluent_kafka.admin import NewTopic
 
 from schemas.registries import call_frame, receive_call
 from support import flink_ids, raw, wire
 from support.admin import admin
 from support.clusters import Cluster
-from support.codes import HTTP_UNAVAILABLE, final_code
-from support.deadline import PATIENCE_S
+from support.codes import HTTP_UNAVAILABLE, UNDECIDED, final_code
+from support.deadline import PATIENCE_S, wait_until
 from support.flink_ids import AT_ONCE, Pipeline
 
 T = TypeVar("T")
@@ -71,11 +73,8 @@ def schema(name: str) -> str:
 
 
 def fill(cluster: Cluster, content: Content) -> None:
-    client = admin(cluster.bootstrap)
     for some in _pieces([NewTopic(*it, 3) for it in content.topics.items()], 100):
-        for created in client.create_topics(list(some)).values():
-            created.result(PATIENCE_S)
-    cluster.wait_healed(WIDE)
+        _create(cluster, some)
     with Pipeline(cluster.bootstrap) as pipeline:
         # With a producer id, a request that is repeated stores nothing twice.
         ((producer, epoch),) = flink_ids.create(cluster.bootstrap, content.ids[:1])
@@ -87,8 +86,26 @@ def fill(cluster: Cluster, content: Content) -> None:
             commits = [(OFFSETS_TOPIC, pipeline.partition_of(OFFSETS_TOPIC, it), _commit(content, it)) for it in groups]
             pipeline.ask(commits, lambda answer: int.from_bytes(answer[-2:], signed=True))
     flink_ids.create(cluster.bootstrap, content.ids[1:])
+    with ThreadPoolExecutor(len(cluster.nodes)) as pool:
+        list(pool.map(partial(_register_all, cluster), _pieces(content.subjects, 100)))
+
+
+def _create(cluster: Cluster, topics: Sequence[NewTopic]) -> None:
+    """Asks again where an election leaves open whether a topic was created."""
+    client = admin(cluster.bootstrap)
+
+    def exist() -> bool:
+        errors = [it.exception(PATIENCE_S) for it in client.create_topics(list(topics)).values()]
+        codes = {it.args[0].code() for it in errors if it} - {KafkaError.TOPIC_ALREADY_EXISTS}
+        assert codes <= UNDECIDED, errors
+        return not codes
+
+    wait_until("the topics", PATIENCE_S, exist)
+
+
+def _register_all(cluster: Cluster, subjects: Sequence[str]) -> None:
     with wire.Connection(cluster.nodes[0].port, PATIENCE_S) as connection:
-        for subject in content.subjects:
+        for subject in subjects:
             assert final_code(partial(_register, connection, subject), PATIENCE_S, HTTP_UNAVAILABLE) == 200
 
 

@@ -1,7 +1,9 @@
 """Steps on a cluster, each with its time, the nodes' memory, and the longest wait of a producer."""
 
 import json
+import math
 import re
+import struct
 import threading
 import time
 from collections.abc import Iterator
@@ -15,13 +17,14 @@ from large.filling import Content
 from support import raw
 from support.clusters import Cluster
 from support.commands import output_of
-from support.flink_ids import Pipeline
+from support.flink_ids import Pipeline, listed
 from support.proc import memory_mib
 
 PROBE = "probe"
 PROBE_PAUSE_S = 0.5
 STEP_TIMEOUT_S = 1_800
-WITHIN = f"{STEP_TIMEOUT_S}s"
+# A command ends by itself first, and so says what it has waited for.
+WITHIN = f"{STEP_TIMEOUT_S // 2}s"
 
 
 class Cost(NamedTuple):
@@ -55,12 +58,19 @@ class Probe:
 
     def _write(self, bootstrap: str, partitions: int) -> None:
         requests = [(PROBE, it, raw.produce_request(PROBE, it, raw.record_batch(b"x"))) for it in range(partitions)]
-        with Pipeline(bootstrap) as pipeline:
-            while not self._closed.wait(PROBE_PAUSE_S):
-                with self._writing:
-                    began = time.monotonic()
-                    pipeline.ask(requests, raw.produce_error)
-                    self._longest_s = max(self._longest_s, time.monotonic() - began)
+        while not self._closed.is_set():
+            try:
+                with Pipeline(bootstrap) as pipeline:
+                    while not self._closed.wait(PROBE_PAUSE_S):
+                        with self._writing:
+                            began = time.monotonic()
+                            pipeline.ask(requests, raw.produce_error)
+                            self._longest_s = max(self._longest_s, time.monotonic() - began)
+            except (AssertionError, OSError, struct.error) as error:
+                # It counts against the present step, and later ones are still measured.
+                print(f"the producer has failed: {error!r}")
+                self._longest_s = math.inf
+                self._closed.wait(PROBE_PAUSE_S)
 
 
 @dataclass
@@ -86,7 +96,7 @@ class Large:
         while name in self.costs:
             name += " again"
         self.costs[name] = Cost(seconds, max(memory_mib(it.pid) for it in nodes), self.probe.take_wait())
-        print(f"{self.content.scale:g} {name}: {self.costs[name]}")
+        print(f"{self.content.scale:g} {name}: {self.costs[name]}", flush=True)
 
     def run(self, line: str, *more: object, on: Cluster | None = None, **options: Any) -> str:
         """A command that must succeed, as a step. `line` names it, so it has only words that never vary."""
@@ -95,6 +105,12 @@ class Large:
 
     def json(self, line: str, *more: object, on: Cluster | None = None) -> Any:
         return json.loads(self.run(line, *more, "--output", "json", on=on))
+
+
+def assert_lists(bootstrap: str, ids: list[str]) -> None:
+    """The brokers have exactly these transactional ids. A failure names few, as pytest would compare for hours."""
+    wrong = sorted(listed(bootstrap).symmetric_difference(ids))
+    assert not wrong[:10], f"{len(wrong)} ids are missing or unknown"
 
 
 def pause_ms(report: str) -> int:

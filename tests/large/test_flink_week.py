@@ -5,7 +5,7 @@ import time
 import pytest
 
 from large.filling import SCALE
-from large.measuring import STEP_TIMEOUT_S, WITHIN, pause_ms
+from large.measuring import STEP_TIMEOUT_S, WITHIN, assert_lists, pause_ms
 from support import flink_ids
 from support.admin import create_topic
 from support.commands import output_of
@@ -34,7 +34,8 @@ def test_a_week_of_transactional_ids_is_promoted_within_a_second(start_broker, r
     pause = pause_ms(mirror("promote", "old", "--all", "--within", WITHIN))
 
     peaks = f"peaks of {memory_mib(source.pid):.0f} MiB at the source and {memory_mib(target.pid):.0f} MiB here"
-    record_property(f"{len(ids)} ids", f"promoted in {time.monotonic() - began:.1f} s, {pause} ms fenced, {peaks}")
-    assert flink_ids.listed(target.bootstrap) == set(ids)
+    print(figures := f"promoted in {time.monotonic() - began:.1f} s, {pause} ms fenced, {peaks}")
+    record_property(f"{len(ids)} ids", figures)
+    assert_lists(target.bootstrap, ids)
     flink_ids.commit_again(target.bootstrap, savepoint[-16:], producers[-16:])
     assert pause < 1_000

@@ -6,8 +6,9 @@ the promotion comes last because it fences the topics. With `-s`, each step prin
 """
 
 import re
+import shutil
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -16,11 +17,10 @@ from confluent_kafka.admin import NewTopic
 
 from console.consoles import Api
 from large.filling import SCALE, TOPIC_PARTITIONS, WIDE, Content, fill, schema
-from large.measuring import PROBE, WITHIN, Cost, Large, Probe, pause_ms
-from support import flink_ids
+from large.measuring import PROBE, WITHIN, Cost, Large, Probe, assert_lists, pause_ms
 from support.clusters import Cluster
 from support.nodes import make_nodes
-from support.serving import adopt_all, scratch
+from support.serving import adopt_all, enter, scratch
 from support.web import get_page
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
@@ -40,7 +40,11 @@ def start(request: pytest.FixtureRequest, scale: float) -> Cluster:
         # The journal's size bounds an entry of the metadata, such as the one that opens all topics.
         "chronik.journal.bytes": str((32 if scale < 0.5 else 64) << 20),
     }
-    return Cluster(adopt_all(request, make_nodes(scratch(request), properties, NODES))).start()
+    nodes = make_nodes(scratch(request), properties, NODES)
+    # A failure keeps only the logs, because the next cluster needs the room.
+    for node in nodes:
+        enter(request, ExitStack()).callback(shutil.rmtree, node.data_dir, ignore_errors=True)
+    return Cluster(adopt_all(request, nodes)).start()
 
 
 @pytest.fixture(scope="class", params=[SCALE / 10, SCALE], ids=["tenth", "whole"])
@@ -62,38 +66,53 @@ def column(rows: list[dict[str, Any]], name: str) -> set[str]:
     return {row[name] for row in rows}
 
 
-def assert_has_content(large: Large, on: Cluster | None = None) -> None:
+def assert_has_content(large: Large, subtests: pytest.Subtests, on: Cluster | None = None) -> None:
     content, wide = large.content, large.content.topics[WIDE]
-    topics = {it["topic"]: it["partitions"] for it in large.json("topic list", on=on)}
-    assert content.topics.items() <= topics.items()
-    assert column(large.json("group list", on=on), "group") == set(content.groups)
-    assert column(large.json("schema list", on=on), "subject") >= set(content.subjects)
-    assert large.json(f"group describe {WIDE}", on=on)[0]["lag"] == wide
-    assert large.run(f"consume {WIDE} --from-beginning --exit-at-end", on=on).count("needle") == wide
-    with large.step("ListTransactions", on):
-        assert flink_ids.listed((on or large.cluster).bootstrap) == set(content.ids)
+    with subtests.test("topic list"):
+        topics = {it["topic"]: it["partitions"] for it in large.json("topic list", on=on)}
+        assert content.topics.items() <= topics.items()
+    with subtests.test("group list"):
+        assert column(large.json("group list", on=on), "group") == set(content.groups)
+    with subtests.test("schema list"):
+        assert column(large.json("schema list", on=on), "subject") >= set(content.subjects)
+    with subtests.test("lag"):
+        assert large.json(f"group describe {WIDE}", on=on)[0]["lag"] == wide
+    with subtests.test("consume"):
+        assert large.run(f"consume {WIDE} --from-beginning --exit-at-end", on=on).count("needle") == wide
+    with subtests.test("ids"), large.step("ListTransactions", on):
+        assert_lists((on or large.cluster).bootstrap, content.ids)
 
 
 class TestEachSize:
-    def test_commands_that_read(self, large: Large):
+    def test_commands_that_read(self, large: Large, subtests: pytest.Subtests):
         content, wide = large.content, large.content.topics[WIDE]
-        large.run("cluster status --healed --wait", WITHIN)
-        assert_has_content(large)
-        described = large.json("topic describe", *content.topics)
-        assert sum(it["end"] for topic in described for it in topic["partitions"]) == content.partitions
-        assert sum(it["lag"] for it in large.json("group describe", *content.groups)) == content.offsets
-        assert len(large.json(f"group reset-offsets {WIDE} --all-topics --to-latest")) == wide
-        assert large.run(f"search {WIDE} needle --count", wide).count("needle") == wide
-        assert set(re.findall(r"subject-\d+", large.run("schema export"))) == set(content.subjects)
-        assert len(large.json("cluster status")["nodes"]) == NODES
+        with subtests.test("healed"):
+            large.run("cluster status --healed --wait 5m")
+        assert_has_content(large, subtests)
+        with subtests.test("topic describe"):
+            described = large.json("topic describe", *content.topics)
+            assert sum(it["end"] for topic in described for it in topic["partitions"]) == content.partitions
+        with subtests.test("group describe"):
+            assert sum(it["lag"] for it in large.json("group describe", *content.groups)) == content.offsets
+        with subtests.test("reset-offsets"):
+            assert len(large.json(f"group reset-offsets {WIDE} --all-topics --to-latest")) == wide
+        with subtests.test("search"):
+            assert large.run(f"search {WIDE} needle --count", wide).count("needle") == wide
+        with subtests.test("schema export"):
+            assert set(re.findall(r"subject-\d+", large.run("schema export"))) == set(content.subjects)
+        with subtests.test("cluster status"):
+            assert len(large.json("cluster status")["nodes"]) == NODES
         for line in ("doctor", "cluster upgrade", "cluster balance --dry-run", "cluster remove 7 --dry-run"):
-            large.run(line)
+            with subtests.test(line):
+                large.run(line)
 
-    def test_commands_that_change(self, large: Large, tmp_path: Path):
+    def test_commands_that_change(self, large: Large, subtests: pytest.Subtests, tmp_path: Path):
         (file := tmp_path / "new.avsc").write_text(schema("new"))
-        large.run("schema create new-value", file)
-        large.run("schema check new-value", file)
-        large.run("user create ann", input="a long password\n")
+        with subtests.test("schemas"):
+            large.run("schema create new-value", file)
+            large.run("schema check new-value", file)
+        with subtests.test("user create"):
+            large.run("user create ann", input="a long password\n")
         for line in (
             "topic create new --partitions 10",
             "produce new value",
@@ -118,9 +137,10 @@ class TestEachSize:
             "cluster uncordon 7",
             "cluster balance",
         ):
-            large.run(line)
+            with subtests.test(line):
+                large.run(line)
 
-    def test_the_console(self, large: Large):
+    def test_the_console(self, large: Large, subtests: pytest.Subtests):
         api, content = Api(large.cluster.nodes[0]), large.content
         subject, wide = content.subjects[-1], content.topics[WIDE]
         names = {"topic": WIDE, "group": WIDE, "subject": subject, "version": 1, "id": 1}
@@ -139,16 +159,27 @@ class TestEachSize:
         paths = {it for it, methods in api.described["paths"].items() if "get" in methods}
         # The cluster has no authorizer, and no client pushes metrics.
         for path in sorted(paths - {"/v1/acls", "/v1/clients/{instance}"}):
-            ask("GET", path.removeprefix("/v1/") + "?old=1&new=1" * path.endswith("/diff"))
-        assert column(items("topics"), "topic") >= set(content.topics)
-        assert column(items("groups"), "group") == set(content.groups)
-        assert column(items("subjects"), "subject") == set(content.subjects)
-        assert sum(it["end"] for it in items(f"topics/{WIDE}/partitions")) == api.get(f"groups/{WIDE}")["lag"] == wide
-        assert ask("POST", "groups/{group}/reset?dry_run=true", {"to": "latest"})["records_skipped"] == wide
-        assert "needle" in str(ask("POST", "topics/{topic}/search", {"query": "needle"})["records"])
-        assert ask("POST", "topics/{topic}/tail", {})["after"] == [1] * wide
-        for action in ("check", "versions"):
-            ask("POST", f"subjects/{{subject}}/{action}", {"schema": schema(subject), "type": "AVRO"})
+            with subtests.test(path):
+                ask("GET", path.removeprefix("/v1/") + "?old=1&new=1" * path.endswith("/diff"))
+        with subtests.test("topics"):
+            assert column(items("topics"), "topic") >= set(content.topics)
+        with subtests.test("groups"):
+            assert column(items("groups"), "group") == set(content.groups)
+        with subtests.test("subjects"):
+            assert column(items("subjects"), "subject") == set(content.subjects)
+        with subtests.test("partitions"):
+            assert (
+                sum(it["end"] for it in items(f"topics/{WIDE}/partitions")) == api.get(f"groups/{WIDE}")["lag"] == wide
+            )
+        with subtests.test("reset"):
+            assert ask("POST", "groups/{group}/reset?dry_run=true", {"to": "latest"})["records_skipped"] == wide
+        with subtests.test("search"):
+            assert "needle" in str(ask("POST", "topics/{topic}/search", {"query": "needle"})["records"])
+        with subtests.test("tail"):
+            assert ask("POST", "topics/{topic}/tail", {})["after"] == [1] * wide
+        with subtests.test("schemas"):
+            for action in ("check", "versions"):
+                ask("POST", f"subjects/{{subject}}/{action}", {"schema": schema(subject), "type": "AVRO"})
         ask("POST", "topics", {"topic": "by-console"})
         ask("POST", "topics/by-console/records", {"value": "x"})
         ask("POST", "groups/by-console/reset", {"to": "latest", "topic": "by-console"})
@@ -166,7 +197,7 @@ class TestEachSize:
             records += sum(map(int, ends))
         assert (lag, records) == (large.content.offsets, large.content.partitions)
 
-    def test_backup_and_restore(self, large: Large, second: Cluster, tmp_path: Path):
+    def test_backup_and_restore(self, large: Large, subtests: pytest.Subtests, second: Cluster, tmp_path: Path):
         content, create = large.content, f"backup create --exclude {PROBE}"
         # One more partition has the schemas.
         counts = {
@@ -174,28 +205,41 @@ class TestEachSize:
             "groups": len(content.groups),
             "transactional_ids": len(content.ids),
         }
-        assert (counts | {"complete": True}).items() <= large.json(create, tmp_path).items()
-        assert large.json(create, tmp_path)["new_bytes"] == 0
-        assert large.json("backup prune --keep 0s", tmp_path)["files"] == 0
-        assert len(large.json("backup list", tmp_path)) == 1
-        assert large.json("backup verify", tmp_path)["sound"]
-        assert large.json(f"backup drill --topic {FIRST}", tmp_path)["records"] == TOPIC_PARTITIONS
-        restored = large.json("backup restore", tmp_path, on=second)
-        assert (counts | {"group_offsets": content.offsets}).items() <= restored.items()
-        assert_has_content(large, second)
+        with subtests.test("create"):
+            assert (counts | {"complete": True}).items() <= large.json(create, tmp_path).items()
+        with subtests.test("create again"):
+            assert large.json(create, tmp_path)["new_bytes"] == 0
+        with subtests.test("prune"):
+            assert large.json("backup prune --keep 0s", tmp_path)["files"] == 0
+            assert len(large.json("backup list", tmp_path)) == 1
+        with subtests.test("verify"):
+            assert large.json("backup verify", tmp_path)["sound"]
+        with subtests.test("drill"):
+            assert large.json(f"backup drill --topic {FIRST}", tmp_path)["records"] == TOPIC_PARTITIONS
+        with subtests.test("restore"):
+            restored = large.json("backup restore", tmp_path, on=second)
+            assert (counts | {"group_offsets": content.offsets}).items() <= restored.items()
+        assert_has_content(large, subtests, second)
 
-    def test_mirror_and_promotion(self, large: Large, second: Cluster, record_property):
+    def test_mirror_and_promotion(self, large: Large, subtests: pytest.Subtests, second: Cluster, record_property):
         content, source = large.content, ("--from", large.cluster.bootstrap, "--exclude", PROBE)
-        large.run("mirror check", *source, on=second)
-        large.run("mirror create old", *source, on=second)
-        status = large.json("mirror status old --wait", WITHIN, on=second)
-        assert column(status["topics"], "topic") >= set(content.topics)
-        assert large.json("mirror verify old", on=second)["records"] >= content.partitions + len(content.subjects)
-        large.run("mirror promote old --all --dry-run", on=second)
+        with subtests.test("check"):
+            large.run("mirror check", *source, on=second)
+        with subtests.test("create"):
+            large.run("mirror create old", *source, on=second)
+        with subtests.test("status"):
+            status = large.json("mirror status old --wait", WITHIN, on=second)
+            assert column(status["topics"], "topic") >= set(content.topics)
+        with subtests.test("verify"):
+            assert large.json("mirror verify old", on=second)["records"] >= content.partitions + len(content.subjects)
+        with subtests.test("dry run"):
+            large.run("mirror promote old --all --dry-run", on=second)
         for topics in (f"--topic {FIRST}", "--all"):
-            report = large.run(f"mirror promote old {topics}", "--within", WITHIN, on=second)
-            record_property(f"{content.scale:g} promote {topics}", f"{pause_ms(report)} ms fenced")
-        assert_has_content(large, second)
+            with subtests.test(topics):
+                report = large.run(f"mirror promote old {topics}", "--within", WITHIN, on=second)
+                print(f"{content.scale:g} promote {topics}: {pause_ms(report)} ms fenced")
+                record_property(f"{content.scale:g} promote {topics}", f"{pause_ms(report)} ms fenced")
+        assert_has_content(large, subtests, second)
 
     def test_no_producer_was_held_up(self, large: Large):
         assert {name: str(it) for name, it in large.costs.items() if it.wait_s > LONGEST_WAIT_S} == {}

@@ -28,6 +28,8 @@ PRODUCER = struct.Struct(">qh")
 
 # The topic and partition whose leader takes a request, and its frame.
 Routed = tuple[str, int, bytes]
+# For each id, the partition of its coordinator, and how the bodies of its requests begin.
+Routes = list[tuple[int, bytes]]
 
 
 def names(count: int, prefix: str = "orders-sink", first: int = 0) -> list[str]:
@@ -47,11 +49,11 @@ def create(
         pipeline.find_coordinators(key_type=1)
         for start in range(0, len(ids), AT_ONCE):
             some = ids[start : start + AT_ONCE]
-            timeout = struct.pack(">i", TIMEOUT_MS)
-            answers = pipeline.ask([_to_coordinator(pipeline, INIT_PRODUCER_ID, one, timeout) for one in some], _code)
+            routes = _routes(pipeline, some)
+            answers = pipeline.ask(_requests(INIT_PRODUCER_ID, routes, struct.pack(">i", TIMEOUT_MS)), _code)
             made = [PRODUCER.unpack_from(answer, 6) for answer in answers]
             if topic:
-                _commit(pipeline, dict(zip(some, made, strict=True)), topic, partitions)
+                _commit(pipeline, routes, made, topic, partitions)
             producers += made
     return producers
 
@@ -60,8 +62,7 @@ def commit_again(bootstrap: str, ids: Sequence[str], producers: Sequence[tuple[i
     """What a job does with the transactions of its savepoint when it resumes. Each must succeed."""
     with Pipeline(bootstrap) as pipeline:
         pipeline.find_coordinators(key_type=1)
-        ends = zip(ids, producers, strict=True)
-        pipeline.ask([_to_coordinator(pipeline, END_TXN, one, PRODUCER.pack(*own) + b"\1") for one, own in ends], _code)
+        pipeline.ask(_requests(END_TXN, _with_producers(_routes(pipeline, ids), producers), b"\1"), _code)
 
 
 def listed(bootstrap: str) -> set[str]:
@@ -133,9 +134,12 @@ class Pipeline(ExitStack):
 
     def _leaders_of(self, topic: str) -> list[wire.Connection]:
         if topic not in self._leaders:
-            answer = self._first.call(wire.METADATA, 1, wire.array([wire.string(topic)]))
-            brokers, _controller, ((_error, _name, _internal, rows),) = wire.decode(METADATA, answer)
-            assert rows, f"there is no topic {topic}"
+            deadline, rows = Deadline(PATIENCE_S), []
+            # A broker may learn of a new topic after the one that has created it.
+            while not rows:
+                deadline.check(f"topic {topic}")
+                answer = self._first.call(wire.METADATA, 1, wire.array([wire.string(topic)]))
+                brokers, _controller, ((_error, _name, _internal, rows),) = wire.decode(METADATA, answer)
             nodes = {node: self._connect(host, port) for node, host, port, _rack in brokers}
             self._leaders[topic] = [nodes.get(row[2], self._first) for row in sorted(rows, key=lambda row: row[1])]
         return self._leaders[topic]
@@ -146,26 +150,42 @@ class Pipeline(ExitStack):
         return self._connections[host, port]
 
 
-def _commit(pipeline: Pipeline, producers: dict[str, tuple[int, int]], topic: str, partitions: Sequence[int]) -> None:
-    def of_each(api: int, rest: bytes) -> list[Routed]:
-        return [_to_coordinator(pipeline, api, one, PRODUCER.pack(*own) + rest) for one, own in producers.items()]
-
+def _commit(
+    pipeline: Pipeline, routes: Routes, producers: Sequence[tuple[int, int]], topic: str, partitions: Sequence[int]
+) -> None:
+    owned = _with_producers(routes, producers)
     added = wire.array([wire.string(topic) + wire.array(struct.pack(">i", one) for one in partitions)])
-    pipeline.ask(of_each(ADD_PARTITIONS_TO_TXN, added), lambda answer: int.from_bytes(answer[-2:], signed=True))
-    batches = {
-        wire.string(one): batch_of([one.encode()], (*own, 0), attributes=TRANSACTIONAL).encode()
-        for one, own in producers.items()
-    }
+    adds = _requests(ADD_PARTITIONS_TO_TXN, owned, added)
+    pipeline.ask(adds, lambda answer: int.from_bytes(answer[-2:], signed=True))
+    batches = [
+        (name, wire.nullable_bytes(batch_of([name[2:]], (*own, 0), attributes=TRANSACTIONAL).encode()))
+        for (_, name), own in zip(routes, producers, strict=True)
+    ]
+    header = _header(wire.PRODUCE, raw.PRODUCE_VERSION)
     for some in pipeline.by_leader(topic, partitions):
-        # The transactional id takes the place of the null at the front.
-        bodies = (name + raw.produce_body(topic, dict.fromkeys(some, batch))[2:] for name, batch in batches.items())
-        frames = (wire.request(wire.PRODUCE, raw.PRODUCE_VERSION, 1, body) for body in bodies)
-        pipeline.ask([(topic, some[0], frame) for frame in frames], _produce_code)
-    pipeline.ask(of_each(END_TXN, b"\1"), _code)
+        front = struct.pack(">hii", raw.ACKS_ALL, raw.TIMEOUT_MS, 1) + wire.string(topic) + struct.pack(">i", len(some))
+        indexes = [struct.pack(">i", one) for one in some]
+        frames = (wire.nullable_bytes(header + name + front + batch.join(indexes) + batch) for name, batch in batches)
+        pipeline.ask([(topic, some[0], frame) for frame in frames], _produce_code(topic, len(some)))
+    pipeline.ask(_requests(END_TXN, owned, b"\1"), _code)
 
 
-def _to_coordinator(pipeline: Pipeline, api: int, name: str, rest: bytes) -> Routed:
-    return STATE_TOPIC, pipeline.partition_of(STATE_TOPIC, name), wire.request(api, 1, 1, wire.string(name) + rest)
+def _routes(pipeline: Pipeline, ids: Sequence[str]) -> Routes:
+    return [(pipeline.partition_of(STATE_TOPIC, one), wire.string(one)) for one in ids]
+
+
+def _with_producers(routes: Routes, producers: Sequence[tuple[int, int]]) -> Routes:
+    return [(partition, name + PRODUCER.pack(*own)) for (partition, name), own in zip(routes, producers, strict=True)]
+
+
+def _requests(api: int, routes: Routes, rest: bytes) -> list[Routed]:
+    header = _header(api, 1)
+    return [(STATE_TOPIC, partition, wire.nullable_bytes(header + front + rest)) for partition, front in routes]
+
+
+def _header(api: int, version: int) -> bytes:
+    """What stands between the length of a request and its body."""
+    return wire.request(api, version, 1)[4:]
 
 
 def _code(answer: bytes) -> int:
@@ -173,9 +193,10 @@ def _code(answer: bytes) -> int:
     return int.from_bytes(answer[4:6], signed=True)
 
 
-def _produce_code(answer: bytes) -> int:
-    """The first error code of any partition, or 0."""
-    return next((code for code, _ in raw.produced(answer).values() if code), 0)
+def _produce_code(topic: str, partitions: int) -> Callable[[bytes], int]:
+    """Reads the first error code of any partition, or 0."""
+    codes = struct.Struct(f">4x{len(wire.string(topic))}x4x{'4xh16x' * partitions}4x")
+    return lambda answer: next(filter(None, codes.unpack(answer)), 0)
 
 
 @lru_cache(maxsize=4 * AT_ONCE)
