@@ -72,6 +72,10 @@ def behind_the_fence(here: Side, source: Side, topic: str) -> Iterator[None]:
         assert "The transaction of" not in promoted.result()
 
 
+def written(here: Side) -> int:
+    return sum(Logs(here.broker, here.peer).offset(STATE_TOPIC, LATEST, index) for index in range(3))
+
+
 def assert_same_ids(here: Side, source: Side, *described: str) -> None:
     assert flink_ids.listed(here.bootstrap) == flink_ids.listed(source.bootstrap)
     some = sorted({*described, *IDS[::50]})
@@ -86,29 +90,30 @@ def test_idle_ids_are_copied_before_the_fence_and_only_the_others_behind_it(here
     source.create("other")
     assert "producers wait" not in here.run("mirror", "promote", topic, "--all", "--dry-run")
     assert not flink_ids.listed(here.bootstrap)
-    written = lambda: sum(Logs(here.broker, here.peer).offset(STATE_TOPIC, LATEST, index) for index in range(3))
 
     with behind_the_fence(here, source, topic):
         early = sorted(flink_ids.listed(here.bootstrap))
         assert len(early) >= len(IDS) - RECENT and not {"running", "a-recent-one"} & set(early)
-        before = written()
+        before = written(here)
         # The first gets another epoch, and keeps its state and its producer id, which is all that a list shows.
         flink_ids.create(source.bootstrap, [early[0], "new"])
         flink_ids.create(source.bootstrap, [early[1]], "other", [0])
 
-    assert written() - before <= 2 * (RECENT + 4)
+    assert written(here) - before <= 2 * (RECENT + 4)
     assert_same_ids(here, source, *early[:2], "new", "running", "a-recent-one")
 
 
-def test_all_ids_are_copied_again_after_an_election_at_the_source(here: Side, start_broker, topic: str):
+def test_only_the_changed_ids_are_copied_again_after_an_election_at_the_source(here: Side, start_broker, topic: str):
     mirror(here, source := Side(start_broker(SMALL)), topic)
     flink_ids.create(source.bootstrap, IDS)
     with behind_the_fence(here, source, topic):
+        early, before = sorted(flink_ids.listed(here.bootstrap)), written(here)
+        flink_ids.create(source.bootstrap, early[:1])
         source.broker.kill9()
         source.broker.start()
-        flink_ids.create(source.bootstrap, IDS[:1])
-    assert_same_ids(here, Side(source.broker))
-    here.broker.wait_for_line("all transactional ids are copied again")
+        flink_ids.create(source.bootstrap, early[1:2])
+    assert_same_ids(here, Side(source.broker), *early[:2])
+    assert written(here) - before <= 2 * (RECENT + 3)
 
 
 def test_a_mirror_that_may_not_read_the_changes_says_so_and_copies_all_ids(here: Side, start_broker, topic: str):

@@ -160,7 +160,8 @@ fn first_look(
     document: &Document,
     chosen: &BTreeSet<&str>,
 ) -> CommandResult {
-    let mut status = Status::until(admin, name, FIRST_LOOK, |it| it.has_begun(chosen.len()))?;
+    let patience = FIRST_LOOK + FIRST_LOOK_PER_TOPIC * u32::try_from(chosen.len()).unwrap_or(0);
+    let mut status = Status::until(admin, name, patience, |it| it.has_begun(chosen.len()))?;
     let trouble = status.trouble(chosen.len());
     if trouble.is_none() {
         if let Some(group) = wait_until_held((admin, there), name, &document.groups, chosen) {
@@ -357,5 +358,7 @@ fn parse_size(text: &str) -> Result<u64, String> {
 const CONFIG_DIR: &str = "chronik.mirror.config.dir";
 /// How long `create` waits for the nodes to reach the source.
 const FIRST_LOOK: Duration = Duration::from_secs(20);
+/// And for the creation of each topic.
+const FIRST_LOOK_PER_TOPIC: Duration = Duration::from_millis(30);
 /// How long a decision waits for partitions that are being compared again.
 const COMPARISON: Duration = Duration::from_secs(5);

@@ -240,7 +240,8 @@ fn await_outcome(
                 "the brokers have not ended the command, and go on with it. See: mirror status {name}"
             )));
         }
-        system::sleep(POLL);
+        // Each answer lists all partitions.
+        system::sleep((system::since(began) / 20).clamp(POLL, 20 * POLL));
     }
 }
 

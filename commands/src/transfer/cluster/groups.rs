@@ -159,6 +159,9 @@ impl Cluster {
             self.with_retries(None, |it| {
                 let codes = call_coordinator(&mut it.client, group, &call, |_| Vec::new())?;
                 codes.iter().try_for_each(|code| check(*code, None, what))
+            }).map_err(|error| match error.code() == Some(ErrorCode::PolicyViolation) {
+                true => error.advising(". The nodes have no memory for more groups: raise chronik.memory.state.bytes"),
+                false => error,
             })?;
         }
         Ok(())

@@ -128,10 +128,22 @@ impl MirrorCoordinator {
                     let lines = result.unwrap_or_else(|why| vec![why.to_string()]);
                     mirror.note(subject, lines).await;
                 }
-                let pause = if is_first_failure { period / 4 } else { period };
+                let pause = if is_first_failure {
+                    period / 4
+                } else {
+                    mirror.stretched(period)
+                };
                 mirror.handle.sleep(pause).await;
             }
         })
+    }
+
+    /// A pass may ask the source about every partition. A large mirror makes fewer, so that it takes a bounded share of a core.
+    fn stretched(&self, period: Duration) -> Duration {
+        let view = self.handle.view();
+        let topics = view.image.topics_of_mirror(&self.name);
+        let partitions: usize = topics.map(|it| it.partitions.len()).sum();
+        period * u32::try_from(1 + partitions / PARTITIONS_PER_PERIOD).unwrap_or(1)
     }
 
     /// The document as this node has it now.
@@ -294,6 +306,7 @@ fn listed<T: AsRef<str>>(names: &[T]) -> String {
     }
 }
 
+const PARTITIONS_PER_PERIOD: usize = 10_000;
 const MAX_CONFLICTS: usize = 10;
 const MAX_LINES: usize = 50;
 const MAX_LINE_BYTES: usize = 500;

@@ -84,7 +84,16 @@ impl Import<'_> {
     /// this cluster creates its coordinators if there are ids.
     pub(crate) async fn prepare(&self, is_trial: bool) -> Result<Listing, Failure> {
         let mut changes = Changes::from_now(self.source).await;
-        let (ids, _) = self.list().await?;
+        let (mut ids, _) = self.list().await?;
+        // An election at this moment must not leave all ids for the time behind the fence.
+        if ids.len() > RECENT_IDS && changes.is_err() {
+            changes = self
+                .with_retries(async || Changes::from_now(self.source).await)
+                .await;
+            if changes.is_ok() {
+                (ids, _) = self.list().await?;
+            }
+        }
         for of_broker in ids.chunk_by(|a, b| a.0 == b.0) {
             describe(self.source, &of_broker[..of_broker.len().min(AT_ONCE)]).await?;
         }
@@ -94,7 +103,7 @@ impl Import<'_> {
         // Only a Fetch shows whether the mirror may read the log.
         if let Ok(known) = &changes
             && ids.len() > RECENT_IDS
-            && let Err(failure) = known.clone().read(self.source, &mut BTreeSet::new()).await
+            && let Err(failure) = self.read(&mut known.clone(), &mut BTreeSet::new()).await
         {
             changes = Err(failure);
         }
@@ -110,10 +119,10 @@ impl Import<'_> {
         warrant: impl Fn() -> Option<Warrant>,
         progress: impl Fn(String),
     ) -> Result<Option<Rest>, Failure> {
-        let Some(changes) = changes.ok().filter(|_| ids.len() > RECENT_IDS) else {
+        let Some(mut changes) = changes.ok().filter(|_| ids.len() > RECENT_IDS) else {
             return Ok(None);
         };
-        let (mut open, mut recent, mut in_use) =
+        let (mut later, mut recent, mut in_use) =
             (BTreeSet::new(), BTreeMap::new(), InUse::default());
         for (number, piece) in ids.chunks(PIECE_IDS).enumerate() {
             let (done, all) = (number * PIECE_IDS, ids.len());
@@ -121,9 +130,18 @@ impl Import<'_> {
                 "{done} of {all} transactional ids are copied before the fence"
             ));
             let mut idle = Vec::new();
-            for state in describe(self.source, piece).await? {
+            let states = self.with_retries(async || {
+                // This also finds the coordinators that have moved.
+                changes.read(self.source, &mut later).await?;
+                describe(
+                    self.source,
+                    &changes.locate(piece.iter().map(|it| it.1.clone())),
+                )
+                .await
+            });
+            for state in states.await? {
                 if is_open(&state) {
-                    open.insert(state.transactional_id.to_string());
+                    later.insert(state.transactional_id.to_string());
                 } else if let Some(copy) = copy_of(&state) {
                     recent.insert((copy.started_ms, copy.transactional_id.clone()), copy);
                 }
@@ -131,23 +149,17 @@ impl Import<'_> {
                     idle.extend(recent.pop_first().map(|it| it.1));
                 }
             }
-            let handle = self.here.handle();
-            let mut backoff = Backoff::until(handle.now().mono + RETRY_TIME);
             // New coordinators load, and each line of progress gives the mirror a new version.
             let over = || Failure::Lost("the order has changed".to_owned());
-            while let Err(failure) = self
-                .store(warrant().ok_or_else(over)?, &mut idle, &mut in_use)
-                .await
-            {
-                let pause = backoff.next_pause(handle.now().mono, handle.random());
-                handle.sleep(pause.ok_or(failure)?).await;
-            }
+            let store = async || {
+                self.store(warrant().ok_or_else(over)?, &mut idle, &mut in_use)
+                    .await
+            };
+            self.with_retries(store).await?;
         }
         self.warn(&in_use);
-        let ids = recent.into_keys().map(|it| it.1).chain(open).collect();
-        let mut rest = Rest { ids, changes };
-        rest.changes.read(self.source, &mut rest.ids).await?;
-        Ok(Some(rest))
+        let ids = recent.into_keys().map(|it| it.1).chain(later).collect();
+        Ok(Some(Rest { ids, changes }))
     }
 
     /// Imports the `rest`, or else all ids that the mirror may describe. It fails while a transaction of the source includes one
@@ -176,7 +188,7 @@ impl Import<'_> {
             mut changes,
         }) = rest
         {
-            match changes.read(self.source, &mut ids).await {
+            match self.read(&mut changes, &mut ids).await {
                 Ok(()) => return Ok(changes.locate(ids)),
                 Err(why) => handle.warn(format!(
                     "mirror {name}: all transactional ids are copied again: {why}"
@@ -190,6 +202,29 @@ impl Import<'_> {
             ));
         }
         Ok(ids)
+    }
+
+    async fn read(&self, changes: &mut Changes, ids: &mut BTreeSet<String>) -> Result<(), Failure> {
+        self.with_retries(async || changes.read(self.source, ids).await)
+            .await
+    }
+
+    /// Outlasts an election in either cluster. To begin anew would take minutes.
+    async fn with_retries<T>(
+        &self,
+        mut attempt: impl AsyncFnMut() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let handle = self.here.handle();
+        let mut backoff = Backoff::until(handle.now().mono + RETRY_TIME);
+        loop {
+            match Box::pin(attempt()).await {
+                Err(failure) if !failure.is_final() => {
+                    let pause = backoff.next_pause(handle.now().mono, handle.random());
+                    handle.sleep(pause.ok_or(failure)?).await;
+                }
+                result => return result,
+            }
+        }
     }
 
     async fn list(&self) -> Result<(Located, Option<String>), Failure> {
@@ -320,8 +355,8 @@ const RECENT_IDS: usize = 1_000;
 const PIECE_IDS: usize = 4_000;
 /// So many of the ids that were left alone are named in the log.
 const NAMED_IDS: usize = 20;
-/// How long the import of one piece is repeated before the fence.
-const RETRY_TIME: Duration = Duration::from_secs(10);
+/// How long one step of the import is repeated. That is longer than a request may take.
+const RETRY_TIME: Duration = Duration::from_secs(20);
 
 #[cfg(test)]
 mod tests {

@@ -1,11 +1,11 @@
 //! Which transactional ids change at the source. Kafka has no request for that, so this reads the keys in `__transaction_state`.
 //!
 //! A coordinator answers a producer once its record is below the high watermark, and compaction keeps the last record of each id.
-//! So no change that a producer knows of is missed. A new leader may have another log, so its election is an error here.
+//! So no change that a producer knows of is missed. After an election the reading goes on at the new leader, as a consumer's does (KIP-320).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_client_core::calls::{FetchPosition, FetchedRecords};
+use chronik_client_core::calls::{self, FetchPosition, FetchedRecords};
 use chronik_executor::join_all;
 use chronik_messages::TRANSACTIONS_TOPIC;
 use chronik_model::batch::{BatchError, batches, partition_for_group, records};
@@ -57,12 +57,54 @@ impl Changes {
         Ok(Self(all))
     }
 
-    /// Adds the ids that have changed since the last call. After an error it is of no use.
+    /// Adds the ids that have changed since the last call. It may be repeated after an error.
     pub(super) async fn read(
         &mut self,
         source: &Cluster,
         ids: &mut BTreeSet<String>,
     ) -> Result<(), Failure> {
+        *self = match self.clone().advanced(source, ids).await {
+            Err(failure) if !failure.is_final() => {
+                self.at_new_leaders(source)
+                    .await?
+                    .advanced(source, ids)
+                    .await?
+            }
+            result => result?,
+        };
+        Ok(())
+    }
+
+    /// The same positions at the present leaders, or earlier ones where a leader lacks records that were read.
+    async fn at_new_leaders(&self, source: &Cluster) -> Result<Self, Failure> {
+        let before = BTreeMap::from_iter(self.0.values().flatten().map(|it| (&it.key, it)));
+        // A new leader tells its end only once its high watermark has caught up (KIP-207).
+        let mut now = Self::from_now(source).await?;
+        for (leader, positions) in &mut now.0 {
+            let asked = (positions.iter())
+                .filter_map(|it| Some((it.key.clone(), it.epoch, before.get(&it.key)?.epoch)));
+            let call = calls::epoch_ends(&Vec::from_iter(asked));
+            let ends = source.call(&Target::Broker(*leader), &call).await?;
+            for position in positions {
+                position.offset = match (before.get(&position.key), ends.get(&position.key)) {
+                    (Some(old), Some(Ok((_, end)))) if end.0 >= 0 => old.offset.min(*end),
+                    // The leader knows no such epoch, so its whole log is read.
+                    (_, Some(Ok(_)) | None) => Offset::ZERO,
+                    (_, Some(Err(code))) => {
+                        let what = format_args!("read the epochs of {TRANSACTIONS_TOPIC}");
+                        return Err(Failure::refused(*code, what));
+                    }
+                };
+            }
+        }
+        Ok(now)
+    }
+
+    async fn advanced(
+        mut self,
+        source: &Cluster,
+        ids: &mut BTreeSet<String>,
+    ) -> Result<Self, Failure> {
         let reads = self.0.iter_mut().map(async |(leader, positions)| {
             let read = async |connection: &mut Connection| read_to_end(connection, positions).await;
             source.on_connection(&Target::Broker(*leader), read).await
@@ -70,11 +112,11 @@ impl Changes {
         for changed in join_all(reads).await {
             ids.extend(changed?);
         }
-        Ok(())
+        Ok(self)
     }
 
     /// Finds the coordinators without a request.
-    pub(super) fn locate(&self, ids: BTreeSet<String>) -> Located {
+    pub(super) fn locate(&self, ids: impl IntoIterator<Item = String>) -> Located {
         let leaders =
             (self.0.iter()).flat_map(|(leader, all)| all.iter().map(|it| (it.key.1, *leader)));
         let leaders: BTreeMap<_, _> = leaders.collect();
