@@ -47,7 +47,7 @@ pub struct ApplyArgs {
     /// Delete everything of these kinds that the files do not list, except internal topics and your own user.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
     delete_unlisted: Vec<Kind>,
-    /// Allow changes that may delete records: a lower retention, another cleanup policy, or the deletion of a topic.
+    /// Allow changes that may delete records: a lower retention, another cleanup policy, unclean elections, or the deletion of a topic.
     #[arg(long)]
     accept_data_loss: bool,
     /// Directory with a password file for each user, named like the user, such as a mounted Secret.
@@ -99,8 +99,8 @@ impl Kind {
 /// Runs `apply`.
 ///
 /// # Errors
-/// [`ClientError::Usage`] for a mistake in a file, with its line, and [`ClientError::No`] if records may be lost without the flag
-/// for that. Nothing was changed then. A later failure comes with the changes that were made.
+/// [`ClientError::Usage`] for a mistake in a file, with its line, and [`ClientError::No`] if records or passwords may be lost
+/// without the flag for that. Nothing was changed then. A later failure comes with the changes that were made.
 pub(crate) fn run(args: &ApplyArgs, client: &mut Client) -> ClientResult<Output> {
     let wanted = Wanted::of(
         &files::documents(&args.files)?,
@@ -117,16 +117,14 @@ pub(crate) fn run(args: &ApplyArgs, client: &mut Client) -> ClientResult<Output>
         }
     }
     each(&plan.changes, "checked", |it| it.validate(client, &wanted)).1?;
-    if !args.accept_data_loss && !plan.losses.is_empty() {
-        let why = format!(
-            "{} may delete records, and needs --accept-data-loss",
-            plan.losses.join(", ")
-        );
-        if !args.dry_run {
-            return Err(ClientError::No(format!("nothing was changed: {why}")));
-        }
-        plan.notes.push(why);
+    let missing = plan.missing_flags(args);
+    if !missing.is_empty() && !args.dry_run {
+        return Err(ClientError::No(format!(
+            "nothing was changed: {}",
+            missing.join("; ")
+        )));
     }
+    plan.notes.extend(missing);
     let (done, outcome) = match args.dry_run {
         true if plan.changes.is_empty() && plan.kept.is_empty() => (0, Ok(())),
         true => (

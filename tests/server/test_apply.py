@@ -184,6 +184,8 @@ def test_nothing_is_deleted_or_lowered_without_its_flag(shop: Site) -> None:
     lower = more.replace("604800000", "1000")
     assert "--accept-data-loss" in shop.apply(lower, status=3)
     assert "--accept-data-loss" in shop.apply(EMPTY, EVERYTHING[0], status=3)
+    unclean = "topics: {name: orders, config: {unclean.leader.election.enable: true}}"
+    assert "--accept-data-loss" in shop.apply(unclean, status=3)
     assert "nothing about users" in shop.apply("topics: []", *EVERYTHING, status=2)
     assert "f.yaml:6: " in shop.apply(SHOP.replace("partitions: 2", "partitions: 1"), status=2)
     less = """
@@ -204,6 +206,28 @@ def test_nothing_is_deleted_or_lowered_without_its_flag(shop: Site) -> None:
     pruned = lower.replace('      min.cleanable.dirty.ratio: "0.5"\n', "").replace("read, write", "read")
     shop.apply(pruned, "--accept-data-loss", "--prune")
     shop.expect(pruned)
+
+
+def test_other_mechanisms_replace_no_password_without_the_flag(shop: Site) -> None:
+    harder = SHOP.replace("4100", "4200")
+    for options in ([], ["--dry-run"]):
+        assert "needs --set-passwords" in shop.apply(harder, *options, status=3)
+    shop.expect(SHOP)
+    shop.apply(harder, "--set-passwords")
+    shop.expect(harder)
+
+
+def test_who_deletes_all_acls_can_still_bring_them_back(request: pytest.FixtureRequest, tmp_path: Path) -> None:
+    broker = ChronikBroker(scratch(request), dict(AUTHORIZER))
+    broker.properties |= sasl_listener(broker, SHA_256, SHA_512)
+    bootstrap(broker)
+    site = Site(serve(request, broker), tmp_path)
+    login = f"--command-config={write_properties(tmp_path / 'client.properties', ADMIN.java())}"
+    before = site.export("--only=acls", login)
+    said = site.apply("acls: []", "--delete-unlisted=acls", login)
+    assert site.export("--only=acls", login).count("allow:") == 1 and "keeps the permission" in said
+    site.apply(before, login)
+    assert site.export("--only=acls", login) == before
 
 
 def test_strimzis_resources_mean_what_they_mean_to_strimzi(shop: Site) -> None:

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_client::admin::acls::Acl;
 use chronik_client::admin::quotas::Entity;
 use chronik_client::admin::topics::NewTopic;
 use chronik_client::admin::users::{Credential, DEFAULT_ITERATIONS, MECHANISMS};
-use chronik_client::{ClientError, ClientResult, KeyValue};
+use chronik_client::{ClientError, ClientResult, KeyValue, plain};
 use chronik_model::{ErrorCode, TopicName};
 
 use super::change::Change;
@@ -22,7 +23,9 @@ pub(super) struct Plan {
     /// What `--prune` would add.
     pub(super) kept: Vec<Change>,
     /// Names the changes that may delete records.
-    pub(super) losses: Vec<String>,
+    losses: Vec<String>,
+    /// The existing users whose passwords are replaced.
+    replaced_passwords: Vec<String>,
     pub(super) notes: Vec<String>,
 }
 
@@ -64,6 +67,27 @@ pub(super) fn plan(wanted: &Wanted, current: &Current, args: &ApplyArgs) -> Clie
     planner.quotas();
     planner.acls()?;
     Ok(planner.plan)
+}
+
+impl Plan {
+    /// A sentence for each flag without which it must not be carried out.
+    pub(super) fn missing_flags(&self, args: &ApplyArgs) -> Vec<String> {
+        let mut missing = Vec::new();
+        if !args.accept_data_loss && !self.losses.is_empty() {
+            let what = self.losses.join(", ");
+            missing.push(format!(
+                "{what} may delete records, and needs --accept-data-loss"
+            ));
+        }
+        if !args.set_passwords && !self.replaced_passwords.is_empty() {
+            let users = self.replaced_passwords.join(", ");
+            missing.push(format!(
+                "changing the mechanisms of {} replaces the password, and needs --set-passwords",
+                plain(&users)
+            ));
+        }
+        missing
+    }
 }
 
 impl Planner<'_> {
@@ -200,6 +224,9 @@ impl Planner<'_> {
                     ));
             if new != *old || (self.args.set_passwords && !listed.is_empty()) {
                 self.plan
+                    .replaced_passwords
+                    .extend((!old.is_empty()).then(|| name.clone()));
+                self.plan
                     .changes
                     .push(Change::SetPassword(name.clone(), new));
             } else if has_password {
@@ -304,11 +331,32 @@ impl Planner<'_> {
                 && !self.is_unmanaged(Kind::Users, user)
         });
         let mut others = Vec::from_iter(others.cloned());
+        self.keep_own_permission(&mut others);
         others.sort_by_key(|it| it.permission == "deny");
         if !others.is_empty() {
             self.remove(Kind::Acls, true, Change::DeleteAcls(others));
         }
         Ok(())
+    }
+
+    /// Without the permission to change ACLs, the user who runs the command could not undo a mistake.
+    fn keep_own_permission(&mut self, deleted: &mut Vec<Acl>) {
+        let Some(user) = &self.current.own_user else {
+            return;
+        };
+        let permits = |it: &Acl| {
+            it.principal.strip_prefix("User:") == Some(user.as_str())
+                && matches!(
+                    (it.permission, it.operation, it.resource_type),
+                    ("allow", "alter" | "all", "cluster")
+                )
+        };
+        if deleted.iter().any(permits) && !self.wanted.acls.keys().any(permits) {
+            deleted.retain(|it| !permits(it));
+            self.plan.notes.push(format!(
+                "your user {user} keeps the permission to alter the cluster, which the files lack"
+            ));
+        }
     }
 
     /// Plans a removal if a flag asks for it. It `is_named` if it concerns somebody whom the files name.

@@ -30,6 +30,10 @@ pub(super) fn may_delete_records(key: &str, old: &str, new: Option<&str>) -> boo
         "remote.storage.enable" => {
             is_same(old, "true") && new.is_none_or(|it| !is_same(it, "true"))
         }
+        // A partition without a leader then gets one that lacks records.
+        "unclean.leader.election.enable" => {
+            is_same(old, "false") && new.is_none_or(|it| !is_same(it, "false"))
+        }
         _ => false,
     }
 }
