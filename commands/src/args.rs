@@ -18,6 +18,7 @@ use crate::apply::{ApplyArgs, ExportArgs};
 use crate::cluster::{ClusterCommand, Reassigning};
 use crate::config::{ChangeArgs, RevertArgs};
 use crate::consume::ConsumeArgs;
+use crate::dump_log::DumpLogArgs;
 use crate::lists::{GroupListArgs, TopicListArgs};
 use crate::quota::QuotaCommand;
 use crate::schema::{EncodeArgs, SchemaArgs};
@@ -128,6 +129,8 @@ pub enum ClientCommand {
     Cluster(ClusterCommand),
     /// Check addresses, peers, quorum, replicas, disks, clocks and open files; exit with 3 on a problem.
     Doctor,
+    /// Print the batches of segment files, without a broker; exit with 3 if one is damaged.
+    DumpLog(DumpLogArgs),
 }
 
 /// What to do with topics.

@@ -501,7 +501,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_WAIT: Duration = Duration::from_millis(500);
 const PARTITION_MAX_BYTES: i32 = 1 << 20;
 /// Far above `max.message.bytes` of any sane topic, far below a machine's memory.
-const DECOMPRESS_LIMITS: DecompressLimits = DecompressLimits {
+pub(crate) const DECOMPRESS_LIMITS: DecompressLimits = DecompressLimits {
     max_bytes: 256 << 20,
     max_ratio: 1_024,
 };

@@ -29,19 +29,18 @@ pub(crate) fn write_record(
     );
     match format {
         RecordFormat::Simple | RecordFormat::Headers => {
-            let (partition, offset) = (partition.0, record.offset);
-            let time = calendar::format(record.timestamp);
             // A dead letter has nothing but headers.
             let shows_headers = format == RecordFormat::Headers || key.or(value).is_none();
-            let (key, value) = (text(key), text(value));
-            write!(
+            write!(out, "{topic} [{}] ", partition.0)?;
+            write_line(
+                &RecordView {
+                    key,
+                    value,
+                    ..*record
+                },
+                shows_headers,
                 out,
-                "{topic} [{partition}] offset {offset}  {time}  {key} -> {value}"
-            )?;
-            for header in record.headers.filter(|_| shows_headers) {
-                write!(out, "  {}={}", text(Some(header.key)), text(header.value))?;
-            }
-            out.write_all(b"\n")
+            )
         }
         RecordFormat::Value => {
             out.write_all(value.unwrap_or_default())?;
@@ -62,6 +61,21 @@ pub(crate) fn write_record(
             out.write_all(b"}\n")
         }
     }
+}
+
+/// Writes a record for people, from its offset to a line feed.
+pub(crate) fn write_line(
+    record: &RecordView<'_>,
+    shows_headers: bool,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let (offset, time) = (record.offset, calendar::format(record.timestamp));
+    let (key, value) = (text(record.key), text(record.value));
+    write!(out, "offset {offset}  {time}  {key} -> {value}")?;
+    for header in record.headers.filter(|_| shows_headers) {
+        write!(out, "  {}={}", text(Some(header.key)), text(header.value))?;
+    }
+    out.write_all(b"\n")
 }
 
 fn text(bytes: Option<&[u8]>) -> String {

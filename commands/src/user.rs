@@ -28,7 +28,7 @@ pub enum UserCommand {
     },
     /// Give a user a new password, for the next time it authenticates.
     SetPassword(PasswordArgs),
-    /// Bring users from Apache Kafka, with their passwords, out of a dump of its metadata.
+    /// Bring users from Apache Kafka, with their passwords, out of its metadata.
     Import(import::ImportArgs),
     /// List the users and their mechanisms.
     List,

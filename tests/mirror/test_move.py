@@ -5,6 +5,7 @@ Tests have topics of their own there, and look at those only.
 
 import json
 import re
+import shutil
 import struct
 import time
 import zlib
@@ -113,6 +114,28 @@ def adopt_users(source: Source, target: Broker) -> None:
         run(target, "user", "create", row["user"], "--if-not-exists", given=b"any")
 
 
+def check_damaged_copies(folder: Path, target: Broker) -> None:
+    """Nothing is imported from metadata that may lack a change."""
+    copy = shutil.copytree(folder, target.root / "copy", ignore=shutil.ignore_patterns("*index", "*.part"))
+    log, snapshot = min(copy.glob("*.log")), max(copy.glob("*.checkpoint"))
+    logged, kept = log.read_bytes(), snapshot.read_bytes()
+    for file, content, words in [
+        (log, logged[:-1], "ends inside the batch"),
+        (log, logged.replace(b"gone", b"gona"), "damaged at offset"),
+        (log, b"\x01" + logged[1:], "damaged at offset 0"),
+        (snapshot, kept[: 12 + int.from_bytes(kept[8:12])], "cut off"),
+    ]:
+        file.write_bytes(content)
+        assert words in run(target, "user", "import", copy, status=2)[1]
+        log.write_bytes(logged)
+        snapshot.write_bytes(kept)
+    log.unlink()
+    assert "ann" in imported(target, copy, "--dry-run"), "snapshots are read too"
+    (copy / f"{10**6:020}.log").touch()
+    assert "lacks the offsets" in run(target, "user", "import", copy, status=2)[1]
+    assert "__cluster_metadata-0" in run(target, "user", "import", folder.parent, status=2)[1]
+
+
 @only_kafka
 def test_users_of_kafka_log_in_with_their_old_passwords(source: Source, target: ChronikBroker, topic: str) -> None:
     for config in (f"{SHA_256}=[password=first]", f"{SHA_512}=[iterations=8192,password=of-ann]"):
@@ -134,7 +157,10 @@ def test_users_of_kafka_log_in_with_their_old_passwords(source: Source, target: 
     files = ",".join(map(str, sorted([*folder.glob("*.log"), *folder.glob("*.checkpoint")])))
     dump = run_tool(DUMP_LOG, "--cluster-metadata-decoder", "--files", files).encode()
     assert "only a cluster of Chronik" in run(source.broker, "user", "import", "-", given=dump, status=1)[1]
-    results = imported(target, "-", given=dump)
+    from_text = imported(target, "-", "--dry-run", given=dump)
+    check_damaged_copies(folder, target)
+    results = imported(target, folder)
+    assert results.keys() == from_text.keys()
     assert results["ann"] == "imported" and "gone" not in results
     assert mechanisms(target, "ann", "first") == []
     run(target, "acl", "create", "--allow", "User:ann", "--operation", "all", "--topic", "*", "--group", "*")

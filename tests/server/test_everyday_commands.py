@@ -226,6 +226,38 @@ def test_a_hanging_transaction_is_found_and_aborted(run: Shell, broker: Broker, 
     assert run.values("--offset 10 -p 0 --isolation-level read_committed") == "ab"
 
 
+def test_segments_are_dumped_without_a_broker_and_damage_is_named(start_broker, topic: str, tmp_path: Path):
+    stopped = start_broker(properties=SETTINGS)
+    run = Shell(stopped, topic)
+    run("produce $T first")
+    producer = Producer({"bootstrap.servers": run.at, "transactional.id": topic, "compression.type": "zstd"})
+    producer.init_transactions(PATIENCE_S)
+    for end in (producer.abort_transaction, producer.commit_transaction):
+        producer.begin_transaction()
+        producer.produce(topic, "a" * 500, b"\xff", headers={"h": "v"})
+        assert producer.flush(PATIENCE_S) == 0
+        end(PATIENCE_S)
+    run("consume $T -b -n 2 --isolation-level read_committed")
+    stopped.stop()
+    (segment,) = stopped.data_dir.rglob(f"{topic}-0*/*.log")
+    lines = [json.loads(it) for it in run(f"dump-log {segment} --records --json").splitlines()]
+    batches, whole = [it for it in lines if "kind" in it], segment.read_bytes()
+    assert [it["kind"] for it in batches] == ["data", "transactional", "abort", "transactional", "commit"]
+    assert batches[1]["compression"] == "zstd" and batches[-1]["position"] + batches[-1]["bytes"] == len(whole)
+    assert {it["offset"]: it["value"] for it in lines if "offset" in it} == {0: "first", 1: "a" * 500, 3: "a" * 500}
+    for content, status, valid, words in [
+        (whole + bytes(20_000), 0, 5, "aaa  h=v"),
+        (whole + bytes(20_000) + whole, 3, 5, f"no record batch begins at position {len(whole)}"),
+        (whole.replace(b"first", b"worst"), 3, 4, "at position 0, the batch has CRC"),
+        (whole[:-1], 3, 4, f"ends inside the batch at position {batches[-1]['position']}"),
+        (b"\x7f" + b"\xff" * 7 + whole[8:], 3, 5, "the offsets go back"),
+        (b"a line of text\n" * 9, 3, 0, "no record batch begins at position 0"),
+    ]:
+        (tmp_path / "copy.log").write_bytes(content)
+        said = run(f"dump-log {tmp_path}/copy.log --records", status)
+        assert words in said and said.count("valid=true") == valid, said
+
+
 def test_log_levels_and_features_are_changed(run: Shell):
     (node,) = run.json("topic describe $T")[0]["partitions"][0]["replicas"]
     level = lambda: run.json(f"config get --broker-logger {node} root")[0]["value"]

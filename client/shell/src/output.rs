@@ -43,12 +43,19 @@ pub fn record_json(
     record: &RecordView<'_>,
     most_bytes: usize,
 ) -> Value {
+    let mut fields = record_fields(record, most_bytes);
+    fields["topic"] = json!(topic.as_str());
+    fields["partition"] = json!(partition.0);
+    fields
+}
+
+/// The same without its topic and partition.
+#[must_use]
+pub fn record_fields(record: &RecordView<'_>, most_bytes: usize) -> Value {
     /// What a header counts beside its bytes.
     const HEADER_BYTES: usize = 32;
     let mut fields = Map::new();
     let mut put = |name: &str, value| drop(fields.insert(name.to_owned(), value));
-    put("topic", json!(topic.as_str()));
-    put("partition", json!(partition.0));
     put("offset", json!(record.offset.0));
     put("timestamp", json!(calendar::format(record.timestamp)));
     let (mut headers, mut left_out, mut room) = (Vec::new(), 0_u64, most_bytes);

@@ -1,18 +1,20 @@
 //! `user import`.
 
 use std::collections::BTreeSet;
-use std::fs::File;
+use std::error::Error;
+use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use chronik_client::admin::users::{self, Keys};
 use chronik_client::{Client, ClientError, ClientResult, plain};
-use chronik_mirror::dump::{Dump, MAX_LINE_BYTES, Users};
+use chronik_mirror::dump::{Dump, MAX_LINE_BYTES, MetadataFile, Users};
 use chronik_model::ErrorCode;
 use clap::Args;
 use encoding_rs::{UTF_8, UTF_16BE, UTF_16LE};
 
 use crate::output::{Output, partly_done, tell};
+use crate::segment::SegmentReader;
 use crate::table::Table;
 
 /// Most names in a refusal.
@@ -21,7 +23,7 @@ const NAMED_USERS: usize = 10;
 /// Arguments of `user import`.
 #[derive(Debug, Clone, Args)]
 pub struct ImportArgs {
-    /// What kafka-dump-log.sh --cluster-metadata-decoder prints for the newest snapshot and the logs; - is standard input.
+    /// Kafka's directory __cluster_metadata-0, or what kafka-dump-log.sh --cluster-metadata-decoder prints for its files; - is standard input.
     file: PathBuf,
     /// Show what would be done, and change nothing.
     #[arg(long)]
@@ -29,7 +31,7 @@ pub struct ImportArgs {
     /// Leave the users that are there already as they are, and import the others.
     #[arg(long, conflicts_with = "overwrite")]
     if_not_exists: bool,
-    /// Give the users that are there already the passwords and mechanisms of the dump.
+    /// Give the users that are there already the passwords and mechanisms that they have in Kafka.
     #[arg(long)]
     overwrite: bool,
 }
@@ -75,7 +77,12 @@ pub(super) fn run(args: &ImportArgs, client: &mut Client) -> ClientResult<Output
 
 impl ImportArgs {
     fn read(&self) -> ClientResult<Users> {
-        let (name, read) = if self.file.as_os_str() != "-" {
+        let (name, read) = if self.file.is_dir() {
+            (
+                self.file.display().to_string(),
+                read_directory(&self.file).map_err(|it| it.to_string()),
+            )
+        } else if self.file.as_os_str() != "-" {
             let file = File::open(&self.file).map_err(|it| it.to_string());
             (self.file.display().to_string(), file.and_then(read_dump))
         } else if io::stdin().is_terminal() {
@@ -133,6 +140,27 @@ fn refuse(existing: Vec<&String>) -> ClientResult<()> {
 fn is_of_one_user(error: &ClientError) -> bool {
     matches!(error, ClientError::Refused { code: None, .. })
         || error.code() == Some(ErrorCode::UnacceptableCredential)
+}
+
+/// Reads Kafka's own files. The broker may be running.
+fn read_directory(directory: &Path) -> Result<Users, Box<dyn Error>> {
+    let mut dump = Dump::default();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if let Some(file) = dump.file(&name) {
+            read_batches(&path, file).map_err(|why| format!("{}: {why}", plain(&name)))?;
+        }
+    }
+    Ok(dump.finish()?)
+}
+
+fn read_batches(path: &Path, mut file: MetadataFile<'_>) -> Result<(), Box<dyn Error>> {
+    let mut reader = SegmentReader::open(path)?;
+    while let Some((_, batch)) = reader.next_batch()? {
+        file.batch(&batch)?;
+    }
+    Ok(file.finish()?)
 }
 
 /// Reads piece by piece: a week of Kafka's metadata is half a gigabyte of text. Windows' shells save it as UTF-16.

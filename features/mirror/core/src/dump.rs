@@ -1,4 +1,4 @@
-//! The users of SCRAM in the output of `kafka-dump-log --cluster-metadata-decoder`.
+//! The users of SCRAM in Kafka's metadata: in its files, or in the output of `kafka-dump-log --cluster-metadata-decoder`.
 //!
 //! ```text
 //! Dumping /data/__cluster_metadata-0/00000000000000000075-0000000001.checkpoint
@@ -14,18 +14,23 @@
 //!
 //! **Invariant:** no error quotes a line, because lines hold keys.
 
+mod files;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
+use bytes::Bytes;
 use chronik_security::sasl::{ScramCredential, ScramHash, Secret};
 use serde::Deserialize;
+
+pub use files::MetadataFile;
 
 /// A caller may split longer lines: no record of a user has so many bytes.
 pub const MAX_LINE_BYTES: usize = 1 << 20;
 
-/// A dump while it is read, line by line. Lines that the tool did not print are skipped.
+/// A dump while it is read, by lines or by files. Lines that the tool did not print are skipped.
 #[derive(Debug, Default)]
 pub struct Dump {
     lines: u64,
@@ -54,7 +59,7 @@ pub struct Users {
 pub enum DumpError {
     /// It is some other text, or a segment itself.
     #[error(
-        "it has no metadata records. Make it with: kafka-dump-log.sh --cluster-metadata-decoder --files FILE,FILE"
+        "it has no metadata records. Name Kafka's directory __cluster_metadata-0, or the output of kafka-dump-log.sh --cluster-metadata-decoder"
     )]
     NoRecords,
     /// A record of a user can not be read.
@@ -75,9 +80,15 @@ pub enum DumpError {
     CutSnapshot(u64),
     /// No file has these offsets, from the first to the second.
     #[error(
-        "it lacks the offsets {0} to {1} of the metadata, which may change users. Dump the newest .checkpoint file and all .log files"
+        "it lacks the offsets {0} to {1} of the metadata, which may change users. It needs the newest .checkpoint file and all .log files"
     )]
     Gap(i64, i64),
+    /// A file of Kafka can not be read from this offset on.
+    #[error("it is cut off or damaged at offset {0}. Take the metadata of another node")]
+    DamagedFile(i64),
+    /// A file is of another log, or of a later Kafka.
+    #[error("the record at offset {0} is not Kafka's metadata as this version knows it")]
+    UnknownRecord(i64),
 }
 
 #[derive(Debug)]
@@ -105,7 +116,15 @@ struct Fields {
     salt: String,
     stored_key: String,
     server_key: String,
-    iterations: u32,
+    iterations: i32,
+}
+
+/// A credential before it is checked.
+struct Keys {
+    salt: Bytes,
+    stored_key: Bytes,
+    server_key: Bytes,
+    iterations: i32,
 }
 
 impl Dump {
@@ -209,19 +228,37 @@ impl Dump {
         }
         let hash = ScramHash::from_code(fields.mechanism).filter(|_| !fields.name.is_empty());
         let hash = hash.ok_or(damaged)?;
-        let credential = is_set.then(|| fields.credential(hash).ok_or(damaged));
+        let credential = is_set.then(|| {
+            fields
+                .keys()
+                .and_then(|it| it.credential(hash))
+                .ok_or(damaged)
+        });
         let credential = credential.transpose()?;
         // With --skip-record-metadata only batches have offsets. Within one, the later line wins.
+        self.change(
+            offset.unwrap_or(self.batch_offset),
+            (fields.name, hash),
+            credential,
+        );
+        Ok(())
+    }
+
+    /// Sets or removes a credential at this offset of the last file, unless a later change is known.
+    fn change(
+        &mut self,
+        offset: i64,
+        key: (String, ScramHash),
+        credential: Option<ScramCredential>,
+    ) {
         let position = match self.files.last() {
             Some(File::Snapshot(end)) => (*end, false),
-            Some(File::Log(..)) => (offset.unwrap_or(self.batch_offset), true),
+            Some(File::Log(..)) => (offset, true),
             None => (0, false),
         };
-        let key = (fields.name, hash);
         if self.newest.get(&key).is_none_or(|it| it.0 <= position) {
             self.newest.insert(key, (position, credential));
         }
-        Ok(())
     }
 
     fn check_snapshot(&self) -> Result<(), DumpError> {
@@ -231,17 +268,29 @@ impl Dump {
 }
 
 impl Fields {
+    fn keys(&self) -> Option<Keys> {
+        let bytes = |text| BASE64.decode(text).ok().map(Bytes::from);
+        Some(Keys {
+            salt: bytes(&self.salt)?,
+            stored_key: bytes(&self.stored_key)?,
+            server_key: bytes(&self.server_key)?,
+            iterations: self.iterations,
+        })
+    }
+}
+
+impl Keys {
     fn credential(&self, hash: ScramHash) -> Option<ScramCredential> {
         let key_bytes = match hash {
             ScramHash::Sha256 => 32,
             ScramHash::Sha512 => 64,
         };
-        let key = |text| BASE64.decode(text).ok().filter(|it| it.len() == key_bytes);
+        let key = |bytes: &Bytes| (bytes.len() == key_bytes).then(|| Secret::new(bytes));
         Some(ScramCredential {
-            salt: Secret::new(BASE64.decode(&self.salt).ok()?),
-            iterations: Some(self.iterations).filter(|it| *it > 0)?,
-            stored_key: Secret::new(key(&self.stored_key)?),
-            server_key: Secret::new(key(&self.server_key)?),
+            salt: Secret::new(&self.salt),
+            iterations: u32::try_from(self.iterations).ok().filter(|it| *it > 0)?,
+            stored_key: key(&self.stored_key)?,
+            server_key: key(&self.server_key)?,
         })
     }
 }

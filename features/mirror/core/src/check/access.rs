@@ -160,7 +160,7 @@ pub(super) fn users(survey: &Survey, found: &mut Findings) -> String {
         } else {
             found.problem(
                 "users of SCRAM are missing in this cluster",
-                "Dump the source's metadata with kafka-dump-log.sh and run `chronik user import FILE`, or use `chronik user create`.",
+                "Run `chronik user import` on the source's directory __cluster_metadata-0, or use `chronik user create`.",
             ).about(name);
         }
     }
