@@ -10,6 +10,7 @@ use chronik_messages::{
 };
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition, mutant};
 use chronik_protocol::fetch::AbortedTransaction;
+use chronik_storage::LogSlot;
 use chronik_storage::disk::DiskError;
 use chronik_storage::log::transactions;
 use chronik_storage::request::FileRange;
@@ -190,7 +191,7 @@ impl Reads {
                     grant,
                 };
                 self.cold_reads.insert(ticket, read);
-                let bytes = cold_bytes(replicas, fetch, partition, &request);
+                let bytes = cold_bytes(replicas, fetch, slot, &request);
                 round.budget = round.budget.saturating_sub(bytes);
                 round.found.reads_left += 1;
                 round.found_any = true;
@@ -443,17 +444,19 @@ impl Watches {
     }
 }
 
-/// Most bytes that a read from disk brings. A follower that lacks a little of many logs gets it with one Fetch.
+/// The room in the answer that a read from disk is given. A client that lacks a little of many logs gets it with few Fetches.
 fn cold_bytes(
     replicas: &Replicas,
     fetch: &FetchParts,
-    partition: TopicPartition,
+    slot: LogSlot,
     request: &ReadRequest,
 ) -> usize {
-    let slot = fetch.replica.and_then(|_| replicas.led_slot(partition));
-    let left = slot.map(|slot| replicas.held_log(slot).most_bytes_from(request.from));
-    let left = left.and_then(|bytes| usize::try_from(bytes).ok());
-    request.max_bytes.min(left.unwrap_or(usize::MAX))
+    /// Bounds the reads that one Fetch of a consumer queues at the disk.
+    const LEAST_BYTES: usize = 16 << 10;
+    let left = replicas.held_log(slot).most_bytes_from(request.from);
+    let left = usize::try_from(left).unwrap_or(usize::MAX);
+    let least = fetch.replica.map_or(LEAST_BYTES, |_| 0);
+    request.max_bytes.min(left.max(least))
 }
 
 /// What consumers are told of aborted transactions.
