@@ -2,6 +2,7 @@
 
 mod aborted;
 mod batches;
+mod bodies;
 mod bucket;
 mod certificates;
 mod chains;
@@ -22,6 +23,7 @@ mod registry;
 mod remote;
 mod samples;
 mod schemas;
+mod search;
 mod tiered_logs;
 mod wire;
 
@@ -88,7 +90,11 @@ pub fn all() -> Vec<(Share, Box<dyn Target>)> {
             1,
             Box::new(registry::Registry::new(registry::Input::Answer)),
         ),
+        (1, Box::new(bodies::Bodies)),
     ];
+    for input in search::Search::ALL {
+        targets.push((1, Box::new(input)));
+    }
     let tiered = tiered_logs::directory();
     for kind in recovery::Kind::ALL {
         let directory = match kind {
