@@ -103,3 +103,11 @@ def test_a_page_of_an_allowed_origin_may_call_and_still_has_to_authenticate(new_
     for origin in (f"{page}0", "null"):
         status, _, headers = registry.request("OPTIONS /", None, asks | {"Origin": origin})
         assert status == 403 and "Access-Control-Allow-Origin" not in headers
+
+
+def test_a_parameter_that_would_limit_a_change_is_not_ignored(site: Site, topic: str) -> None:
+    registry = site.registry
+    registry.register(topic, fixed(1))
+    assert registry.error(f"DELETE /subjects/{topic}?version=2") == 400
+    assert registry.error(f"PUT /config?subject={topic}", {"compatibility": "NONE"}) == 400
+    assert registry.get(f"DELETE /subjects/{topic}?trace=1") == [1]

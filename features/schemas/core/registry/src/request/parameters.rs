@@ -56,6 +56,9 @@ const PARAMETERS: &[(&str, Takes)] = &[
     ("verbose", FLAG),
 ];
 
+/// With one of these a caller means to limit a change. To ignore it would change or delete more than was meant.
+const SCOPES: [&str; 5] = ["context", "id", "subject", "subjectPrefix", "version"];
+
 /// How clients print an option that is not set.
 const UNSET: [&str; 6] = ["", "false", "0", "none", "null", "undefined"];
 
@@ -79,7 +82,12 @@ pub(super) fn checked(
     let word = value.to_ascii_lowercase();
     // The lists of associations are empty under every filter.
     let asks = !UNSET.contains(&word.as_str()) && !route.path.starts_with("associations");
+    let limits_change =
+        matches!(route.method, "PUT" | "DELETE") && SCOPES.iter().any(|it| resembles(&name, it));
     let why = match meant.filter(|_| asks) {
+        _ if asks && limits_change => {
+            "has no effect here: only the path says what is changed".to_owned()
+        }
         Some((_, Takes::Nothing(advice))) => format!("is not supported: {advice}"),
         Some((known, _)) if exact.is_none() => format!("is unknown: write {known}"),
         Some((_, Takes::OneOf(words))) if words.contains(&word.as_str()) => {

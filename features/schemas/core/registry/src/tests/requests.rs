@@ -75,7 +75,7 @@ fn no_route_ignores_a_misspelled_parameter() {
             "deleted",
             "normalize",
             "permanent",
-            "subjectPrefix",
+            "contextPrefix",
             "latestOnly",
         ] {
             let code = |name: &str| {
