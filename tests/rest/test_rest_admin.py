@@ -5,6 +5,7 @@ from urllib.parse import urlencode
 import pytest
 
 from rest.proxies import SMALL, Proxy, open_port
+from schemas.registries import basic
 from security.acls import AUTHORIZER
 from support.commands import json_of
 from support.harness import ChronikBroker
@@ -17,6 +18,8 @@ FROM_AFAR = {"X-Forwarded-For": "192.0.2.1"}
 
 
 def test_the_life_of_a_topic(proxy: Proxy, bootstrap: str, topic: str) -> None:
+    # The provider always sends credentials, also to a node without logins.
+    proxy = Proxy(proxy.url, basic("key", "secret") | {"Content-Type": "application/json"})
     path, create = f"{V3}/topics/{topic}", f"POST {V3}/topics"
 
     def own() -> dict[str, str]:

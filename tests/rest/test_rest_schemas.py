@@ -112,14 +112,14 @@ def test_a_wrong_schema_or_value_gets_its_code_and_writes_nothing(site, topic: s
     for kind, record, fields, code, says in [
         ("avro", good, {}, 42202, "value_schema"),
         ("avro", {"key": 1}, user, 42201, "key_schema"),
-        ("avro", {"value": {"name": 1}}, user, 42203, "records[1]: value: it does not fit"),
+        ("avro", {"value": {"name": 1}}, user, 400, "records[1]: value: it does not fit"),
         ("avro", good, {"value_schema": "{"}, 42205, "the schema is wrong"),
         ("avro", good, {"value_schema": USER}, 422, "a string"),
         ("avro", good, {"value_schema": '"long"'}, 42207, "register"),
         ("avro", good, {"value_schema_id": 4711}, 42207, "no schema 4711"),
         ("avro", good, {"value_schema_id": other}, 42207, "among the versions"),
         ("protobuf", good, {"value_schema_id": known}, 42205, "is AVRO"),
-        ("jsonschema", {"key": {}}, {"key_schema": closed}, 42203, "id"),
+        ("jsonschema", {"key": {}}, {"key_schema": closed}, 400, "id"),
     ]:
         body = {"records": [{}, record]} | fields
         assert site.proxy.error(f"POST /topics/{topic}", body, {"Content-Type": media(kind)}, says) == code, fields
@@ -182,3 +182,26 @@ def test_schemas_may_come_from_an_outside_registry(site, new_broker, topic: str)
     told = proxy.produce(f"{topic}-checked", [{"value": b64(it)} for it in payloads], "binary")["offsets"]
     assert [it["offset"] for it in told[::2]] == list(range(1000))
     assert {it["error_code"] for it in told[1::2]} == {50002}
+
+
+def test_the_text_of_a_decimal_is_not_stored_as_a_number_beyond_its_precision(proxy: Proxy, topic: str) -> None:
+    schema = json.dumps({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2})
+    for text in ("12.50", b64(b"\x04\xe2")):
+        body = {"value_schema": schema, "records": [{"value": text}]}
+        proxy.error(f"POST /topics/{topic}", body, {"Content-Type": media("avro")}, says="as a number")
+    proxy.produce(topic, [{"value": 12.5}], "avro", value_schema=schema)
+    assert values(proxy.read(topic, "avro")) == ["\x04\xe2"]
+
+
+def test_a_field_mask_and_an_any_have_protobufs_json(proxy: Proxy, topic: str) -> None:
+    schema = """syntax = "proto3"; import "google/protobuf/any.proto"; import "google/protobuf/field_mask.proto";
+    message M { google.protobuf.FieldMask mask = 1; google.protobuf.Any any = 2; } message N { int32 user_id = 1; }"""
+    value = {"mask": "a,userId", "any": {"@type": "type.googleapis.com/N", "userId": 7}}
+    proxy.produce(topic, [{"value": value}], "protobuf", value_schema=schema)
+    assert values(proxy.read(topic, "protobuf")) == [value]
+
+
+def test_a_required_property_gets_its_default(proxy: Proxy, topic: str) -> None:
+    schema = {"type": "object", "properties": {"a": {"type": "integer", "default": 5}}, "required": ["a"]}
+    proxy.produce(topic, [{"value": {}}], "jsonschema", value_schema=json.dumps(schema))
+    assert values(proxy.read(topic, "jsonschema")) == [{"a": 5}]

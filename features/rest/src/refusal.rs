@@ -26,8 +26,6 @@ pub(crate) const INSTANCE_EXISTS: i32 = 40902;
 pub(crate) const WRONG_STATE: i32 = 40903;
 pub(crate) const NO_KEY_SCHEMA: i32 = 42201;
 pub(crate) const NO_VALUE_SCHEMA: i32 = 42202;
-/// A key or value does not fit its schema.
-pub(crate) const MISFIT: i32 = 42203;
 pub(crate) const WRONG_SETTING: i32 = 42204;
 pub(crate) const WRONG_SCHEMA: i32 = 42205;
 pub(crate) const EMPTY_BODY: i32 = 42206;

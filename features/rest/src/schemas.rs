@@ -13,8 +13,7 @@ use chronik_schema::{Format, Framed, Schema, SchemaId};
 use serde_json::json;
 
 use crate::refusal::{
-    BAD_REQUEST, Done, FORBIDDEN, KAFKA, MISFIT, NO_SCHEMA, RETRIABLE, Refusal, TOO_LARGE,
-    WRONG_SCHEMA,
+    BAD_REQUEST, Done, FORBIDDEN, KAFKA, NO_SCHEMA, RETRIABLE, Refusal, TOO_LARGE, WRONG_SCHEMA,
 };
 
 /// At so many schemas in one request, all are forgotten.
@@ -190,7 +189,7 @@ impl Chosen {
             Format::Protobuf | Format::Json => self.schema.encode(&FIRST_MESSAGE, json, &mut out),
         };
         let misfit = |why| format!("it does not fit schema {}: {why}", self.id);
-        encoded.map_err(|why| Refusal::new(MISFIT, misfit(why)))?;
+        encoded.map_err(|why| Refusal::new(BAD_REQUEST, misfit(why)))?;
         Ok(out)
     }
 }

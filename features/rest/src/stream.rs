@@ -15,7 +15,7 @@ use crate::format::{Format, JSON};
 use crate::json_key::respelled;
 use crate::lists::check_partition;
 use crate::raw::{Field, Fields, Scanner, unmarked};
-use crate::refusal::{BAD_REQUEST, Done, EMPTY_BODY, MISFIT, Refusal, WRONG_FIELD};
+use crate::refusal::{BAD_REQUEST, Done, EMPTY_BODY, Refusal, WRONG_FIELD};
 use crate::room::REPORT_BYTES;
 use crate::schemas::{Choice, Schemas, Strategy};
 use crate::write::{Record, Stored, write};
@@ -132,7 +132,7 @@ impl Piece<'_, '_> {
         self.waiting.push(made.map_err(|mut refusal| {
             (self.call.rest.failed_records).fetch_add(1, Ordering::Relaxed);
             // v3 has one code for all that is wrong with a record itself.
-            if matches!(refusal.code, WRONG_FIELD | MISFIT) {
+            if refusal.code == WRONG_FIELD {
                 refusal.code = BAD_REQUEST;
             }
             refusal
