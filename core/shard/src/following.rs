@@ -185,6 +185,11 @@ impl Following {
         let behind = self.behind.iter();
         behind.filter_map(|(partition, behind)| lag(replicas, *partition, *behind))
     }
+
+    fn fetcher(&mut self, session: Session) -> &mut Fetcher {
+        let fetcher = self.fetchers.get_mut(&session);
+        fetcher.expect("only a leader that was asked answers")
+    }
 }
 
 /// The records that a copy lacks of those that the leader of `epoch` has `committed`, if that one still leads.
@@ -211,15 +216,15 @@ impl Shard {
     ) {
         let found = frame.map_or(Ok(None), replica::decode).unwrap_or_else(|error| {
             let problem = format!("node {} answers a Fetch with something else ({error}): check its wal address in [[peers]]", session.leader.0);
-            out.warnings.extend(self.fetcher(session).first_warning(problem));
+            out.warnings.extend(self.following.fetcher(session).first_warning(problem));
             None
         });
         let has_records = found.iter().flatten().any(|it| !it.records.is_empty());
-        let is_replaced = !self.fetcher(session).end(number, has_records);
+        let is_replaced = !self.following.fetcher(session).end(number, has_records);
         let Some(mut found) = found else {
             // A Fetch that replaces this one finds out for itself.
             if !is_replaced {
-                self.fetcher(session).pause_all(now.mono);
+                self.following.fetcher(session).pause_all(now.mono);
             }
             return;
         };
@@ -232,7 +237,7 @@ impl Shard {
             self.take_answer(now, session, number, records, out);
         }
         if !is_replaced {
-            self.fetcher(session).note_answer();
+            self.following.fetcher(session).note_answer();
         }
         // No request follows whose turn could end: copies that go past the journal would wait for one.
         self.replicas.store.end_turn();
@@ -247,7 +252,11 @@ impl Shard {
         out: &mut ShardOutputs,
     ) {
         // The partition may have another leader by now, or be gone.
-        let Some(mut followed) = self.fetcher(session).answered(number, records.partition) else {
+        let Some(mut followed) = self
+            .following
+            .fetcher(session)
+            .answered(number, records.partition)
+        else {
             return;
         };
         let before = position(&self.replicas.store, &followed);
@@ -259,7 +268,7 @@ impl Shard {
             true => FetchKind::CatchUp,
             false => FetchKind::InSync,
         };
-        let fetcher = self.fetcher(session);
+        let fetcher = self.following.fetcher(session);
         fetcher.uncommitted.note(records, log_end);
         fetcher.partitions.insert(records.partition, followed);
         if let Err(problem) = taken {
@@ -275,11 +284,6 @@ impl Shard {
         } else if !is_same {
             fetcher.note_change(now.mono, records.partition);
         }
-    }
-
-    fn fetcher(&mut self, session: Session) -> &mut Fetcher {
-        let fetcher = self.following.fetchers.get_mut(&session);
-        fetcher.expect("only a leader that was asked answers")
     }
 }
 

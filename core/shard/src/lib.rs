@@ -285,7 +285,7 @@ impl Shard {
             ShardInput::DiskSpeed(speed) => self.adapt_to_disk(speed),
             ShardInput::RetryWrites => self.replicas.store.retry_writes(),
             ShardInput::ProducerIds(ids) => self.coordinators.take_producer_ids(now, ids),
-            ShardInput::Awaits(node_id) => self.look_for_waits(now.mono, node_id, out),
+            ShardInput::Awaits(id) => self.leading.look_for_waits(now, &self.replicas, id, out),
             ShardInput::Tier(input) => self.step_tiering(now, *input, out),
             ShardInput::Tick => self.tick(now, out),
         }

@@ -86,6 +86,29 @@ impl Replicas {
             self.led_mut(slot).beginnings = beginnings;
         }
     }
+
+    /// The late transactions of the partitions that this shard leads.
+    pub(super) fn hanging_transactions(
+        &self,
+        now: Now,
+    ) -> impl Iterator<Item = HangingTransaction> {
+        let led = self.all_led();
+        let own = led.filter(|(led, _)| !led.has_mirror(LedMirror::is_copy));
+        own.flat_map(move |(led, log)| {
+            let view = self.view();
+            log.open_transactions().filter_map(move |open| {
+                let since_ms =
+                    Some(led.beginnings.of(&open)).filter(|it| is_late(view, now, *it))?;
+                Some(HangingTransaction {
+                    topic: view.image.topic(led.partition.topic_id)?.name.to_string(),
+                    partition: led.partition.partition.0,
+                    producer_id: open.producer_id.0,
+                    start_offset: open.first_offset.0,
+                    since_ms,
+                })
+            })
+        })
+    }
 }
 
 impl Shard {
@@ -111,26 +134,6 @@ impl Shard {
                 gauges.unstable.insert(name, lag.unsigned_abs());
             }
         }
-    }
-
-    /// The late transactions of the partitions that this shard leads.
-    pub fn hanging_transactions(&self, now: Now) -> impl Iterator<Item = HangingTransaction> {
-        let led = self.replicas.all_led();
-        let own = led.filter(|(led, _)| !led.has_mirror(LedMirror::is_copy));
-        own.flat_map(move |(led, log)| {
-            let view = self.replicas.view();
-            log.open_transactions().filter_map(move |open| {
-                let since_ms =
-                    Some(led.beginnings.of(&open)).filter(|it| is_late(view, now, *it))?;
-                Some(HangingTransaction {
-                    topic: view.image.topic(led.partition.topic_id)?.name.to_string(),
-                    partition: led.partition.partition.0,
-                    producer_id: open.producer_id.0,
-                    start_offset: open.first_offset.0,
-                    since_ms,
-                })
-            })
-        })
     }
 }
 

@@ -19,7 +19,7 @@ impl Shard {
         }
         report.disk_full |= self.replicas.store.is_short_of_space();
         let room = MOST_HANGING.saturating_sub(report.hanging.len());
-        (report.hanging).extend(self.hanging_transactions(now).take(room));
+        (report.hanging).extend(self.replicas.hanging_transactions(now).take(room));
         for (_, slot) in self.replicas.held() {
             let log = self.replicas.held_log(slot);
             report.failed_logs += u64::from(log.failed.is_some());

@@ -5,11 +5,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronik_messages::{Message, QuorumInput, ShardId, Sign, micros};
-use chronik_model::{Mono, NodeId};
+use chronik_model::{Mono, NodeId, Now};
 use chronik_storage::journal::SealedFrame;
 
+use super::ShardOutputs;
+use super::leading::Leading;
 use super::replicas::Replicas;
-use super::{Shard, ShardOutputs};
 
 const LAP: Duration = Duration::from_millis(100);
 /// A follower holds records back that it has lacked for this long.
@@ -116,14 +117,20 @@ impl Stopwatch {
     }
 }
 
-impl Shard {
+impl Leading {
     /// Tells the quorum if a high watermark waits for the node.
-    pub(super) fn look_for_waits(&self, now: Mono, node_id: NodeId, out: &mut ShardOutputs) {
-        let restless = self.leading.restless.iter();
-        let mut slots = restless.filter_map(|it| self.replicas.led_slot(*it));
+    pub(super) fn look_for_waits(
+        &self,
+        now: Now,
+        replicas: &Replicas,
+        node_id: NodeId,
+        out: &mut ShardOutputs,
+    ) {
+        let restless = self.restless.iter();
+        let mut slots = restless.filter_map(|it| replicas.led_slot(*it));
         let is_held = slots.any(|slot| {
-            let leader_end = self.replicas.held_log(slot).replicable_end();
-            let mut followers = self.replicas.led(slot).replica.arrears(now);
+            let leader_end = replicas.held_log(slot).replicable_end();
+            let mut followers = replicas.led(slot).replica.arrears(now.mono);
             followers.any(|(member, end, behind)| {
                 let is_awaited = member.node_id == node_id && member.is_in_sync;
                 is_awaited && end < Some(leader_end) && behind >= HOLDING

@@ -17,6 +17,7 @@ use chronik_messages::{
 use chronik_model::{ErrorCode, Mono, Now};
 
 use super::calls::{CallAnswer, Flight};
+use super::replicas::Replicas;
 use super::shares::append_letters;
 use super::{Shard, ShardOutputs, state_calls};
 pub(crate) use delivery::{Deliveries, Parcel};
@@ -89,7 +90,7 @@ impl Shard {
             return true;
         }
         if has_acted {
-            self.end_shard_calls();
+            self.replicas.end_shard_calls();
         }
         has_acted
     }
@@ -142,7 +143,7 @@ impl Shard {
                 }
             }
         }
-        self.end_shard_calls();
+        self.replicas.end_shard_calls();
     }
 
     /// Another node has answered the call with this number, or can not be reached.
@@ -154,7 +155,7 @@ impl Shard {
         out: &mut ShardOutputs,
     ) {
         self.answered(now, number, CallAnswer::Frame(frame), out);
-        self.end_shard_calls();
+        self.replicas.end_shard_calls();
     }
 
     /// Ends the waits that have timed out, and repeats the markers that are due.
@@ -199,11 +200,13 @@ impl Shard {
             }
         }
     }
+}
 
+impl Replicas {
     /// No request may follow whose turn could end: records that go past the journal would wait for one.
     fn end_shard_calls(&mut self) {
-        self.replicas.store.end_run();
-        self.replicas.store.end_turn();
+        self.store.end_run();
+        self.store.end_turn();
     }
 }
 

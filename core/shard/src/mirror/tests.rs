@@ -260,7 +260,14 @@ fn a_mirrored_log_takes_only_the_batches_of_its_copier() {
         wall_ms,
         ..Now::default()
     };
-    assert_eq!(bench.shard.hanging_transactions(much_later).count(), 0);
+    assert_eq!(
+        bench
+            .shard
+            .replicas
+            .hanging_transactions(much_later)
+            .count(),
+        0
+    );
 }
 killed_by!(
     MirroredTakesProduce,
