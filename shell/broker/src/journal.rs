@@ -622,3 +622,72 @@ impl Journal {
 fn misfit(error: &RingError) -> DiskError {
     DiskError::new("journal", DiskErrorKind::Failed, error.to_string())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use chronik_model::{LogId, Offset};
+    use chronik_runtime::clock::Clock;
+    use chronik_storage::LogSlot;
+    use chronik_storage::journal::format::FRAME_ALIGNMENT;
+    use chronik_storage::journal::{ChainLink, OpenFrame, SealedFrame};
+    use chronik_storage::log::placement::Placement;
+
+    use super::*;
+    use crate::memory::Memory;
+
+    /// A journal without shards, which has room for two frames.
+    fn small_journal(data_dir: &Path) -> Journal {
+        let (id, file_count, file_bytes) = ([3; 16], 3, FRAME_ALIGNMENT as u64);
+        let link = ChainLink::start(&id, 1, 1);
+        let (handle, memory) = (JournalHandle::default(), Memory::new(1 << 30, 0));
+        let events = std::sync::mpsc::channel().0;
+        Journal::new(
+            Arc::new(Hub::new(Clock::start(), Vec::new(), handle, memory, events)),
+            Ring::new(id, file_count, file_bytes, JournalStart { file: 0, link }),
+            JournalFiles::open(data_dir, file_count, file_bytes, 0).unwrap(),
+            Arc::default(),
+            data_dir.to_owned(),
+            Spare::find(data_dir, 0),
+        )
+    }
+
+    fn frame() -> Vec<SealedFrame> {
+        let placement = Placement {
+            base_offset: Offset::ZERO,
+            last_offset: Offset::ZERO,
+            segment: Offset::ZERO,
+            position: 0,
+            generation: 0,
+        };
+        let mut open = OpenFrame::default();
+        open.append((LogSlot(0), LogId(1)), placement, b"batch");
+        open.seal()
+    }
+
+    #[test]
+    fn only_its_own_thread_waits_for_the_trim_of_a_full_journal() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let mut journal = small_journal(data_dir.path());
+        let handle = journal.handle.clone();
+        // Otherwise the first look at free space would wake the thread too.
+        handle.shared.grown_bytes.store(0, Ordering::Relaxed);
+        while journal.ring.plan(&mut frame()).is_ok() {
+            journal.ring.completed();
+        }
+        journal.next.add(0, frame());
+        // A thread that waits finds this trim at once, and takes it.
+        handle.trim(journal.ring.wanted_trim().unwrap());
+
+        assert!(journal.commit_for_a_loop());
+        assert!(lock(&handle.shared.wanted).trim.is_some());
+        assert!(lock(&handle.shared.wanted).commit, "nobody is woken");
+        assert_eq!(journal.next.batches(), 1);
+        assert!(!journal.commit_for_a_loop());
+
+        assert!(journal.commit());
+        assert!(journal.next.is_empty());
+        assert_eq!(journal.ring.last_sequence(), 3);
+    }
+}

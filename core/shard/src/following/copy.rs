@@ -208,12 +208,14 @@ mod tests {
     use chronik_messages::log_config;
     use chronik_model::batch::{BatchBuilder, BatchSpec};
     use chronik_model::config::TopicConfig;
-    use chronik_model::{LogId, PartitionIndex, TopicId, TopicPartition};
+    use chronik_model::{LogId, Now, PartitionIndex, TopicId, TopicPartition};
     use chronik_storage::checkpoint::Vote;
     use chronik_storage::log::PartitionLog;
+    use chronik_test_cluster::Cluster;
 
     use super::*;
     use crate::ShardConfig;
+    use crate::testing::{empty_shard, whole_view};
 
     const PARTITION: TopicPartition = TopicPartition {
         topic_id: TopicId([1; 16]),
@@ -279,6 +281,44 @@ mod tests {
         let out = &mut ShardOutputs::default();
         shard.take_records(&mut followed, &found, out).unwrap();
         shard.replicas.held_log(followed.slot).log_end.0
+    }
+
+    /// Which parts of an answer get memory of their own. Each has one batch of so many kB, and 100 kB bypass the journal.
+    fn detached(sizes_kb: &[usize]) -> Vec<bool> {
+        let (mut cluster, mut shard) = (Cluster::new(&[]), empty_shard());
+        cluster.create_on("t", &vec![&[2, 1][..]; sizes_kb.len()], &[]);
+        let out = &mut ShardOutputs::default();
+        shard.step(Now::default(), whole_view(&cluster.view), out);
+        shard.replicas.store.set_bulk_bytes(100_000);
+        let part = |(partition, kb): (TopicPartition, &usize)| {
+            let (mut builder, value) =
+                (BatchBuilder::new(BatchSpec::default()), vec![7; kb * 1000]);
+            builder.append(0, None, Some(&value), &[]).unwrap();
+            ReplicaRecords {
+                partition,
+                error_code: 0,
+                high_watermark: Offset::ZERO,
+                log_start: Offset::ZERO,
+                diverging: None,
+                records: builder.finish().unwrap().into(),
+            }
+        };
+        let partitions = cluster.view.partitions().map(|it| it.1);
+        let mut found = Vec::from_iter(partitions.zip(sizes_kb).map(part));
+        let sent = Vec::from_iter(found.iter().map(|it| it.records.clone()));
+        let answer_bytes = sent.iter().map(Bytes::len).sum();
+        shard.replicas.detach_kept(&mut found, answer_bytes);
+        assert!(found.iter().map(|it| &it.records).eq(&sent));
+        sent.iter().map(Bytes::is_unique).collect()
+    }
+
+    #[test]
+    fn large_batches_keep_their_answer_in_memory_only_if_they_are_nearly_all_of_it() {
+        assert_eq!(detached(&[100]), [false]);
+        assert_eq!(detached(&[100, 100, 25]), [false; 3]);
+        assert_eq!(detached(&[100, 100, 30]), [true, true, false]);
+        // The journal makes its own copy of these 90 kB.
+        assert_eq!(detached(&[100, 90]), [true, false]);
     }
 
     #[test]
