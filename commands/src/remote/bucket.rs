@@ -6,7 +6,7 @@ use chronik_client::{now_ms, system};
 use chronik_model::{Mono, Now};
 use chronik_objects::{Settings, Store};
 use chronik_tier::catalog::Catalog;
-use chronik_tier::{Failure, Input, Job, ObjectDone, ObjectError, Outbox, Patience, inspect};
+use chronik_tier::{Failure, Input, Job, ObjectDone, ObjectError, Outbox, RetryPolicy, inspect};
 
 use super::simulated;
 use crate::error::CommandError;
@@ -28,8 +28,8 @@ impl Bucket {
     }
 
     /// Runs a job to its end.
-    pub(super) fn run<T>(&self, job: impl FnOnce(Patience) -> Job<T>) -> T {
-        let (mut job, began) = (job(Patience::default()), system::now());
+    pub(super) fn run<T>(&self, job: impl FnOnce(RetryPolicy) -> Job<T>) -> T {
+        let (mut job, began) = (job(RetryPolicy::default()), system::now());
         let (mut out, mut input) = (Outbox::default(), Input::Time);
         loop {
             let mono = Mono(0) + system::since(began);

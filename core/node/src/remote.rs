@@ -33,7 +33,7 @@ use chronik_model::{Mono, Now, Offset};
 use chronik_status::RemoteStatus;
 use chronik_tier::ask::{Batches, Reply};
 use chronik_tier::replica::Space;
-use chronik_tier::{Input, ObjectDone, ObjectRequest, Patience, Token, reads, round};
+use chronik_tier::{Input, ObjectDone, ObjectRequest, RetryPolicy, Token, reads, round};
 
 use self::admission::Admission;
 use self::attached::Followers;
@@ -66,7 +66,7 @@ pub struct RemoteConfig {
     /// The bounds of reads.
     pub reads: reads::Limits,
     /// Deadlines and tries of all but reads.
-    pub patience: Patience,
+    pub retry_policy: RetryPolicy,
     /// The time between two sweeps of a partition that nothing has called for.
     pub sweep_interval: Duration,
 }
@@ -127,7 +127,7 @@ impl RemoteConfig {
                 range_bytes: reads.range_bytes.min(memory_bytes / 8),
                 ..reads
             },
-            patience: Patience::default(),
+            retry_policy: RetryPolicy::default(),
             sweep_interval: round::Settings::default().sweep_interval,
         }
     }

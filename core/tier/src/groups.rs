@@ -7,7 +7,7 @@ use crate::catalog::GroupOffsets;
 use crate::format::{MAX_SEALED_BYTES, Sealed};
 use crate::job::{Failure, Job};
 use crate::name;
-use crate::object::Patience;
+use crate::object::RetryPolicy;
 
 /// Objects of earlier coordinators that one write deletes.
 const LISTED_WRITERS: usize = 100;
@@ -23,9 +23,9 @@ pub fn write(
     (partition, epoch): (PartitionIndex, LeaderEpoch),
     offsets: GroupOffsets,
     written: Option<Fingerprint>,
-    patience: Patience,
+    retry_policy: RetryPolicy,
 ) -> Job<Result<Fingerprint, Failure>> {
-    Job::new(patience, async move |io| {
+    Job::new(retry_policy, async move |io| {
         let fingerprint = Fingerprint(crc32c::crc32c(&offsets.groups.encode()));
         if written == Some(fingerprint) {
             return Ok(fingerprint);

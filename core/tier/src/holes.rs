@@ -10,7 +10,7 @@ use crate::format::FormatError;
 use crate::job::{Failure, Io, Job};
 use crate::manifest::{Entry, Node};
 use crate::name::{self, Kind, Name};
-use crate::object::{ObjectError, Patience};
+use crate::object::{ObjectError, RetryPolicy};
 use crate::tree::Tree;
 
 /// Names that are listed at once.
@@ -38,9 +38,9 @@ pub struct Inventory {
 #[must_use]
 pub fn inventory(
     (partition, head): (TopicPartition, Head),
-    patience: Patience,
+    retry_policy: RetryPolicy,
 ) -> Job<Result<Inventory, Failure>> {
-    Job::new(patience, async move |io| {
+    Job::new(retry_policy, async move |io| {
         let sizes = list_folder(&io, partition).await?;
         let check = |name: Name, bytes: u64| match sizes.get(&name) {
             Some(found) if *found >= bytes => Ok(()),
@@ -83,10 +83,10 @@ pub fn inventory(
 pub fn read_to_hole(
     of: (TopicPartition, Head),
     from: Offset,
-    patience: Patience,
+    retry_policy: RetryPolicy,
     look: impl Fn(&[u8]) -> Result<(), String> + 'static,
 ) -> Job<Result<Option<Hole>, Failure>> {
-    Job::new(patience, async move |io| {
+    Job::new(retry_policy, async move |io| {
         let read = async |tree: &Tree, entry: &Entry| {
             look(&tree.read(entry).await?.bytes).map_err(Failure::Host)
         };

@@ -12,7 +12,7 @@ use crate::format::{FormatError, MAX_SEALED_BYTES, Sealed};
 use crate::job::{Failure, Io, Job};
 use crate::manifest::{Base, Entry};
 use crate::name;
-use crate::object::Patience;
+use crate::object::RetryPolicy;
 use crate::tree::Tree;
 
 /// Catalogs that are listed at once. The newest come first.
@@ -23,8 +23,8 @@ const LISTED_GROUPS: usize = 1000;
 /// The newest catalog that is whole. The store may have damaged a newer one as it was written, which was never published then.
 /// The names of those come second.
 #[must_use]
-pub fn newest_catalog(patience: Patience) -> Job<Result<Newest, Failure>> {
-    Job::new(patience, async move |io| {
+pub fn newest_catalog(retry_policy: RetryPolicy) -> Job<Result<Newest, Failure>> {
+    Job::new(retry_policy, async move |io| {
         first_whole(&io, list_catalogs(&io).await?).await
     })
 }
@@ -36,9 +36,9 @@ pub type Newest = (Catalog, Vec<String>);
 #[must_use]
 pub fn other_catalog(
     known: Option<u64>,
-    patience: Patience,
+    retry_policy: RetryPolicy,
 ) -> Job<Result<Option<Newest>, Failure>> {
-    Job::new(patience, async move |io| {
+    Job::new(retry_policy, async move |io| {
         let listed = list_catalogs(&io).await?;
         if listed.first().is_some_and(|it| Some(it.0) == known) {
             return Ok(None);
@@ -69,9 +69,9 @@ pub(crate) async fn first_whole(
 /// object may have groups that are deleted. Leader epochs do not tell which is older: a copy of the cluster may have had higher ones.
 #[must_use]
 pub fn group_offsets(
-    patience: Patience,
+    retry_policy: RetryPolicy,
 ) -> Job<Result<Vec<Result<GroupOffsets, Failure>>, Failure>> {
-    Job::new(patience, async move |io| {
+    Job::new(retry_policy, async move |io| {
         let mut newest = BTreeMap::<_, GroupOffsets>::new();
         let (mut failures, mut after) = (Vec::new(), String::new());
         loop {
@@ -103,9 +103,9 @@ pub fn group_offsets(
 pub fn base(
     partition: TopicPartition,
     head: Head,
-    patience: Patience,
+    retry_policy: RetryPolicy,
 ) -> Job<Result<Base, Failure>> {
-    Job::new(patience, async move |io| {
+    Job::new(retry_policy, async move |io| {
         Ok(Tree::open(&io, partition, &head).await?.root.base)
     })
 }
@@ -115,10 +115,10 @@ pub fn base(
 pub fn walk(
     (partition, head): (TopicPartition, Head),
     from: Offset,
-    patience: Patience,
+    retry_policy: RetryPolicy,
     mut look: impl FnMut(&Entry, Batches) -> Result<(), String> + 'static,
 ) -> Job<Result<(), Failure>> {
-    Job::new(patience, async move |io| {
+    Job::new(retry_policy, async move |io| {
         let mut tree = Tree::open(&io, partition, &head).await?;
         let mut at = from;
         while let Some(entry) = tree.find(at).await? {
@@ -139,7 +139,7 @@ pub fn walk(
 pub fn unclaimed(
     topics: &[TopicId],
     limit: usize,
-    patience: Patience,
+    retry_policy: RetryPolicy,
 ) -> Job<Result<Vec<String>, Failure>> {
     let own = [name::CATALOGS, name::GROUPS].map(str::to_owned);
     let claimed: BTreeSet<_> = topics
@@ -148,7 +148,7 @@ pub fn unclaimed(
         .map(name::of_topic)
         .chain(own)
         .collect();
-    Job::new(patience, async move |io| {
+    Job::new(retry_policy, async move |io| {
         let (mut found, mut after) = (Vec::new(), String::new());
         while found.len() < limit
             && let Some(next) = io.list("", &after, 1).await?.pop()

@@ -13,7 +13,7 @@ use chronik_model::{Mono, Now};
 
 use crate::ask::{Ask, Reply};
 use crate::format::FormatError;
-use crate::object::{ObjectDone, ObjectError, ObjectOp, ObjectRequest, Patience, Token};
+use crate::object::{ObjectDone, ObjectError, ObjectOp, ObjectRequest, RetryPolicy, Token};
 
 /// Work that ends with a `T`. It is not `Send`: one thread makes it and steps it. To drop it is safe at any time.
 pub struct Job<T> {
@@ -70,7 +70,7 @@ pub enum Failure {
 pub(crate) struct Io {
     executor: Executor,
     state: Rc<RefCell<JobState>>,
-    pub(crate) patience: Patience,
+    pub(crate) retry_policy: RetryPolicy,
 }
 
 /// A machine that runs one job after the other, each with the memory that the last one has left.
@@ -103,14 +103,14 @@ struct Wait {
 }
 
 impl<T> Job<T> {
-    pub(crate) fn new(patience: Patience, work: impl AsyncFnOnce(Io) -> T + 'static) -> Self
+    pub(crate) fn new(retry_policy: RetryPolicy, work: impl AsyncFnOnce(Io) -> T + 'static) -> Self
     where
         T: 'static,
     {
         let io = Io {
             executor: Executor::default(),
             state: Rc::default(),
-            patience,
+            retry_policy,
         };
         let inner = io.clone();
         let task = io.executor.spawn(async move { work(inner).await });
@@ -176,7 +176,7 @@ impl Io {
     /// Waits before the try that follows so many failures.
     pub(crate) async fn pause(&self, failures: u32) {
         let token = Token(self.state.borrow().last_token);
-        self.wait(None, self.patience.pause_after(failures, token))
+        self.wait(None, self.retry_policy.pause_after(failures, token))
             .await;
     }
 
@@ -215,11 +215,11 @@ impl<M: 'static, R: 'static> Worker<M, R> {
     /// Makes the next job, unless one is under way.
     pub(crate) fn begin(
         &mut self,
-        patience: Patience,
+        retry_policy: RetryPolicy,
         work: impl AsyncFnOnce(Io, &mut M) -> R + 'static,
     ) {
         if let Some(mut memory) = self.memory.take() {
-            self.job = Some(Job::new(patience, async move |io| {
+            self.job = Some(Job::new(retry_policy, async move |io| {
                 let result = work(io, &mut memory).await;
                 (memory, result)
             }));

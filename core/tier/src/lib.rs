@@ -33,5 +33,5 @@ mod tree;
 
 pub use job::{Failure, Input, Job, Outbox};
 pub use object::{
-    Listed, ObjectData, ObjectDone, ObjectError, ObjectOp, ObjectRequest, Patience, Token,
+    Listed, ObjectData, ObjectDone, ObjectError, ObjectOp, ObjectRequest, RetryPolicy, Token,
 };

@@ -108,7 +108,7 @@ pub enum ObjectError {
 
 /// How long and how often a machine tries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Patience {
+pub struct RetryPolicy {
     /// The time for one request to the controller, and for one to the store while none of its bytes moves.
     pub timeout: Duration,
     /// Tries of one operation, the first included.
@@ -117,7 +117,7 @@ pub struct Patience {
     pub pause: Duration,
 }
 
-impl Default for Patience {
+impl Default for RetryPolicy {
     fn default() -> Self {
         Self {
             timeout: Duration::from_secs(60),
@@ -127,7 +127,7 @@ impl Default for Patience {
     }
 }
 
-impl Patience {
+impl RetryPolicy {
     /// The pause after so many failures, with up to half as much again by `token`, so that tries that fail together spread.
     pub(crate) fn pause_after(&self, failures: u32, token: Token) -> Duration {
         let pause = (self.pause).saturating_mul(1 << failures.saturating_sub(1).min(8));

@@ -11,7 +11,7 @@ use chronik_model::{Offset, ProducerId, TopicPartition};
 
 use crate::job::{Failure, Job};
 use crate::manifest::{AbortedList, Base, Entry};
-use crate::object::Patience;
+use crate::object::RetryPolicy;
 use crate::tree::Tree;
 
 /// Lists the producers of a base that may lack a marker, as [`Question::unmarked`] does. Their bytes are those of storage.
@@ -44,9 +44,9 @@ pub fn ending(
     partition: TopicPartition,
     question: Question,
     of_base: UnmarkedOfBase,
-    patience: Patience,
+    retry_policy: RetryPolicy,
 ) -> Job<Result<Ending, Failure>> {
-    Job::new(patience, async move |io| {
+    Job::new(retry_policy, async move |io| {
         let head = question.head;
         let mut tree = Tree::open(&io, partition, &head).await?;
         let (base, outcomes) = (tree.root.base.clone(), BTreeMap::new());

@@ -13,7 +13,7 @@ use crate::format::Sealed;
 use crate::inspect::{check_ownership, first_whole, list_catalogs, read_catalog};
 use crate::job::{Failure, Job};
 use crate::name;
-use crate::object::Patience;
+use crate::object::RetryPolicy;
 
 /// What a cluster finds in a bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,8 +50,8 @@ impl OwnTopic<'_> {
 /// Whether the bucket has the catalog that `catalogs` has published. Until a node has seen that with its own settings, it uploads,
 /// evicts and deletes nothing. Metadata that lags behind the bucket makes an outsider too, so a host tries again with newer metadata.
 #[must_use]
-pub fn standing(catalogs: Catalogs, patience: Patience) -> Job<Result<Standing, Failure>> {
-    Job::new(patience, async move |io| {
+pub fn standing(catalogs: Catalogs, retry_policy: RetryPolicy) -> Job<Result<Standing, Failure>> {
+    Job::new(retry_policy, async move |io| {
         let why = match check_ownership(&io, &catalogs).await {
             Ok(()) if catalogs.published.is_some() => return Ok(Standing::Owner),
             Ok(()) => Failure::NoCatalog,
@@ -72,9 +72,9 @@ pub fn claim(
     cluster_id: String,
     taken: u64,
     token: CatalogToken,
-    patience: Patience,
+    retry_policy: RetryPolicy,
 ) -> Job<Result<u64, Failure>> {
-    Job::new(patience, async move |io| {
+    Job::new(retry_policy, async move |io| {
         let listed = list_catalogs(&io).await?;
         let number = Catalogs::claim_above(listed.iter().map(|it| it.0).fold(taken, u64::max));
         let claim = Catalog {

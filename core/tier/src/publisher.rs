@@ -18,7 +18,7 @@ use crate::format::{FormatError, MAX_SEALED_BYTES, Sealed};
 use crate::inspect::{check_ownership, list_catalogs};
 use crate::job::{Failure, Input, Io, Outbox, Worker};
 use crate::name;
-use crate::object::{ObjectError, ObjectOp, Patience};
+use crate::object::{ObjectError, ObjectOp, RetryPolicy};
 
 /// Catalogs that stay below the published one, for those who have just listed them.
 const OLDER_CATALOGS: u64 = 2;
@@ -31,7 +31,7 @@ const PURGE_REQUESTS: usize = 200;
 #[derive(Debug)]
 pub struct Publisher {
     worker: Worker<Memory, (Result<(), Failure>, Option<bool>)>,
-    patience: Patience,
+    retry_policy: RetryPolicy,
     /// See [`Memory::overwrites`].
     overwrites: Option<bool>,
 }
@@ -62,7 +62,7 @@ struct Memory {
 impl Publisher {
     /// `seed` is from the operating system, so that a copy of this node makes other tokens.
     #[must_use]
-    pub fn new(seed: u64, patience: Patience) -> Self {
+    pub fn new(seed: u64, retry_policy: RetryPolicy) -> Self {
         let worker = Worker::new(Memory {
             rng: Rng::new(seed),
             is_admitted: false,
@@ -72,7 +72,7 @@ impl Publisher {
         });
         Self {
             worker,
-            patience,
+            retry_policy,
             overwrites: None,
         }
     }
@@ -87,7 +87,7 @@ impl Publisher {
         let turn = async move |io: Io, memory: &mut Memory| {
             (memory.turn(&io, &facts).await, memory.overwrites)
         };
-        self.worker.begin(self.patience, turn);
+        self.worker.begin(self.retry_policy, turn);
         self.step(now, Input::Time, out)
     }
 

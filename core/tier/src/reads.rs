@@ -21,7 +21,7 @@ use self::loads::{Loaded, Loads, Part};
 use self::walk::{Next, Walk};
 use crate::job::{Failure, Outbox};
 use crate::manifest::Aborted;
-use crate::object::{ObjectDone, Patience, Token};
+use crate::object::{ObjectDone, RetryPolicy, Token};
 
 /// How often readers that stay away, and what nobody uses, are looked for.
 const TIDY_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ pub struct Limits {
     /// What no reader holds stays so long, unless its room is needed.
     pub linger: Duration,
     /// Deadlines and tries of a GET.
-    pub patience: Patience,
+    pub retry_policy: RetryPolicy,
 }
 
 /// One reader of one partition. It has one question at a time.
@@ -142,7 +142,7 @@ impl Reads {
         Self {
             limits,
             cache: Cache::new(limits.memory_bytes),
-            loads: Loads::new(limits.patience),
+            loads: Loads::new(limits.retry_policy),
             readers: BTreeMap::new(),
             queue: VecDeque::new(),
             woken: Vec::new(),
@@ -447,7 +447,7 @@ impl Default for Limits {
             ranges_ahead: 3,
             hold: Duration::from_secs(10),
             linger: Duration::from_secs(60),
-            patience: Patience::default(),
+            retry_policy: RetryPolicy::default(),
         }
     }
 }

@@ -19,7 +19,7 @@ const READ_BACK_BYTES: usize = 8 << 20;
 impl Io {
     /// One try.
     pub(crate) async fn send(&self, op: ObjectOp) -> Result<ObjectData, Failure> {
-        let (name, timeout) = (op.name().to_owned(), self.patience.timeout);
+        let (name, timeout) = (op.name().to_owned(), self.retry_policy.timeout);
         let result = match self.wait(Some(Call::Object(op, timeout)), timeout).await {
             Some(Input::Object(done)) => done.result,
             Some(Input::Time | Input::Moving(_) | Input::Reply(..)) | None => {
@@ -38,7 +38,7 @@ impl Io {
         loop {
             failures += 1;
             match work().await {
-                Err(failure) if failure.may_pass() && failures < self.patience.tries => {}
+                Err(failure) if failure.may_pass() && failures < self.retry_policy.tries => {}
                 result => return result,
             }
             self.pause(failures).await;
@@ -124,7 +124,7 @@ impl Io {
     pub(crate) async fn ask(&self, ask: Ask) -> Result<Reply, Failure> {
         let is_remote = matches!(ask, Ask::Commit(_) | Ask::Catalog(_) | Ask::Purged(_));
         let (who, timeout) = if is_remote {
-            ("the controller", self.patience.timeout)
+            ("the controller", self.retry_policy.timeout)
         } else {
             ("the local log", LOCAL_TIMEOUT)
         };

@@ -22,7 +22,7 @@ use crate::ask::{Ask, Reply};
 use crate::job::{Failure, Input, Io, Outbox, Worker};
 use crate::manifest::{Node, Root, Span};
 use crate::name::Kind;
-use crate::object::Patience;
+use crate::object::RetryPolicy;
 use crate::tree::{Edit, Tree, Writer};
 
 /// The rounds of one partition in one leader epoch. A host drops it when that epoch ends. It is not `Send`.
@@ -102,7 +102,7 @@ pub struct Settings {
     /// Sizes.
     pub limits: Limits,
     /// Deadlines and tries.
-    pub patience: Patience,
+    pub retry_policy: RetryPolicy,
 }
 
 /// The sizes of objects, and of a round's work.
@@ -188,7 +188,7 @@ impl Round {
     /// Begins a round, unless one is under way. It may end at once.
     pub fn begin(&mut self, now: Now, facts: Facts, out: &mut Outbox) -> Option<Report> {
         assert!(facts.settings.limits.fanout >= 2, "pages have to branch");
-        (self.worker).begin(facts.settings.patience, async move |io, memory| {
+        (self.worker).begin(facts.settings.retry_policy, async move |io, memory| {
             let report = Report::default();
             let mut turn = Turn {
                 io,
@@ -398,7 +398,7 @@ impl Default for Settings {
             delete_delay: Duration::from_secs(60),
             sweep_interval: Duration::from_secs(86_400),
             limits: Limits::default(),
-            patience: Patience::default(),
+            retry_policy: RetryPolicy::default(),
         }
     }
 }

@@ -297,7 +297,7 @@ impl Writer {
     /// A writer for one call of [`Self::log`] beside others. It has the names for all its tries.
     pub(crate) fn split(&mut self, io: &Io) -> Self {
         let next = self.next;
-        self.next.number += 2 * u64::from(io.patience.tries.max(1));
+        self.next.number += 2 * u64::from(io.retry_policy.tries.max(1));
         Self { next, ..*self }
     }
 

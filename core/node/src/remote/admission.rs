@@ -68,7 +68,7 @@ impl Admission {
             && (catalogs.published.is_some() || catalogs.is_stopped);
         if is_wanted && self.job.is_none() && self.retry_at.is_none() {
             cx.shared.doubts_bucket = false;
-            self.job = Some(standing(catalogs.clone(), cx.shared.config.patience));
+            self.job = Some(standing(catalogs.clone(), cx.shared.config.retry_policy));
             self.step(Input::Time, cx);
         }
     }

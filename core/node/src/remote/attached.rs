@@ -70,8 +70,8 @@ impl Followers {
         for (place, follower) in &mut self.0 {
             if follower.job.is_none() && follower.due <= cx.now.mono {
                 let known = follower.seen.filter(|it| it.1).map(|it| it.0);
-                let patience = cx.shared.config.patience;
-                follower.job = Some(inspect::other_catalog(known, patience));
+                let retry_policy = cx.shared.config.retry_policy;
+                follower.job = Some(inspect::other_catalog(known, retry_policy));
             }
             follower.step(*place, Input::Time, cx);
         }

@@ -37,7 +37,7 @@ impl Bases {
                 partition,
                 question,
                 Base::unmarked,
-                cx.shared.config.patience,
+                cx.shared.config.retry_policy,
             );
             self.running.insert(partition, (leadership, job));
             self.step(partition, Input::Time, cx);

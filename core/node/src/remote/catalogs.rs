@@ -60,7 +60,7 @@ impl Publishing {
             return;
         }
         let shared = &mut *cx.shared;
-        let new = || Publisher::new(shared.rng.next_u64(), shared.config.patience);
+        let new = || Publisher::new(shared.rng.next_u64(), shared.config.retry_policy);
         let publisher = self.publisher.get_or_insert_with(new);
         let result = publisher.begin(cx.now, facts, &mut cx.shared.outbox);
         self.stepped(result, cx);

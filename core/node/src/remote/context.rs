@@ -123,7 +123,7 @@ impl Shared {
         let (first, last) = self.unserved?;
         let (silence, is_awaited) = (
             now.since(first),
-            now.since(last) <= self.config.patience.timeout,
+            now.since(last) <= self.config.retry_policy.timeout,
         );
         let line = || {
             format!(
@@ -158,7 +158,7 @@ impl Context<'_> {
 
     pub(super) fn send_requests(&mut self) {
         let counts = &mut self.shared.requests;
-        let (now, timeout) = (self.now.mono, self.shared.config.patience.timeout);
+        let (now, timeout) = (self.now.mono, self.shared.config.retry_policy.timeout);
         for mut request in self.shared.outbox.objects.drain(..) {
             let running = self
                 .shared

@@ -104,8 +104,8 @@ impl Groups {
             return cx.tell_shard_of(leadership.partition, TierInput::Groups(leadership, after));
         }
         let writer = (leadership.partition.partition, leadership.epoch);
-        let patience = cx.shared.config.patience;
-        let job = write(writer, offsets, coordinator.written, patience);
+        let retry_policy = cx.shared.config.retry_policy;
+        let job = write(writer, offsets, coordinator.written, retry_policy);
         self.work = Some((leadership, Work::Writing(job)));
         self.step(Input::Time, cx);
     }

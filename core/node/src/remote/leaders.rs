@@ -162,7 +162,7 @@ impl Leaders {
             upload_ms: cx.view.broker.remote.upload_ms,
             sweep_interval: config.sweep_interval,
             limits: config.rounds,
-            patience: config.patience,
+            retry_policy: config.retry_policy,
             ..facts.settings
         };
         let head = facts.heads.map(|it| it.committed);

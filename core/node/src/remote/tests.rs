@@ -11,13 +11,13 @@ use chronik_model::{LeaderEpoch, Offset, PartitionIndex};
 use chronik_tier::catalog::{Catalog, CommittedOffset};
 use chronik_tier::format::{Many, Sealed};
 use chronik_tier::memory_bucket::Faults;
-use chronik_tier::{Patience, inspect, name};
+use chronik_tier::{RetryPolicy, inspect, name};
 
 use self::bench::{Bench, MEMORY_BYTES, ON, latency};
 use super::schedule::MAX_ROUNDS;
 
 fn newest_catalog(bench: &Bench) -> Catalog {
-    let job = inspect::newest_catalog(Patience::default());
+    let job = inspect::newest_catalog(RetryPolicy::default());
     bench.bucket.inspect(job).unwrap().0
 }
 
@@ -395,7 +395,7 @@ fn offsets_of_groups_are_written_when_they_have_changed() {
     let in_bucket = |bench: &Bench| {
         let found = bench
             .bucket
-            .inspect(inspect::group_offsets(Patience::default()));
+            .inspect(inspect::group_offsets(RetryPolicy::default()));
         Vec::from_iter(found.unwrap().into_iter().map(|it| it.unwrap().groups.0))
     };
     let mut bench = Bench::new(&[]);

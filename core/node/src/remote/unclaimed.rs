@@ -27,8 +27,8 @@ impl Unclaimed {
         } else if self.job.is_none() && self.due.is_none_or(|at| at <= cx.now.mono) {
             // An idle cluster would not notice that its catalogs are gone.
             cx.shared.doubts_bucket |= self.due.is_some();
-            let (topics, patience) = (claimed(&cx.view.image), cx.shared.config.patience);
-            self.job = Some(inspect::unclaimed(&topics, MOST_NAMED, patience));
+            let (topics, retry_policy) = (claimed(&cx.view.image), cx.shared.config.retry_policy);
+            self.job = Some(inspect::unclaimed(&topics, MOST_NAMED, retry_policy));
             self.step(Input::Time, cx);
         }
     }

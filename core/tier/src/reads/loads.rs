@@ -13,7 +13,7 @@ use crate::format::{FormatError, MAX_SEALED_BYTES, Sealed};
 use crate::job::{Failure, Outbox};
 use crate::manifest::{AbortedList, Block, Branch, Entry, Root};
 use crate::name::{Kind, Name};
-use crate::object::{ObjectData, ObjectDone, ObjectError, ObjectOp, Patience, Token};
+use crate::object::{ObjectData, ObjectDone, ObjectError, ObjectOp, RetryPolicy, Token};
 
 /// What the cache spends on an item beside its content.
 const ITEM_BYTES: u64 = 256;
@@ -27,7 +27,7 @@ const MAX_CREDIT: u32 = 4 * SECOND_PRICE;
 
 #[derive(Debug)]
 pub(super) struct Loads {
-    patience: Patience,
+    retry_policy: RetryPolicy,
     under_way: Vec<Load>,
     /// The moving mean of the time for a small GET.
     usual: Option<Duration>,
@@ -69,9 +69,9 @@ struct Load {
 }
 
 impl Loads {
-    pub(super) const fn new(patience: Patience) -> Self {
+    pub(super) const fn new(retry_policy: RetryPolicy) -> Self {
         Self {
-            patience,
+            retry_policy,
             under_way: Vec::new(),
             usual: None,
             credit: MAX_CREDIT,
@@ -122,7 +122,7 @@ impl Loads {
     pub(super) fn moving(&mut self, now: Mono, token: Token) {
         let mut loads = self.under_way.iter_mut();
         if let Some(load) = loads.find(|it| it.sent.iter().any(|sent| sent.0 == token)) {
-            load.until = now + self.patience.timeout;
+            load.until = now + self.retry_policy.timeout;
         }
     }
 
@@ -164,7 +164,7 @@ impl Loads {
         assert!(load.sent.is_empty(), "the try before has ended");
         let late = |usual: Duration| usual.saturating_mul(3 * load.part.weight());
         load.second_at = self.usual.map(|it| now + late(it).max(MIN_SECOND_AFTER));
-        load.until = now + self.patience.timeout;
+        load.until = now + self.retry_policy.timeout;
         load.send(now, out);
     }
 
@@ -176,12 +176,12 @@ impl Loads {
         failure: Failure,
     ) -> Option<Loaded> {
         load.failures += 1;
-        if !failure.may_pass() || load.failures >= self.patience.tries {
+        if !failure.may_pass() || load.failures >= self.retry_policy.tries {
             return Some(load.end(Err(failure)));
         }
         load.sent.clear();
         load.second_at = None;
-        load.until = now + self.patience.pause_after(load.failures, token);
+        load.until = now + self.retry_policy.pause_after(load.failures, token);
         self.under_way.push(load);
         None
     }

@@ -8,7 +8,7 @@ use crate::job::{Failure, Input, Io, Job, Outbox};
 use crate::manifest::{Block, Entry, Span};
 use crate::memory_bucket::MemoryBucket;
 use crate::name::Kind;
-use crate::object::Patience;
+use crate::object::RetryPolicy;
 use crate::round::Limits;
 use crate::tree::{Edit, Tree, Writer};
 
@@ -88,7 +88,7 @@ fn run<T: 'static>(
     bucket: &mut MemoryBucket<()>,
     work: impl AsyncFnOnce(Io) -> Result<T, Failure> + 'static,
 ) -> T {
-    let mut job = Job::new(Patience::default(), work);
+    let mut job = Job::new(RetryPolicy::default(), work);
     let (mut out, mut input, now) = (Outbox::default(), Input::Time, Now::default());
     loop {
         if let Some(result) = job.step(now, input, &mut out) {

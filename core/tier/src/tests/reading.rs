@@ -16,7 +16,7 @@ use crate::manifest::{Entry, Node, Root, Survey};
 use crate::memory_bucket::{Faults, MemoryBucket};
 use crate::name::Kind;
 use crate::reads::{Limits, Outcome, Reads, Seat, Wanted};
-use crate::{Outbox, Patience};
+use crate::{Outbox, RetryPolicy};
 
 const SEAT: Seat = Seat {
     client: 1,
@@ -357,7 +357,7 @@ fn a_store_that_never_answers_gives_an_error() {
     );
     assert_eq!(
         library.bucket.counts().gets,
-        u64::from(Patience::default().tries)
+        u64::from(RetryPolicy::default().tries)
     );
 }
 

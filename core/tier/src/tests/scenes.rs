@@ -14,7 +14,7 @@ use crate::memory_bucket::Faults;
 use crate::name::{self, Kind};
 use crate::publisher::PURGE_PAUSE;
 use crate::round::{Compaction, Retention};
-use crate::{Failure, Patience, inspect};
+use crate::{Failure, RetryPolicy, inspect};
 
 const AWAY: Faults = Faults {
     latency: Duration::ZERO,
@@ -99,7 +99,7 @@ fn the_root_stays_small_however_long_the_log_is() {
         root.base.producers,
         world.heads().committed.end().to_string()
     );
-    let job = inspect::base(PARTITION, world.heads().committed, Patience::default());
+    let job = inspect::base(PARTITION, world.heads().committed, RetryPolicy::default());
     assert_eq!(world.buckets[0].inspect(job), Ok(root.base));
 }
 
@@ -432,7 +432,7 @@ fn the_folder_of_a_deleted_topic_is_emptied_until_it_stays_empty() {
         world.work(0, 2);
     }
     assert_eq!(world.clusters[0].metadata.deleted, []);
-    let job = inspect::unclaimed(&[PARTITION.topic_id], 10, Patience::default());
+    let job = inspect::unclaimed(&[PARTITION.topic_id], 10, RetryPolicy::default());
     assert_eq!(
         world.buckets[0].inspect(job),
         Ok(vec![name::of_topic(unknown)])

@@ -22,10 +22,10 @@ use crate::ownership::{Standing, standing};
 use crate::publisher::{self, Publisher};
 use crate::replica::{Eviction, Space, Takeover, takeover};
 use crate::round::{Facts, Leader, Limits, Local, Report, Retention, Round, Settings};
-use crate::{Failure, Input, Outbox, Patience, Token};
+use crate::{Failure, Input, Outbox, RetryPolicy, Token};
 
 pub(super) const NODES: usize = 3;
-const PATIENCE: Patience = Patience {
+const RETRY_POLICY: RetryPolicy = RetryPolicy {
     timeout: Duration::from_millis(300),
     tries: 3,
     pause: Duration::from_millis(10),
@@ -106,7 +106,7 @@ impl World {
         let settings = Settings {
             upload_ms: 400,
             delete_delay: Duration::ZERO,
-            patience: PATIENCE,
+            retry_policy: RETRY_POLICY,
             limits: Limits {
                 object_bytes: 400,
                 block_bytes: 200,
@@ -242,7 +242,7 @@ impl World {
         node.round.take_if(|(epoch, _)| *epoch != metadata.epoch);
         node.publisher.take_if(|_| metadata.controller != index);
         if !node.is_admitted {
-            let job = standing(metadata.catalogs.clone(), PATIENCE);
+            let job = standing(metadata.catalogs.clone(), RETRY_POLICY);
             node.is_admitted = self.buckets[node.bucket].inspect(job) == Ok(Standing::Owner);
         }
     }
@@ -339,7 +339,7 @@ impl World {
         };
         let publisher = node
             .publisher
-            .get_or_insert_with(|| Publisher::new(seed, PATIENCE));
+            .get_or_insert_with(|| Publisher::new(seed, RETRY_POLICY));
         let result = publisher.begin(now, facts, &mut self.out);
         self.publisher_failures.extend(result.and_then(Result::err));
         self.dispatch(Who::publisher(cluster, index));

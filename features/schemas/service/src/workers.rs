@@ -93,7 +93,7 @@ impl Workers {
                 _ if job.arrived.elapsed() > CHECK_PATIENCE => {
                     Refusal::unavailable("other requests keep it busy").into()
                 }
-                Source::Topic(keeper) => read_patiently(keeper, &job),
+                Source::Topic(keeper) => read_with_retries(keeper, &job),
                 Source::Outside(it) => {
                     let call = (job.occasion(), &job.request);
                     it.ask(call, job.arrived, job.most_bytes())
@@ -140,7 +140,7 @@ fn read(keeper: &Keeper, job: &Job, moment: Instant) -> Option<Decision> {
     }
 }
 
-fn read_patiently(keeper: &Keeper, job: &Job) -> Decision {
+fn read_with_retries(keeper: &Keeper, job: &Job) -> Decision {
     let mut moment = job.arrived;
     loop {
         if let Some(decision) = read(keeper, job, moment) {

@@ -64,7 +64,7 @@ pub(crate) fn refresh(hub: &Hub, (listener, issuer): (usize, &Issuer), reminders
             // Anybody can send such tokens, and must not make this node flood the issuer.
             std::thread::sleep(issuer.max_backoff.saturating_sub(last.elapsed()));
         }
-        let keys = insist(issuer);
+        let keys = fetch_with_retries(issuer);
         if !std::mem::replace(&mut was_empty, keys.is_empty()) {
             warn_if_empty(&keys);
         }
@@ -76,7 +76,7 @@ pub(crate) fn refresh(hub: &Hub, (listener, issuer): (usize, &Issuer), reminders
     }
 }
 
-fn insist(issuer: &Issuer) -> Arc<KeySet> {
+fn fetch_with_retries(issuer: &Issuer) -> Arc<KeySet> {
     let (mut wait, mut told) = (issuer.backoff, None);
     loop {
         match read(&issuer.source) {

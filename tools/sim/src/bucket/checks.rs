@@ -15,7 +15,7 @@ use chronik_node::ClusterView;
 use chronik_tier::format::Sealed;
 use chronik_tier::manifest::{Node, Page, Root};
 use chronik_tier::name::{self, Kind, Name};
-use chronik_tier::{Patience, inspect};
+use chronik_tier::{RetryPolicy, inspect};
 
 use super::Bucket;
 use crate::checker::{Rule, Violation};
@@ -163,7 +163,7 @@ impl Bucket {
 
     fn read_catalog(&mut self, counters: &mut Counters) -> Result<(), String> {
         let (newest, known) = (
-            inspect::newest_catalog(Patience::default()),
+            inspect::newest_catalog(RetryPolicy::default()),
             self.checks.catalog,
         );
         let catalog = match self.store.inspect(newest) {
@@ -263,7 +263,7 @@ impl Bucket {
         let job = inspect::walk(
             (partition, *head),
             from,
-            Patience::default(),
+            RetryPolicy::default(),
             move |_, object| {
                 for batch in batches(&object.bytes) {
                     let it = *batch.map_err(|error| error.to_string())?.header();

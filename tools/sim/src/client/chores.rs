@@ -25,9 +25,12 @@ pub(crate) async fn run(client: &mut Client, topic: &'static str, rounds: &Cell<
         let init = ProducerSession::transactional(&name).init(TIMEOUT_MS);
         let coordinator = Call::transaction(&name).version(4);
         let done = [
-            client.insist(&Call::group(group), &commit).await.is_ok(),
+            client
+                .call_with_retries(&Call::group(group), &commit)
+                .await
+                .is_ok(),
             join(client, group + 1, topic).await,
-            client.insist(&coordinator, &init).await.is_ok(),
+            client.call_with_retries(&coordinator, &init).await.is_ok(),
             create_and_delete(client).await,
         ];
         rounds.update(|it| it + u64::from(done == [true; 4]));
@@ -55,8 +58,12 @@ async fn create_and_delete(client: &mut Client) -> bool {
         ErrorCode::InvalidReplicationFactor,
     ]);
     let request = requests::create_topics(vec![requests::new_topic("passing", 2, &[])], TIMEOUT_MS);
-    let is_created = client.insist(&create, &request).await.is_ok();
+    let is_created = client.call_with_retries(&create, &request).await.is_ok();
     client.sleep(1_000, 2_000).await;
     let request = requests::delete_topic("passing", TIMEOUT_MS);
-    client.insist(&call.version(5), &request).await.is_ok() && is_created
+    client
+        .call_with_retries(&call.version(5), &request)
+        .await
+        .is_ok()
+        && is_created
 }

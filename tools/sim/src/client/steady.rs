@@ -138,7 +138,7 @@ impl Steady<'_> {
         let call = Call::any().on(Channel::Second).version(4);
         let request = ProducerSession::default().init(i32::MAX);
         loop {
-            if let Ok(reply) = client.insist(&call, &request).await {
+            if let Ok(reply) = client.call_with_retries(&call, &request).await {
                 self.session.borrow_mut().begin(reply.producer_id.0, 0);
                 client.sleep(PRODUCER_LIFE_MS, PRODUCER_LIFE_MS).await;
             }

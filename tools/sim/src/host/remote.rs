@@ -26,7 +26,7 @@ impl Host {
             upload_bytes: tiering.reads.memory_bytes,
             rounds: tiering.rounds,
             reads: tiering.reads,
-            patience: tiering.reads.patience,
+            retry_policy: tiering.reads.retry_policy,
             sweep_interval: SWEEP_INTERVAL,
         }))
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use chronik_model::Mono;
 use chronik_model::rng::Rng;
 use chronik_tier::memory_bucket::Faults;
-use chronik_tier::{Patience, reads, round};
+use chronik_tier::{RetryPolicy, reads, round};
 
 use super::Setup;
 use super::setup::pick;
@@ -29,7 +29,7 @@ const SWEEPS_OF_OBJECT_NS: u64 = 50_000_000;
 const LOOK_EVERY_NS: u64 = 500_000_000;
 /// The clients of a single broker have at most this time for each operation, so that a run with few of them is dense.
 const OPERATION_NS: u64 = 25_000_000;
-const PATIENCE: Patience = Patience {
+const RETRY_POLICY: RetryPolicy = RetryPolicy {
     timeout: Duration::from_millis(1_500),
     tries: 4,
     pause: Duration::from_millis(20),
@@ -117,7 +117,7 @@ pub(super) fn draw(seed: Seed, setup: &mut Setup, has_faults: bool) {
             range_bytes: object_bytes,
             hold: Duration::from_millis(500),
             linger: Duration::from_secs(2),
-            patience: PATIENCE,
+            retry_policy: RETRY_POLICY,
             ..reads::Limits::default()
         },
         calm,

@@ -31,7 +31,7 @@ use chronik_tier::memory_bucket::MemoryBucket;
 use chronik_tier::outcomes::{Question, ending};
 use chronik_tier::reads::{Limits, Reads};
 use chronik_tier::round::{Leader, Round};
-use chronik_tier::{Input, Outbox, Patience};
+use chronik_tier::{Input, Outbox, RetryPolicy};
 
 use crate::testing::{committed, config, fetch, first_partition, part, ticket};
 use crate::{Shard, ShardConfig, ShardOutputs};
@@ -41,7 +41,7 @@ pub(super) const LEADER: usize = 0;
 pub(super) const FOLLOWER: usize = 1;
 pub(super) const IDEMPOTENT: ProducerId = ProducerId(5);
 /// Nothing is tried twice.
-const PATIENCE: Patience = Patience {
+const RETRY_POLICY: RetryPolicy = RetryPolicy {
     timeout: std::time::Duration::from_secs(60),
     tries: 1,
     pause: std::time::Duration::ZERO,
@@ -103,7 +103,7 @@ impl Node {
             frames: 0,
             fetch: None,
             reads: Reads::new(Limits {
-                patience: PATIENCE,
+                retry_policy: RETRY_POLICY,
                 ..Limits::default()
             }),
         }
@@ -602,8 +602,8 @@ impl Bench {
             TierNews::Groups(..) => panic!("nobody has asked for groups"),
             TierNews::Facts(_, facts) => {
                 if let Some((mut facts, (_, _, round))) = facts.zip(self.round.as_mut()) {
-                    (facts.settings.upload_ms, facts.settings.patience) =
-                        (self.upload_ms, PATIENCE);
+                    (facts.settings.upload_ms, facts.settings.retry_policy) =
+                        (self.upload_ms, RETRY_POLICY);
                     round.begin(now, *facts, &mut self.outbox);
                 }
                 self.send_for(None);
@@ -670,7 +670,7 @@ impl Bench {
             return false;
         }
         if let Some((node, leadership, question)) = self.wanted_bases.pop() {
-            let job = ending(leadership.partition, question, Base::unmarked, PATIENCE);
+            let job = ending(leadership.partition, question, Base::unmarked, RETRY_POLICY);
             self.tell(node, TierInput::Base(leadership, self.bucket.inspect(job)));
             return true;
         }

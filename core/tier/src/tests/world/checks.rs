@@ -14,7 +14,7 @@ use crate::memory_bucket::MemoryBucket;
 use crate::name::{self, Kind};
 use crate::tests::PARTITION;
 use crate::tests::log::{Log, Stored, split};
-use crate::{Patience, inspect};
+use crate::{RetryPolicy, inspect};
 
 /// All batches that a head gives back from its log start on. Each aborted one with records has to be in its object's list.
 pub(in crate::tests) fn contents(bucket: &MemoryBucket<Who>, head: &Head) -> Vec<Stored> {
@@ -23,7 +23,7 @@ pub(in crate::tests) fn contents(bucket: &MemoryBucket<Who>, head: &Head) -> Vec
     let job = inspect::walk(
         (PARTITION, *head),
         head.start,
-        Patience::default(),
+        RetryPolicy::default(),
         move |_, object| {
             let batches = split(&object.bytes);
             let listed = |batch: &Stored| {
@@ -144,13 +144,13 @@ impl World {
     }
 
     fn newest_head(&self) -> Option<Head> {
-        let newest = self.buckets[0].inspect(inspect::newest_catalog(Patience::default()));
+        let newest = self.buckets[0].inspect(inspect::newest_catalog(RetryPolicy::default()));
         newest.ok()?.0.contents.topics.0[0].partitions[0].1
     }
 
     /// Whether the newest catalog is one that this cluster has written, or there is none.
     pub(in crate::tests) fn owns_bucket(&self, cluster: &Cluster) -> bool {
-        let newest = self.buckets[0].inspect(inspect::newest_catalog(Patience::default()));
+        let newest = self.buckets[0].inspect(inspect::newest_catalog(RetryPolicy::default()));
         let catalogs = &cluster.metadata.catalogs;
         let attempts = catalogs.attempts.iter().map(|it| it.0);
         let mut tokens = attempts.chain(catalogs.published.map(|it| it.1));

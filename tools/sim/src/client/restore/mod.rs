@@ -25,14 +25,14 @@ pub(crate) async fn restore(client: &mut Client, segment_bytes: u64) {
         progress: None,
     };
     let go_on = async |client: &mut Client| restorer.go_on(client).await;
-    insist(client, false, go_on).await;
+    run_with_retries(client, false, go_on).await;
     reader::read_back(client, false).await;
 }
 
 /// Reads the restored topic when all is over.
 pub(crate) async fn scan(client: &mut Client) {
     client.be_patient();
-    insist(client, true, async |it| reader::read_back(it, true).await).await;
+    run_with_retries(client, true, async |it| reader::read_back(it, true).await).await;
 }
 
 #[derive(Debug)]
@@ -95,7 +95,7 @@ impl Restorer {
 }
 
 /// Repeats an attempt until it succeeds, or the faults have been over for long.
-async fn insist(
+async fn run_with_retries(
     client: &mut Client,
     are_faults_over: bool,
     mut attempt: impl AsyncFnMut(&mut Client) -> Option<()>,

@@ -116,7 +116,7 @@ impl Call {
 
 impl Client {
     /// Sends a request until it has a final answer, or too often.
-    pub(crate) async fn insist<Q: Request>(
+    pub(crate) async fn call_with_retries<Q: Request>(
         &mut self,
         call: &Call,
         request: &Q,

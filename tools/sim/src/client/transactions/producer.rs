@@ -134,7 +134,7 @@ impl Producer {
         let oldest = if self.session.id.is_none() { 0 } else { 3 };
         let call = self.coordinator().versions(oldest, 5);
         let request = self.session.init(self.timeout_ms);
-        let answer = client.insist(&call, &request).await;
+        let answer = client.call_with_retries(&call, &request).await;
         // Such a request may arrive at any later time, and takes the epoch away then.
         self.is_alone &= !client.is_in_doubt;
         if let Err(Failure::Refused(error)) = answer {
@@ -171,7 +171,7 @@ impl Producer {
         if self.protocol == Protocol::One {
             let call = self.coordinator().versions(0, 3);
             let request = self.session.add_partition(client.partition(part));
-            client.insist(&call, &request).await?;
+            client.call_with_retries(&call, &request).await?;
         }
         self.parts.push(part);
         Ok(())
@@ -242,7 +242,9 @@ impl Producer {
         if self.protocol == Protocol::One {
             versions = (if who.id.is_empty() { 0 } else { 3 }, 4);
             let call = self.coordinator().versions(0, 4);
-            client.insist(&call, &self.session.add_offsets(who)).await?;
+            client
+                .call_with_retries(&call, &self.session.add_offsets(who))
+                .await?;
         }
         self.has_offsets = true;
         let call = Call::group(bookmark.group).versions(versions.0, versions.1);
@@ -254,7 +256,7 @@ impl Producer {
         if client.dice.chance(STRAY_PERCENT) {
             self.keep(&call, Stray::Offsets(request.clone()));
         }
-        client.insist(&call, &request).await.map(drop)
+        client.call_with_retries(&call, &request).await.map(drop)
     }
 
     /// Commits or aborts. A commit needs every write of the transaction to be acknowledged.
@@ -307,7 +309,7 @@ impl Producer {
         committed: bool,
     ) -> Result<EndTxnResponse, Failure> {
         let (txn, request) = (self.txn, self.session.end(committed));
-        let response = client.insist(&self.end_call(), &request).await?;
+        let response = client.call_with_retries(&self.end_call(), &request).await?;
         client.tell(TxnFact::Ended { txn, committed });
         Ok(response)
     }

@@ -79,7 +79,7 @@ pub(super) async fn promote(
         is_cut_off,
         ..Promotion::default()
     };
-    insist(caller, site, &Kind::Promote(promotion)).await?;
+    run_with_retries(caller, site, &Kind::Promote(promotion)).await?;
     caller.desk().count("promotions");
     Ok(())
 }
@@ -90,7 +90,7 @@ pub(super) async fn promote_one(caller: &mut Caller, part: Part) -> Result<(), B
         patterns: vec![part.0.to_owned()],
         ..Promotion::default()
     };
-    insist(caller, Site::New, &Kind::Promote(promotion)).await?;
+    run_with_retries(caller, Site::New, &Kind::Promote(promotion)).await?;
     caller.desk().count("partial-promotions");
     Ok(())
 }
@@ -123,7 +123,7 @@ pub(super) async fn abort(caller: &mut Caller) -> Result<bool, Broken> {
 pub(super) async fn fail_over(caller: &mut Caller) -> Result<(), Broken> {
     let skip = caller.dice.pick(&[0, 0, 1_000]);
     caller.desk().ledger.skip = skip.into();
-    insist(caller, Site::New, &Kind::Failover { skip }).await?;
+    run_with_retries(caller, Site::New, &Kind::Failover { skip }).await?;
     caller.desk().count("failovers");
     Ok(())
 }
@@ -131,14 +131,14 @@ pub(super) async fn fail_over(caller: &mut Caller) -> Result<(), Broken> {
 /// Has the old cluster follow the new one.
 pub(super) async fn reverse(caller: &mut Caller) -> Result<(), Broken> {
     let kind = Kind::Reverse(caller.source(Site::New));
-    insist(caller, Site::New, &kind).await?;
+    run_with_retries(caller, Site::New, &kind).await?;
     caller.desk().count("reverses");
     Ok(())
 }
 
 /// Ends the way back to Kafka.
 pub(super) async fn hand_back(caller: &mut Caller) -> Result<(), Broken> {
-    insist(caller, Site::New, &Kind::HandBack).await
+    run_with_retries(caller, Site::New, &Kind::HandBack).await
 }
 
 /// What the mirrors of both sites say of themselves.
@@ -147,7 +147,7 @@ pub(super) fn status(desk: &Desk) -> String {
     format!("{:?}", Site::BOTH.map(lines))
 }
 
-async fn insist(caller: &mut Caller, site: Site, kind: &Kind) -> Result<(), Broken> {
+async fn run_with_retries(caller: &mut Caller, site: Site, kind: &Kind) -> Result<(), Broken> {
     insist_until(caller, site, kind, |_| false).await.map(drop)
 }
 

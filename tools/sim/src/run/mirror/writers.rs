@@ -191,13 +191,15 @@ impl Producer {
         let (member, from) = (Member::outside(MILL.into()), PLAIN[0].named());
         let request = (self.session).commit_offset(&member, from, input + 1, String::new());
         let group = Target::Group(MILL.to_owned());
-        self.insist(&group, &request, ATTEMPTS).await.map(drop)
+        self.call_with_retries(&group, &request, ATTEMPTS)
+            .await
+            .map(drop)
     }
 
     async fn end(&mut self, commits: bool) -> Result<Site, ErrorCode> {
         let request = self.session.end(commits);
         let target = Target::Transaction(self.name.to_owned());
-        let (site, answer) = self.insist(&target, &request, ATTEMPTS).await?;
+        let (site, answer) = self.call_with_retries(&target, &request, ATTEMPTS).await?;
         (self.session).begin(answer.producer_id.0, answer.producer_epoch);
         self.id_from = site;
         Ok(site)
@@ -211,7 +213,7 @@ impl Producer {
             target = Target::Transaction(self.name.to_owned());
         }
         let request = self.session.init(TRANSACTION_TIMEOUT_MS);
-        let (site, answer) = self.insist(&target, &request, ATTEMPTS).await?;
+        let (site, answer) = self.call_with_retries(&target, &request, ATTEMPTS).await?;
         (self.session).begin(answer.producer_id.0, answer.producer_epoch);
         self.id_from = site;
         Ok(())
@@ -229,7 +231,9 @@ impl Producer {
             self.session.produce(part.named(), batch, 500),
             self.caller.serving(),
         );
-        let (site, answer) = self.insist(&part.leader(), &request, attempts).await?;
+        let (site, answer) = self
+            .call_with_retries(&part.leader(), &request, attempts)
+            .await?;
         let base = produced(&answer).next().map_or(-1, |it| it.base_offset);
         let desk = &mut *self.caller.desk();
         if began_at == Some(site.other()) && self.site.is_none() {
@@ -253,7 +257,7 @@ impl Producer {
     }
 
     /// Sends a request to the cluster that serves at each attempt, while its error may pass.
-    async fn insist<R, A: Api<Response = R> + Request<Reply = R>>(
+    async fn call_with_retries<R, A: Api<Response = R> + Request<Reply = R>>(
         &mut self,
         target: &Target,
         request: &A,

@@ -65,7 +65,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Runs a command until it succeeds, or says that an earlier run has done its work.
-    pub(super) fn insist(&mut self, site: Site, line: &str) -> Result<(), Broken> {
+    pub(super) fn run_with_retries(&mut self, site: Site, line: &str) -> Result<(), Broken> {
         self.stand.until(line, || match self.run(site, line) {
             Err(why) if !DONE_BEFORE.iter().any(|it| why.contains(it)) => Err(why),
             Ok(_) | Err(_) => Ok(()),
@@ -141,7 +141,7 @@ impl<'a> Operator<'a> {
         let from = self.stand.addresses(site.other());
         let from = Vec::from_iter(from.iter().map(ToString::to_string)).join(",");
         let tier = if self.tiers_copies { " --tier *" } else { "" };
-        self.insist(site, &format!("mirror create {MIRROR} --from {from}{tier}"))
+        self.run_with_retries(site, &format!("mirror create {MIRROR} --from {from}{tier}"))
     }
 
     /// Runs the commands that a text names, and those that their refusals name.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chronik_model::Mono;
 use chronik_model::rng::Rng;
 use chronik_tier::memory_bucket::{Faults, MemoryBucket};
-use chronik_tier::{ObjectDone, ObjectRequest, Patience, inspect};
+use chronik_tier::{ObjectDone, ObjectRequest, RetryPolicy, inspect};
 
 use crate::bucket::Sender;
 use crate::client::dice::MS;
@@ -102,7 +102,7 @@ impl Stores {
 
     /// Where these partitions end in the newest catalog, as far as it has their heads.
     pub(super) fn ends(&self, url: Url, parts: &[Part]) -> BTreeMap<Part, i64> {
-        let newest = self.buckets[url.0].inspect(inspect::newest_catalog(Patience::default()));
+        let newest = self.buckets[url.0].inspect(inspect::newest_catalog(RetryPolicy::default()));
         let topics = newest.map_or_else(|_| Vec::new(), |it| it.0.contents.topics.0);
         let end = |part: &Part| {
             let topic = topics.iter().find(|it| it.name == part.0)?;

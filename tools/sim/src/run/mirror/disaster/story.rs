@@ -96,12 +96,12 @@ impl<'a> Story<'a> {
             "deals --partitions 2",
             "keys -c cleanup.policy=compact -c min.cleanable.dirty.ratio=0.01",
         ] {
-            self.operator.insist(
+            self.operator.run_with_retries(
                 site,
                 &format!("topic create {topics} -c segment.bytes=1024"),
             )?;
         }
-        self.operator.insist(site, queue::SET_UP)?;
+        self.operator.run_with_retries(site, queue::SET_UP)?;
         self.schemas.register(self.stand, site)?;
         self.stand.until("tiering", || self.tier(site, &TIERED))
     }
@@ -131,7 +131,7 @@ impl<'a> Story<'a> {
             Disaster::Move => {
                 for Part(topic, _) in [PLAIN[0], DEALS[0], KEYS, SCHEMAS] {
                     self.operator
-                        .insist(self.primary, &format!("remote return {topic}"))?;
+                        .run_with_retries(self.primary, &format!("remote return {topic}"))?;
                 }
                 self.change_bucket()?;
             }
@@ -184,14 +184,14 @@ impl<'a> Story<'a> {
         let paused = self.standby().filter(|_| stand.chance(50));
         if let Some(standby) = paused {
             self.operator
-                .insist(standby, &format!("mirror pause {MIRROR}"))?;
+                .run_with_retries(standby, &format!("mirror pause {MIRROR}"))?;
         }
         stand.start(site, url)?;
         self.clusters[site as usize] = Some(id);
         self.is_recovered = true;
         self.plan_faults(site);
         self.operator
-            .insist(site, &format!("remote recover {url}"))?;
+            .run_with_retries(site, &format!("remote recover {url}"))?;
         if self.tiers_schemas {
             let logs = stand.until("a consumer", || audit::read(stand, site, &TIERED))?;
             self.schemas
@@ -199,7 +199,7 @@ impl<'a> Story<'a> {
         }
         if let Some(standby) = paused {
             self.operator
-                .insist(standby, &format!("mirror resume {MIRROR}"))?;
+                .run_with_retries(standby, &format!("mirror resume {MIRROR}"))?;
         }
         self.admit_clients()
     }
@@ -211,11 +211,12 @@ impl<'a> Story<'a> {
         (self.primary, self.has_mirror, self.operator.hit) = (gone.other(), false, None);
         let skip = stand.desk().dice.pick(&[0, 1_000]);
         let line = format!("mirror failover {MIRROR} --accept-data-loss --skip {skip}");
-        self.operator.insist(self.primary, &line)?;
+        self.operator.run_with_retries(self.primary, &line)?;
         // The operator may just have deleted an orphaned copy.
         self.operator
-            .insist(self.primary, "topic create frail --if-not-exists")?;
-        self.operator.insist(self.primary, queue::SET_UP)?;
+            .run_with_retries(self.primary, "topic create frail --if-not-exists")?;
+        self.operator
+            .run_with_retries(self.primary, queue::SET_UP)?;
         self.admit_clients()
     }
 
@@ -241,7 +242,7 @@ impl<'a> Story<'a> {
         let Some(standby) = self.standby().filter(|_| stand.chance(30)) else {
             return Ok(());
         };
-        self.operator.insist(
+        self.operator.run_with_retries(
             standby,
             &format!("remote attach {url} --topic deals --as archive"),
         )?;
@@ -256,7 +257,7 @@ impl<'a> Story<'a> {
         self.positions.note(stand, site, &logs)?;
         audit::judge(stand, site, &logs)?;
         self.operator
-            .insist(standby, "topic delete archive --if-exists")
+            .run_with_retries(standby, "topic delete archive --if-exists")
     }
 
     /// The producers come to a cluster that has replaced theirs, with their ids and the batches that they were sending.
@@ -278,14 +279,15 @@ impl<'a> Story<'a> {
         (self.operator.hit, self.operator.own_url) = (Some(site), Some(stand.url(site)));
         stand.start(site, stand.url(self.primary))?;
         self.operator
-            .insist(site, "topic create own --if-not-exists")?;
+            .run_with_retries(site, "topic create own --if-not-exists")?;
         let writer =
             stand.spawn(async move |it| Producer::new(it, OWN.0, Some(site)).write_on(OWN).await);
         self.await_uploads(site, &[OWN], &[OWN.0])?;
         drop(writer);
         let logs = stand.until("a consumer", || audit::read_all(stand, site, &[OWN]))?;
         audit::judge(stand, site, &logs)?;
-        self.operator.insist(site, "topic delete own --if-exists")
+        self.operator
+            .run_with_retries(site, "topic delete own --if-exists")
     }
 
     /// The operator follows the advice until each producer has got new work done, the bucket has new records of each partition,
