@@ -152,8 +152,12 @@ class Cluster:
         """All records, once the end offsets add up to `written`: a new leader's high watermark lags for a moment."""
         count = len(partitions_of(self.running()[0], topic))
         deadline = Deadline(PATIENCE_S)
+        partitions: list[list[Entry]] = [[] for _ in range(count)]
         while True:
-            partitions = read_partitions(self.bootstrap, topic, count)
+            earlier, partitions = partitions, read_partitions(self.bootstrap, topic, count)
+            for old, new in zip(earlier, partitions, strict=True):
+                by_offset = {it.offset: it for it in new}
+                assert all(by_offset.get(it.offset, it) == it for it in old), f"a record of {topic} has changed"
             visible = sum(entries[-1].offset + 1 for entries in partitions if entries)
             if visible >= written:
                 return partitions

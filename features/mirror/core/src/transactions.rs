@@ -158,6 +158,10 @@ impl Import<'_> {
             self.with_retries(store).await?;
         }
         self.warn(&in_use);
+        assert!(
+            recent.len() <= RECENT_IDS,
+            "few idle ids wait for the fence"
+        );
         let ids = recent.into_keys().map(|it| it.1).chain(later).collect();
         Ok(Some(Rest { ids, changes }))
     }

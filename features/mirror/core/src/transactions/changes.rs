@@ -120,6 +120,10 @@ impl Changes {
         let leaders =
             (self.0.iter()).flat_map(|(leader, all)| all.iter().map(|it| (it.key.1, *leader)));
         let leaders: BTreeMap<_, _> = leaders.collect();
+        assert!(
+            leaders.keys().zip(0..).all(|(it, index)| it.0 == index),
+            "with a partition missing, ids would hash to the wrong coordinators"
+        );
         let locate = |id: String| (leaders[&partition_for_group(&id, leaders.len())], id);
         let mut located: Located = ids.into_iter().map(locate).collect();
         located.sort_by_key(|it| it.0);
