@@ -40,8 +40,8 @@ use super::{operations, pacing};
 
 /// Workers of a pool where nothing else is asked for.
 pub const DEFAULT_WORKERS: usize = 2;
-/// Completions held back at most while more writes are at hand.
-const MAX_HELD_COMPLETIONS: usize = 64;
+/// Writes that take less than this in all are told together. One that waits for the pacer takes longer.
+const MAX_HOLD: Duration = Duration::from_millis(1);
 
 /// Told on a pool thread which operations of which shard are done.
 pub type Complete = Arc<dyn Fn(usize, Vec<DiskDone>) + Send + Sync>;
@@ -225,9 +225,10 @@ impl Worker {
             }
             let Job { shard, request } = job;
             let log_id = request.op.log_id();
-            let compacts_since = matches!(request.op, DiskOp::Compact { .. }).then(Instant::now);
+            let (began, compacts) = (Instant::now(), matches!(request.op, DiskOp::Compact { .. }));
+            let held_since = *done.since.get_or_insert(began);
             let result = self.execute(request.op);
-            if let Some(began) = compacts_since {
+            if compacts {
                 beat.rest();
                 self.pause(pacing::pause_after(began.elapsed()));
             }
@@ -239,7 +240,7 @@ impl Worker {
                     result,
                 },
             );
-            if !quick || done.count >= MAX_HELD_COMPLETIONS {
+            if !quick || held_since.elapsed() >= MAX_HOLD {
                 done.deliver(&self.complete);
             }
         }
@@ -291,7 +292,7 @@ impl Worker {
                 done.deliver(&self.complete);
                 return None;
             }
-            if done.count == 0 {
+            if done.since.is_none() {
                 beat.rest();
                 queue = self
                     .changed
@@ -384,17 +385,17 @@ impl Queue {
 #[derive(Debug, Default)]
 struct Completions {
     by_shard: BTreeMap<usize, Vec<DiskDone>>,
-    count: usize,
+    /// When the first of them began.
+    since: Option<Instant>,
 }
 
 impl Completions {
     fn push(&mut self, shard: usize, done: DiskDone) {
         self.by_shard.entry(shard).or_default().push(done);
-        self.count += 1;
     }
 
     fn deliver(&mut self, complete: &Complete) {
-        self.count = 0;
+        self.since = None;
         for (shard, done) in std::mem::take(&mut self.by_shard) {
             complete(shard, done);
         }
