@@ -59,6 +59,11 @@ impl ParkedReplies {
         self.0.iter().filter_map(deadline).min()
     }
 
+    /// What the queue takes. It keeps the room of its largest burst.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.0.capacity() * size_of::<Parked>()
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &Parked> {
         self.0.iter()
     }

@@ -15,7 +15,6 @@ use super::open_transactions::Beginnings;
 use super::operations::Seeker;
 use super::parked::ParkedReplies;
 use super::replicas::Replicas;
-use super::transactions::Dispatches;
 use super::{Shard, ShardOutputs, Traffic};
 
 /// How long a DeleteRecords waits for replicas outside the ISR, in ms. Nothing else ends the wait for one that is away.
@@ -38,7 +37,6 @@ pub(super) struct Partition {
     pub(super) deletions: Vec<ParkedDeletion>,
     /// The last stable offset when waiting fetches were last told of it.
     last_stable: Offset,
-    pub(super) dispatches: Dispatches,
     pub(super) beginnings: Beginnings,
     pub(super) traffic: Traffic,
     /// A restore is filling the log. Clients with old metadata are refused as by a follower.
@@ -80,7 +78,6 @@ impl Partition {
             lookups: Vec::new(),
             deletions: Vec::new(),
             last_stable: Offset(-1),
-            dispatches: Dispatches::default(),
             beginnings: Beginnings::default(),
             traffic: Traffic::default(),
             is_restoring: false,

@@ -21,7 +21,6 @@ use super::replicas::Replicas;
 use super::shares::append_letters;
 use super::{Shard, ShardOutputs, state_calls};
 pub(crate) use delivery::{Deliveries, Parcel};
-pub(super) use marker::Dispatches;
 use marker::Replicating;
 pub(crate) use verify::Asked;
 use verify::Waits;

@@ -28,8 +28,10 @@ impl Shard {
                 self.replicas.view().image.topic(partition.topic_id),
             );
             let name = topic.map_or("", |it| it.name.as_str());
+            let led = self.replicas.partition_of(slot);
+            let parked = led.map_or(0, |it| it.parked.memory_bytes());
             let (own, producers) = (
-                REPLICA_BYTES + log.index_bytes(),
+                REPLICA_BYTES + log.index_bytes() + parked,
                 log.producers.memory_bytes(),
             );
             usage
@@ -48,6 +50,8 @@ impl Shard {
             cursor.coordinators += 1;
             return true;
         }
+        let lists = self.replicas.store.resident_list_bytes();
+        usage.of(StateKind::Partitions).add(0, lists);
         self.share_sessions.add_usage(usage.of(StateKind::Sessions));
         usage
             .of(StateKind::Offsets)

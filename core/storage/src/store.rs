@@ -522,6 +522,12 @@ impl LogStore {
         self.resident.bytes()
     }
 
+    /// Bytes of the lists that say which logs have batches in those frames.
+    #[must_use]
+    pub fn resident_list_bytes(&self) -> usize {
+        self.resident.list_bytes()
+    }
+
     /// Applies new settings to a log.
     pub fn configure(&mut self, slot: LogSlot, config: LogConfig) {
         let log = self.held_mut(slot);

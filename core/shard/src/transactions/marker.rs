@@ -1,18 +1,17 @@
 //! A marker at the leader: check, append, answer when it is below the high watermark.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use chronik_messages::{Asker, PartitionAnswer, SentMarker, error_code};
-use chronik_model::{ErrorCode, Mono, Now, Offset, ProducerId, TopicPartition, mutant};
+use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
+use chronik_storage::log::producers::MarkerTry;
 
 use crate::mirror::LedMirror;
 use crate::parked::{Parked, ParkedAnswer};
 use crate::replicas::Replicas;
 use crate::{Shard, ShardOutputs};
 
-/// [`Dispatches`] of fewer producers are not looked through for those that the log has forgotten.
-const FEW_PRODUCERS: usize = 64;
 /// How long a coordinator's marker waits for followers. Then the other markers of its call are answered, before the caller
 /// gives up the connection, and this one is sent again.
 const FOLLOWERS_MS: i64 = 5_000;
@@ -46,19 +45,6 @@ impl Replicating {
     }
 }
 
-/// For each producer of protocol 1, the newest try of a coordinator whose marker this leader has appended.
-///
-/// A coordinator repeats a marker if it has no answer. The first copy may still arrive, even after the producer has begun
-/// its next transaction. Under protocol 1 that one has the same epoch, and the copy would end it. A try is for one leader
-/// epoch only, so no other replica needs to know this.
-#[derive(Debug, Default)]
-pub(crate) struct Dispatches {
-    /// Epoch of the coordinator, and number of the try.
-    newest: BTreeMap<ProducerId, (i32, u64)>,
-    /// How many were left when they were last looked through.
-    kept: usize,
-}
-
 impl Shard {
     pub(crate) fn write_marker(
         &mut self,
@@ -78,7 +64,6 @@ impl Shard {
         let marker = &sent.marker;
         self.coordinate(out)
             .see_marker(slot, marker.producer_id, marker.kind);
-        self.replicas.note_dispatch(slot, sent);
         self.replicas.setbacks().see_marker(partition, marker);
         self.txn.waits.see_marker(partition, marker);
         let until = offset.next();
@@ -124,12 +109,15 @@ impl Replicas {
         let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower)?;
         let led = self.led(slot);
         let leader_epoch = led.replica.leader_epoch();
-        if let Some(dispatch) = dispatch {
-            let newest = led.dispatches.newest.get(&marker.producer_id);
-            let is_overtaken = newest.is_some_and(|(coordinator_epoch, number)| {
-                *coordinator_epoch == marker.coordinator_epoch && dispatch.number < *number
-            });
-            if dispatch.leader_epoch != leader_epoch
+        let marker_try = dispatch.map(|it| MarkerTry {
+            leader_epoch: it.leader_epoch.0,
+            coordinator_epoch: marker.coordinator_epoch,
+            number: it.number,
+        });
+        if let Some(found) = marker_try {
+            let producers = &self.held_log(slot).producers;
+            let is_overtaken = producers.has_later_try(marker.producer_id, found);
+            if found.leader_epoch != leader_epoch.0
                 || (is_overtaken && !mutant!(LateMarkerAccepted))
             {
                 return Err(ErrorCode::NotLeaderOrFollower);
@@ -146,23 +134,10 @@ impl Replicas {
             .store
             .append_marker(slot, marker, leader_epoch, now.wall_ms)
             .map_err(|error| error_code::of_marker(&error))?;
-        Ok((slot, offset))
-    }
-
-    fn note_dispatch(&mut self, slot: LogSlot, SentMarker { marker, dispatch }: &SentMarker) {
         // Under protocol 2 the log tells a late copy by its epoch.
-        let Some(dispatch) = dispatch.filter(|_| marker.transaction_version < 2) else {
-            return;
-        };
-        let mut dispatches = std::mem::take(&mut self.led_mut(slot).dispatches);
-        let newest = (marker.coordinator_epoch, dispatch.number);
-        dispatches.newest.insert(marker.producer_id, newest);
-        if dispatches.newest.len() > FEW_PRODUCERS.max(2 * dispatches.kept) {
-            let known = self.held_log(slot).describe_producers();
-            let is_known = |id: &ProducerId| known.binary_search_by_key(id, |it| it.producer_id);
-            dispatches.newest.retain(|id, _| is_known(id).is_ok());
-            dispatches.kept = known.len();
+        if let Some(newest) = marker_try.filter(|_| marker.transaction_version < 2) {
+            self.store.note_marker_try(slot, marker.producer_id, newest);
         }
-        self.led_mut(slot).dispatches = dispatches;
+        Ok((slot, offset))
     }
 }

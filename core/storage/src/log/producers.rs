@@ -8,6 +8,7 @@ mod checkpoint;
 mod entry;
 mod forgotten;
 mod idle;
+mod marker_try;
 mod packed;
 mod producer;
 #[cfg(test)]
@@ -24,6 +25,7 @@ pub use self::check::{MarkerError, SequenceCheck, SequenceError};
 pub use self::entry::{Entry, RememberedBatch, Unsequenced};
 use self::forgotten::Forgotten;
 use self::idle::{Bounds, IdleProducers};
+pub use self::marker_try::MarkerTry;
 use self::packed::Packed;
 use self::producer::{Activity, Producer};
 
@@ -303,7 +305,9 @@ impl ProducerTable {
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
         let entries: usize = self.active.values().map(Producer::memory_bytes).sum();
-        entries + self.active.capacity() * size_of::<(i64, Producer)>() + self.idle.memory_bytes()
+        // A hash table keeps an eighth of its places free.
+        let places = self.active.capacity() * 8 / 7;
+        entries + places * size_of::<(i64, Producer)>() + self.idle.memory_bytes()
     }
 
     /// Forgets the eighth that is idle for longest, except those with an open transaction and the newest [`MIN_PRODUCERS`].

@@ -26,6 +26,8 @@ struct Buffer {
 pub(super) struct Resident {
     buffers: VecDeque<Buffer>,
     bytes: usize,
+    /// For how many shares all buffers have room.
+    share_room: usize,
 }
 
 impl Resident {
@@ -33,11 +35,21 @@ impl Resident {
         self.bytes
     }
 
-    pub(super) fn push(&mut self, bytes: usize, shares: Vec<Share>) {
+    /// What the lists take, without the batches.
+    pub(super) fn list_bytes(&self) -> usize {
+        self.buffers.capacity() * size_of::<Buffer>() + self.share_room * size_of::<Share>()
+    }
+
+    pub(super) fn push(&mut self, bytes: usize, mut shares: Vec<Share>) {
         assert!(
             shares.is_sorted_by(|one, next| one.0 < next.0),
             "a log has one share of a buffer"
         );
+        // The list may have had an entry for each batch.
+        if shares.capacity() > 4 * shares.len() {
+            shares.shrink_to_fit();
+        }
+        self.share_room += shares.capacity();
         self.bytes += bytes;
         self.buffers.push_back(Buffer { bytes, shares });
     }
@@ -63,6 +75,7 @@ impl Resident {
             .truncate(buffer.shares.len().saturating_sub(EVICTED_TOGETHER));
         if buffer.shares.is_empty() {
             self.bytes -= buffer.bytes;
+            self.share_room -= buffer.shares.capacity();
             self.buffers.pop_front();
         }
     }
@@ -89,6 +102,16 @@ impl Resident {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_frame_of_many_batches_keeps_room_only_for_its_logs() {
+        let (mut resident, mut shares) = (Resident::default(), Vec::with_capacity(10_000));
+        shares.push((LogSlot(0), LogId(1), Offset::ZERO));
+        resident.push(10, shares);
+        assert_eq!(resident.share_room, 1);
+        resident.pop();
+        assert_eq!(resident.share_room, 0);
+    }
 
     #[test]
     fn a_buffer_counts_until_each_of_its_logs_has_dropped_it_once() {

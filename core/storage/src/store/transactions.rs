@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_model::batch::{BatchHeader, EndTxnMarker, Marker};
-use chronik_model::{LeaderEpoch, LogId, Offset};
+use chronik_model::{LeaderEpoch, LogId, Offset, ProducerId};
 
 use super::aborted::{CommittedRead, WantedList};
 use super::complete::expect_batches;
 use super::walk::{Stride, Walk};
 use super::{Append, Completion, LogStore, Pending};
 use crate::disk::DiskError;
-use crate::log::producers::MarkerError;
+use crate::log::producers::{MarkerError, MarkerTry};
 use crate::log::transactions::{AbortedList, Repair};
 use crate::log::{IndexKind, LogSlot, PartitionLog, SegmentId};
 use crate::request::{DiskData, DiskOp};
@@ -91,6 +91,12 @@ impl LogStore {
         };
         let placement = self.append(slot, &append).expect("the slot has a log");
         Ok(placement.base_offset)
+    }
+
+    /// Notes the try of the marker that was just appended.
+    pub fn note_marker_try(&mut self, slot: LogSlot, producer_id: ProducerId, newest: MarkerTry) {
+        let producers = &mut self.held_mut(slot).producers;
+        producers.note_marker_try(producer_id, newest);
     }
 
     /// The batches of a log up to leader epoch `newest` come from a backup. They are committed, and open no transaction: a

@@ -6,6 +6,7 @@ use chronik_model::{Offset, ProducerEpoch};
 
 use super::entry::{RememberedBatch, Unsequenced};
 use super::forgotten::Forgotten;
+use super::marker_try::MarkerTry;
 use super::producer::{Activity, Producer};
 
 /// What is known of a packed producer without unpacking it.
@@ -51,7 +52,15 @@ impl<'a> Packed<'a> {
             _ => Activity::Until(time.take(rest)),
         };
         producer.forgotten = Forgotten(narrow(take(rest)));
-        for _ in 0..take(rest) {
+        let (batches, has_try): (usize, _) = take_with_flag(rest);
+        if has_try {
+            producer.marker_try = MarkerTry {
+                leader_epoch: narrow(take(rest)),
+                coordinator_epoch: narrow(take(rest)),
+                number: take(rest).cast_unsigned(),
+            };
+        }
+        for _ in 0..batches {
             let (epoch, is_transactional) = take_with_flag(rest);
             producer.batches.push_back(RememberedBatch {
                 epoch: ProducerEpoch(epoch),
@@ -93,7 +102,13 @@ pub(super) fn pack(id: i64, producer: &Producer) -> Vec<u8> {
         }
     }
     put(out, producer.forgotten.0.into());
-    put(out, narrow(producer.batches.len()));
+    let has_try = producer.marker_try != MarkerTry::default();
+    put_with_flag(out, narrow(producer.batches.len()), has_try);
+    if has_try {
+        put(out, producer.marker_try.leader_epoch.into());
+        put(out, producer.marker_try.coordinator_epoch.into());
+        put(out, producer.marker_try.number.cast_signed());
+    }
     for batch in &producer.batches {
         put_with_flag(out, batch.epoch.0.into(), batch.is_transactional);
         sequence.put(out, batch.first_sequence.into());

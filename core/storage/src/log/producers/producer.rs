@@ -7,6 +7,7 @@ use chronik_model::{Offset, ProducerEpoch};
 use super::BATCHES_REMEMBERED;
 use super::entry::{Entry, RememberedBatch, Unsequenced};
 use super::forgotten::Forgotten;
+use super::marker_try::MarkerTry;
 
 /// Entries of each sort that are remembered per producer at most.
 const MAX_ENTRIES: usize = 64;
@@ -20,6 +21,8 @@ pub(super) struct Producer {
     pub(super) unsequenced: Vec<Unsequenced>,
     pub(super) forgotten: Forgotten,
     pub(super) activity: Activity,
+    /// Of its newest marker under protocol 1, if this node has appended that as the leader.
+    pub(super) marker_try: MarkerTry,
 }
 
 /// When a producer wrote last, by the broker's clock. Timestamps do not tell: a client may date its records back.

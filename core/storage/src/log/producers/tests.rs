@@ -371,6 +371,22 @@ fn an_idle_producer_with_a_full_window_takes_less_than_the_170_bytes_of_kafka() 
 }
 
 #[test]
+fn an_idle_producer_knows_the_newest_try_of_its_markers() {
+    let (mut table, id) = (table(), batch(0, 0, 0).producer_id);
+    let sent = |leader_epoch, coordinator_epoch, number| MarkerTry {
+        leader_epoch,
+        coordinator_epoch,
+        number,
+    };
+    table.note_marker_try(id, sent(2, 3, 9));
+    table.pack(|_| true);
+    assert!(table.has_later_try(id, sent(2, 3, 8)));
+    for other in [sent(2, 3, 9), sent(2, 4, 8), sent(3, 3, 8)] {
+        assert!(!table.has_later_try(id, other), "{other:?}");
+    }
+}
+
+#[test]
 fn a_steady_set_of_producers_stays_unpacked_and_is_never_forgotten_for_memory() {
     let mut table = ProducerTable::default();
     for offset in 0..3_300 {
