@@ -7,6 +7,7 @@ import json
 import os
 import resource
 import struct
+import time
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -19,7 +20,7 @@ from support.codes import final_code
 from support.commands import command, json_of, output_of
 from support.deadline import PATIENCE_S, watch
 from support.harness import SMALL_JOURNAL, ChronikBroker
-from support.metrics import state_of, true_account
+from support.metrics import scrape, state_of, true_account
 from support.proc import memory_mib
 
 pytestmark = pytest.mark.chronik_only
@@ -30,6 +31,8 @@ LIMIT = "chronik.memory.state.bytes"
 POLICY_VIOLATION = 44
 PARTITIONS = 50
 KAFKA_PRODUCER_BYTES = 170
+# After this time without a request, a server has made its last count.
+IDLE_S = 35
 OFFSETS_TOPIC = "__consumer_offsets"
 # The smallest budget keeps few records in memory.
 SETTINGS = SMALL_JOURNAL | {
@@ -166,6 +169,16 @@ def test_the_metrics_add_up_to_the_process_and_doctor_names_the_cause(start_brok
     each = state_of(broker, kind, "bytes") / counted
     record_property(kind, f"{count} of {each:.0f} bytes; {accounted:.0f} of {held:.0f} MiB are accounted for")
     assert cause in findings(broker, "ok")
+
+
+def test_an_idle_server_gives_back_the_memory_of_a_scrape(start_broker, clients_of):
+    broker = start_broker(SETTINGS)
+    add_groups(broker, clients_of(broker), 20_000)
+    time.sleep(IDLE_S)
+    held = lambda: memory_mib(broker.pid, "RssAnon")
+    before = held()
+    page_mib = sum(map(len, scrape(broker))) / MIB
+    watch(f"about {before:.0f} MiB", held, lambda it: it < before + page_mib / 2)
 
 
 def test_an_idle_producer_costs_less_than_in_kafka_and_is_known_after_a_start(start_broker, clients_of):

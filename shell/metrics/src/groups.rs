@@ -2,7 +2,6 @@
 //!
 //! The lag of a share group in a partition comes from the node that keeps that state, which need not coordinate the group.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::text::{Label, Number, Series};
@@ -62,15 +61,9 @@ pub trait GroupStats: Send + Sync + 'static {
     fn groups(&self, reach: Reach) -> Vec<GroupSample>;
 }
 
-/// Groups of one scrape with their sums.
+/// Groups of one scrape, by id.
 #[derive(Debug)]
-pub(super) struct Groups(Vec<Summed>);
-
-#[derive(Debug)]
-struct Summed {
-    sample: GroupSample,
-    topics: BTreeMap<Arc<str>, TopicSum>,
-}
+pub(super) struct Groups(Vec<GroupSample>);
 
 /// All partitions of one topic.
 #[derive(Debug, Default)]
@@ -81,14 +74,13 @@ struct TopicSum {
 }
 
 impl Groups {
-    pub(super) fn new(samples: Vec<GroupSample>) -> Self {
-        let mut groups: Vec<Summed> = samples.into_iter().map(Summed::of).collect();
-        groups.sort_unstable_by(|one, other| one.sample.group.cmp(&other.sample.group));
+    pub(super) fn new(mut groups: Vec<GroupSample>) -> Self {
+        groups.sort_unstable_by(|one, other| one.group.cmp(&other.group));
         Self(groups)
     }
 
     pub(super) fn states(&self, out: &mut Series<'_>) {
-        for Summed { sample, .. } in &self.0 {
+        for sample in &self.0 {
             if let Some(state) = sample.state {
                 let labels = [&*sample.group, sample.group_type, state];
                 out.put(&labels.map(Label::from), 1u64);
@@ -97,7 +89,7 @@ impl Groups {
     }
 
     pub(super) fn members(&self, out: &mut Series<'_>) {
-        for Summed { sample, .. } in self.0.iter().filter(|it| it.sample.state.is_some()) {
+        for sample in self.0.iter().filter(|it| it.state.is_some()) {
             out.put(&[(&*sample.group).into()], sample.members);
         }
     }
@@ -127,17 +119,17 @@ impl Groups {
     }
 
     fn put_topics(&self, out: &mut Series<'_>, value: fn(&TopicSum) -> Option<Number>) {
-        for Summed { sample, topics } in &self.0 {
-            for (topic, sum) in topics {
-                if let Some(value) = value(sum) {
-                    out.put(&[(&*sample.group).into(), (&**topic).into()], value);
+        for sample in &self.0 {
+            for offsets in sample.offsets.chunk_by(|one, next| one.topic == next.topic) {
+                if let Some((first, value)) = offsets.first().zip(value(&TopicSum::of(offsets))) {
+                    out.put(&[(&*sample.group).into(), (&*first.topic).into()], value);
                 }
             }
         }
     }
 
     fn put_partitions(&self, out: &mut Series<'_>, value: fn(&GroupOffset) -> Option<Number>) {
-        for Summed { sample, .. } in &self.0 {
+        for sample in &self.0 {
             for one in &sample.offsets {
                 let (group, topic) = ((&*sample.group).into(), (&*one.topic).into());
                 if let Some(value) = value(one) {
@@ -148,11 +140,10 @@ impl Groups {
     }
 }
 
-impl Summed {
-    fn of(sample: GroupSample) -> Self {
-        let mut topics: BTreeMap<Arc<str>, TopicSum> = BTreeMap::new();
-        for one in &sample.offsets {
-            let sum = topics.entry(Arc::clone(&one.topic)).or_default();
+impl TopicSum {
+    fn of(offsets: &[GroupOffset]) -> Self {
+        let mut sum = Self::default();
+        for one in offsets {
             sum.offset = sum.offset.saturating_add(one.offset);
             if let Some(lag) = one.lag {
                 let all = sum.lag.get_or_insert_default();
@@ -160,7 +151,7 @@ impl Summed {
                 all.ms = all.ms.max(lag.ms);
             }
         }
-        Self { topics, sample }
+        sum
     }
 }
 

@@ -59,6 +59,8 @@ impl Scrape {
         };
         Self {
             now,
+            // Before the samples, which take memory only during the scrape.
+            process: ProcessSample::take(),
             loops: sources.loops.clone(),
             listeners: sources.listeners.clone(),
             journal: Arc::clone(&sources.journal),
@@ -66,7 +68,6 @@ impl Scrape {
             groups: Groups::new(sources.groups.groups(Reach::Cluster)),
             average: averages.take(counted, sources.loops.len()),
             store,
-            process: ProcessSample::take(),
             requests,
             recent_produces,
         }

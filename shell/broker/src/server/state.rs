@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -63,10 +63,12 @@ impl StateCounter {
             }
             thread::sleep(pause);
             release_free_memory();
-            if activity.recv_timeout(MAX_PAUSE).is_err() {
-                // The last work, such as a large scrape, may have outlasted the pause.
-                release_free_memory();
-                let Ok(()) = activity.recv() else { return };
+            // Scrapes and the other services free memory too, and `activity` does not tell of them.
+            while let Err(error) = activity.recv_timeout(MAX_PAUSE) {
+                match error {
+                    RecvTimeoutError::Timeout => release_free_memory(),
+                    RecvTimeoutError::Disconnected => return,
+                }
             }
         }
     }
