@@ -8,17 +8,21 @@ mod elections;
 mod restarts;
 mod sessions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, Offset, TopicPartition, mutant};
+use chronik_model::{
+    BrokerEpoch, ErrorCode, Mono, NodeId, Now, Offset, TopicId, TopicPartition, mutant,
+};
 
 use crate::aside::Triage;
 use crate::cause::Cause;
 use crate::heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionReport};
-use crate::image::{BrokerImage, MetadataImage, PartitionEpoch, PartitionImage};
+use crate::image::{
+    BrokerImage, MIN_INSYNC_REPLICAS, MetadataImage, PartitionEpoch, PartitionImage,
+};
 use crate::moves::growth::Factors;
-use crate::record::MetadataRecord;
+use crate::record::{ConfigTarget, MetadataRecord};
 use crate::request::{RegisterBroker, RequestError};
 use draft::Draft;
 use elections::Candidates;
@@ -61,6 +65,8 @@ pub(crate) struct Failover {
     vacancies_seen: Option<(Mono, Offset)>,
     /// Every partition has to be compared with the fenced brokers and with its settings.
     needs_review: bool,
+    /// The same for the partitions of these topics.
+    topics_to_review: BTreeSet<TopicId>,
     /// When preferred leaders return next.
     rebalance_at: Option<Mono>,
     factors: Factors,
@@ -99,6 +105,7 @@ impl Failover {
             vacancies: BTreeMap::new(),
             vacancies_seen: None,
             needs_review: true,
+            topics_to_review: BTreeSet::new(),
             rebalance_at: settings.rebalance_interval.map(|interval| now + interval),
         }
     }
@@ -132,9 +139,21 @@ impl Failover {
             .all(|broker| self.sessions.has_applied(broker.node_id, offset))
     }
 
-    /// `min.insync.replicas` may have changed.
-    pub(crate) const fn configs_changed(&mut self) {
-        self.needs_review = true;
+    /// Notes where a request changes `min.insync.replicas`. [`Failover::supervise`] has to follow.
+    ///
+    /// Tools alter topic after topic. A review of all partitions for each would keep the controller from answering pings.
+    pub(crate) fn note_configs(&mut self, records: &[MetadataRecord]) {
+        for record in records {
+            if let MetadataRecord::ConfigSet(set) = record
+                && set.key == MIN_INSYNC_REPLICAS
+            {
+                if let ConfigTarget::Topic(topic_id) = set.target {
+                    self.topics_to_review.insert(topic_id);
+                } else {
+                    self.needs_review = true;
+                }
+            }
+        }
     }
 
     /// Takes a heartbeat. [`Failover::supervise`] has to follow.
@@ -226,10 +245,16 @@ impl Failover {
             self.needs_review = true;
         }
         self.set_aside(Now { mono: now, wall_ms }, &mut draft);
-        if std::mem::take(&mut self.needs_review) {
+        let topics = std::mem::take(&mut self.topics_to_review);
+        let reviews_all = std::mem::take(&mut self.needs_review);
+        if reviews_all || !topics.is_empty() {
             let brokers = draft.image().clone();
             let fenced = |node| brokers.broker(node).and_then(|broker| broker.fenced);
-            for (partition, _) in image.partitions() {
+            let reviewed = image
+                .topics
+                .values()
+                .filter(|it| reviews_all || topics.contains(&it.id));
+            for partition in reviewed.flat_map(|it| it.identities()) {
                 draft.change(partition, |state, min_isr| {
                     state.drop_fenced(min_isr, fenced, |node| restarts.recent(now, node));
                     debug_assert!(

@@ -103,15 +103,16 @@ impl Controller {
         };
         let next_offset = offset_of(self.consensus.last_index()).next();
         let Outcome { records, reply } = handle(&context, &mut active.rng, request, next_offset);
+        let alters_configs = matches!(request, ControllerRequest::AlterConfigs(_));
+        if let Some(failover) = active.failover.as_mut().filter(|_| alters_configs) {
+            failover.note_configs(&records);
+        }
         if records.is_empty() && changes_access(request) {
             self.propose(encode_batch(&[]), &[], out);
         } else if !self.propose_decided(records, out) {
             return out.push(refused(ControllerReply::TooLarge));
         }
-        if let (ControllerRequest::AlterConfigs(_), Some((failover, _))) =
-            (request, self.failover())
-        {
-            failover.configs_changed();
+        if alters_configs {
             self.supervise(out);
         }
         let Some(active) = &mut self.active else {
