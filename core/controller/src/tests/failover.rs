@@ -280,6 +280,10 @@ fn only_a_current_proposal_of_the_leader_adds_a_follower() {
     bench.reports(1, bench.isr(&[2, 3]));
     assert_eq!(bench.state(), "[1] created, isr [1, 2, 3], elr []");
 }
+chronik_model::killed_by!(
+    DeadFollowerJoins,
+    only_a_current_proposal_of_the_leader_adds_a_follower
+);
 
 #[test]
 fn two_crashed_replicas_elect_the_log_with_the_highest_epoch() {

@@ -130,6 +130,10 @@ fn markers_leave_when_the_decision_is_committed() {
         assert_eq!(bench.jobs(), expected, "{replicas:?}");
     }
 }
+chronik_model::killed_by!(
+    MarkersBeforeCommit,
+    markers_leave_when_the_decision_is_committed
+);
 
 /// KAFKA-9666.
 #[test]

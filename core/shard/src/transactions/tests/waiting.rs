@@ -51,6 +51,10 @@ fn a_yes_that_the_marker_has_overtaken_opens_no_transaction() {
     assert_eq!(bench.results(), [TransactionAbortable]);
     assert_eq!(bench.offset(-1, true), Offset(1));
 }
+chronik_model::killed_by!(
+    VerificationOutlivesMarker,
+    a_yes_that_the_marker_has_overtaken_opens_no_transaction
+);
 
 /// KAFKA-18575.
 #[test]
