@@ -320,6 +320,14 @@ impl Hub {
 
     /// Hands replies to their loops, each of which is woken at most once.
     pub(crate) fn deliver(&self, replies: &mut Vec<ShardReply>) {
+        let mut frontends = replies.iter().map(|it| it.ticket().frontend);
+        let Some(first) = frontends.next() else {
+            return;
+        };
+        // A small commit mostly answers one loop, and needs no sorting.
+        if frontends.all(|it| it == first) {
+            return self.to_frontend(first, FrontendInput::Shard(replies.split_off(0)));
+        }
         for (frontend, replies) in ShardReply::by_frontend(replies) {
             self.to_frontend(frontend, FrontendInput::Shard(replies));
         }

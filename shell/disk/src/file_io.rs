@@ -74,13 +74,21 @@ fn write_pieces<B: AsRef<[u8]>>(
     buffers: &[B],
     block: usize,
 ) -> io::Result<()> {
-    let mut slices: Vec<IoSlice<'_>> = buffers
-        .iter()
-        .map(AsRef::as_ref)
-        .filter(|buffer| !buffer.is_empty())
-        .map(IoSlice::new)
-        .collect();
-    let mut rest = slices.as_mut_slice();
+    // A commit mostly has one buffer, and then allocates nothing here.
+    let (mut one, mut many);
+    let mut rest = if let [only] = buffers
+        && !only.as_ref().is_empty()
+    {
+        one = [IoSlice::new(only.as_ref())];
+        one.as_mut_slice()
+    } else {
+        let filled = buffers
+            .iter()
+            .map(AsRef::as_ref)
+            .filter(|it| !it.is_empty());
+        many = Vec::from_iter(filled.map(IoSlice::new));
+        many.as_mut_slice()
+    };
     let mut stalled = 0;
     while !rest.is_empty() {
         let count = rest.len().min(MAX_BUFFERS_PER_CALL);
