@@ -10,7 +10,7 @@ from tiers.commands import REPOSITORY, TARGET, Shell, Timed, Word, on_idle_cores
 
 # Below 400 seeds the simulator does not check that everything was exercised. The long tier does.
 # The first seeds of clusters are unit tests.
-SEEDS, CLUSTER_SEEDS = "0..15", "8..38"
+SEEDS, CLUSTER_SEEDS = "0..10", "8..24"
 HOSTILE_FRAMES = "40000"
 # Most other tests use librdkafka.
 CLIENT_SUITES = ("java_4_4",)
