@@ -17,7 +17,7 @@ use chronik_disk::journal_writers::{JournalWriters, Written};
 use chronik_disk::pacing;
 use chronik_disk::spare::{FREE_SPACE_RESERVE_BYTES, Spare};
 use chronik_metrics::JournalCounters;
-use chronik_model::{Mono, Now};
+use chronik_model::{Mono, Now, mutant};
 use chronik_node::{DirectoryInput, ShardInput, ShardReply};
 use chronik_runtime::freeze::{Beat, Role};
 use chronik_runtime::log;
@@ -373,7 +373,7 @@ impl Journal {
         if self.needs_own_thread() || !self.underway.is_empty() {
             return false;
         }
-        self.is_lent = true;
+        self.is_lent = !mutant!(LentJournalWaitsForTrim);
         if self.commit() {
             self.ask_for_trim();
         }
@@ -690,4 +690,8 @@ mod tests {
         assert!(journal.next.is_empty());
         assert_eq!(journal.ring.last_sequence(), 3);
     }
+    chronik_model::killed_by!(
+        LentJournalWaitsForTrim,
+        only_its_own_thread_waits_for_the_trim_of_a_full_journal
+    );
 }

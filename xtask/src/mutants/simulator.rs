@@ -131,7 +131,8 @@ impl Simulator {
 
 /// The packages that have a `killed_by!`, and the server, which gives dependencies their usual features.
 /// The mutant of a `killed_by!` in another package is left to the seeds.
-const WITH_KILLING_TESTS: [&str; 13] = [
+const WITH_KILLING_TESTS: [&str; 14] = [
+    "broker",
     "controller",
     "coordinator",
     "frontend",

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use chronik_model::batch::batches;
-use chronik_model::{ErrorCode, LeaderEpoch, Offset};
+use chronik_model::{ErrorCode, LeaderEpoch, Offset, mutant};
 use chronik_protocol::fetch::replica::ReplicaRecords;
 use chronik_storage::LogSlot;
 
@@ -118,7 +118,8 @@ impl Replicas {
             let slot = self.slot_of(it.partition);
             slot.map_or(0, |slot| self.store.kept_bytes(slot, &it.records))
         };
-        if (1..answer_bytes / 8 * 7).contains(&found.iter().map(kept_bytes).sum()) {
+        let kept = found.iter().map(kept_bytes).sum();
+        if (1..answer_bytes / 8 * 7).contains(&kept) && !mutant!(KeptBatchHoldsAnswer) {
             for part in found.iter_mut().filter(|it| kept_bytes(it) > 0) {
                 part.records = Bytes::copy_from_slice(&part.records);
             }
@@ -320,6 +321,10 @@ mod tests {
         // The journal makes its own copy of these 90 kB.
         assert_eq!(detached(&[100, 90]), [true, false]);
     }
+    chronik_model::killed_by!(
+        KeptBatchHoldsAnswer,
+        large_batches_keep_their_answer_in_memory_only_if_they_are_nearly_all_of_it
+    );
 
     #[test]
     fn a_cut_among_the_gaps_of_a_restore_keeps_what_the_leader_has() {
