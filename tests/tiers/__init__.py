@@ -1,1 +1,1 @@
-"""The three tiers of `tests/run`: edit, gate and long. They need Python's standard library alone."""
+"""The tiers of `tests/run`: edit, gate, long and soak. They need Python's standard library alone."""

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from tiers import tools
 from tiers.commands import REPOSITORY, TARGET, Shell, Timed, Word, on_idle_cores, timed
 
-# Below 400 seeds the simulator does not check that everything was exercised. The long tier does.
+# Below 400 seeds the simulator does not check that everything was exercised. The soak tier does.
 # The first seeds of clusters are unit tests.
 SEEDS, CLUSTER_SEEDS = "0..10", "8..24"
 HOSTILE_FRAMES = "40000"

@@ -2,28 +2,21 @@
 
 import json
 import os
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from functools import partial
+from pathlib import Path
 
 from tiers import tools
 from tiers.commands import REPOSITORY, TARGET, Failed, Shell, Timed, Word, timed
 
 FOLDER = TARGET / "long"
-# The areas that have passed since the last run that did not resume.
-PASSED = FOLDER / "passed.json"
-NEW_SEEDS = 2_000
-NEW_DRILLS = 300
-NEW_MIRRORS = 600
-NEW_REGISTRIES = 600
-NEW_DISASTERS = 2_000
-NEW_TIERS = 600
-NEW_QUEUES = 600
-NEW_FLAPPING_DISKS = 8
-HOSTILE_FRAMES = "1000000"
+SIMULATOR = TARGET / "sim/chronik-sim"
+SEEDS_IN_A_RANGE = 60
 # Most tests wait for a broker or a client most of the time: three at once take half as long.
 BY_FILE = ("--numprocesses=3", "--dist=loadfile")
+
+Work = Callable[[Shell], None]
 
 
 @dataclass(frozen=True)
@@ -65,42 +58,14 @@ def unit(shell: Shell) -> None:
 
 
 def seeds(shell: Shell) -> None:
-    """Seeds and hostile frames that never ran before. The commands that are printed repeat them."""
-    simulator = _simulator(shell)
-    tools.dev_programs(shell, "chronik-hostile")
-    first = int(time.time()) * NEW_SEEDS
-    simulate = (simulator, "run", "--seeds", f"{first}..{first + NEW_SEEDS}")
-    hostile = (TARGET / "debug/chronik-hostile", "--frames", HOSTILE_FRAMES, "--seed", str(first))
-    drills = (simulator, "drill", "--seeds", f"{first}..{first + NEW_DRILLS}")
-    flapping = (simulator, "drill", "--seeds", f"{first}..{first + NEW_FLAPPING_DISKS}", "--case", "flapping-disk")
-    mirrors = (simulator, "mirror", "--seeds", f"{first}..{first + NEW_MIRRORS}")
-    registries = (simulator, "registry", "--seeds", f"{first}..{first + NEW_REGISTRIES}")
-    disasters = (simulator, "disaster", "--seeds", f"{first}..{first + NEW_DISASTERS}")
-    tiered = (simulator, "run", "--seeds", f"{first}..{first + NEW_TIERS}", "--tiering", "always")
-    queues = (simulator, "run", "--seeds", f"{first}..{first + NEW_QUEUES}", "--queues", "always")
-    ranges = [it for alone in (simulate, tiered, queues) for it in (alone, (*alone, "--brokers", "3..5"))]
-    _run_all(shell, [*ranges, drills, flapping, mirrors, registries, disasters, hostile])
+    """The first seeds of each kind of simulation. The soak tier has long ranges of new ones."""
+    build_simulations(shell)
+    _run_all(shell, simulations(0, SEEDS_IN_A_RANGE))
 
 
-def month(shell: Shell) -> None:
-    """A cluster for 30 days of virtual time, with a new seed."""
-    shell.run(_simulator(shell), "soak", "--seed", str(int(time.time())))
-
-
-def mutants(shell: Shell) -> None:
-    """The simulator has to find every deliberate bug. A full run writes their table."""
-    shell.run("cargo", "xtask", "mutants", *["--write"] * _is_full())
-
-
-OF_RUST: dict[str, Callable[[Shell], None]] = {
-    "lints": lints,
-    "unit": unit,
-    "seeds": seeds,
-    "month": month,
-    "mutants": mutants,
-}
+OF_RUST: dict[str, Work] = {"lints": lints, "unit": unit, "seeds": seeds}
 # What an area needs beside the programs, Python's packages and Kafka's jars.
-NEEDS: dict[str, Callable[[Shell], None]] = {
+NEEDS: dict[str, Work] = {
     "backup": tools.s3_server,
     "console": tools.console_packages,
     "deploy": tools.everything_to_install,
@@ -114,44 +79,64 @@ NEEDS: dict[str, Callable[[Shell], None]] = {
 }
 
 
-def areas() -> list[str]:
-    """Every area. Each folder with tests is one, so that no test can be left out."""
-    return [*OF_RUST, *sorted({*_folders(), *(part.area for part in PARTS)})]
+def areas(for_pytest: Sequence[str] = ()) -> dict[str, Work]:
+    """The work of each area. Each folder with tests is one, so that no test can be left out."""
+    names = sorted({*_folders(), *(part.area for part in PARTS)})
+    return OF_RUST | {name: partial(_suites, area=name, for_pytest=for_pytest) for name in names}
 
 
-def run(chosen: Sequence[str], resume: bool, for_pytest: Sequence[str]) -> bool:
-    """Runs these areas, and prints the time of each. Returns whether all have passed."""
-    FOLDER.mkdir(parents=True, exist_ok=True)
-    passed = [Timed(**one) for one in json.loads(PASSED.read_text())] if resume and PASSED.exists() else []
+def run(chosen: dict[str, Work], folder: Path, resume: bool, is_selection: bool) -> bool:
+    """Runs these areas with their logs in `folder`, and prints the time of each. Returns whether all have passed."""
+    folder.mkdir(parents=True, exist_ok=True)
+    # The areas that have passed since the last run that did not resume.
+    record = folder / "passed.json"
+    passed = [Timed(**one) for one in json.loads(record.read_text())] if resume and record.exists() else []
     earlier = {one.name for one in passed}
     failed: list[Timed] = []
-    PASSED.write_text(json.dumps([asdict(one) for one in passed]))
+    record.write_text(json.dumps([asdict(one) for one in passed]))
     for area in (area for area in chosen if area not in earlier):
-        log = FOLDER / f"{area}.log"
+        log = folder / f"{area}.log"
         log.unlink(missing_ok=True)
-        work = OF_RUST.get(area) or partial(_suites, area=area, for_pytest=for_pytest)
-        result = timed(area, work, Shell(log))
+        result = timed(area, chosen[area], Shell(log))
         (failed if result.failure else passed).append(result)
         # A selection of its tests says nothing of an area.
-        if not for_pytest:
-            PASSED.write_text(json.dumps([asdict(one) for one in passed]))
+        if not is_selection:
+            record.write_text(json.dumps([asdict(one) for one in passed]))
     print()
     for result in passed:
         print(f"{result}   passed{' in an earlier run' * (result.name in earlier)}")
     for result in failed:
-        print(f"{result}   FAILED, see {FOLDER.relative_to(REPOSITORY)}/{result.name}.log")
+        print(f"{result}   FAILED, see {folder.relative_to(REPOSITORY)}/{result.name}.log")
     print(f"{sum(one.wall_s for one in passed + failed) / 60:.0f} min in all")
     if failed:
-        print("tests/run --long --resume runs what has not passed")
+        print("With --resume, the same command runs what has not passed")
     return not failed
 
 
-def _simulator(shell: Shell) -> Word:
+def build_simulations(shell: Shell) -> None:
+    """The programs that `simulations` needs."""
     shell.run("cargo", "build", "--locked", "--profile=sim", "--bin=chronik-sim")
-    return TARGET / "sim/chronik-sim"
+    tools.dev_programs(shell, "chronik-hostile")
 
 
-def _is_full() -> bool:
+def simulations(first: int, count: int) -> list[tuple[Word, ...]]:
+    """A command for each kind of simulation, with `count` seeds or fewer slow ones, and one for hostile frames."""
+
+    def simulate(*words: str, slowness: int = 1) -> tuple[Word, ...]:
+        return (SIMULATOR, *words, "--seeds", f"{first}..{first + count // slowness}")
+
+    features = ((), ("--tiering", "always"), ("--queues", "always"))
+    return [
+        *(simulate("run", *feature, *brokers) for feature in features for brokers in ((), ("--brokers", "3..5"))),
+        *map(simulate, ("mirror", "registry", "disaster")),
+        simulate("drill", slowness=2),
+        simulate("drill", "--case", "flapping-disk", slowness=60),
+        (TARGET / "debug/chronik-hostile", "--frames", str(count * 2_000), "--seed", str(first)),
+    ]
+
+
+def is_full() -> bool:
+    """Whether the run writes its results to their pages."""
     return os.environ.get("CHRONIK_PROFILE") == "full" and "CHRONIK_PEER" not in os.environ
 
 
@@ -172,7 +157,7 @@ def _suites(shell: Shell, area: str, for_pytest: Sequence[str]) -> None:
     common = ("--build=release", "--no-skips", "--durations=10", *for_pytest)
     commands = [tools.pytest(*common, *arguments) for arguments in runs]
     # What the suites have found belongs on the page also when one has failed.
-    if _is_full() and area in ("clients", "rolling"):
+    if is_full() and area in ("clients", "rolling"):
         rolling = ["--rolling"] * (area == "rolling")
         commands.append(("env", "PYTHONPATH=tests", tools.PYTHON, "-m", "clients.compatibility", *rolling))
     _run_all(shell, commands, also_good=tools.NO_TESTS)

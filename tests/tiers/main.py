@@ -7,13 +7,14 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from tiers import gate, long, tools
+from tiers import gate, long, soak, tools
 from tiers.commands import REPOSITORY, Failed, Shell
 
 USAGE = """\
 tests/run                           the gate: linters, unit tests, seeds, and the tests marked `gate`
        tests/run -k NAME | FILE...         these tests, on a dev build that is made first
-       tests/run --long [AREA...]          everything, or these areas, on a release build"""
+       tests/run --long [AREA...]          all tests, or these areas, on a release build
+       tests/run --soak MINUTES [AREA...]  new seeds and chaos for so long each, a simulated month, and the mutants"""
 INTERRUPTED = 130
 
 
@@ -21,13 +22,12 @@ def main() -> int:
     """Returns the exit status: 0 if all has passed, 1 if not, 2 for a wrong command line."""
     parser = _parser()
     options, for_pytest = parser.parse_known_args()
-    if options.long is None and (options.resume or options.full):
-        parser.error("--resume and --full go with --long")
+    if options.long is None and not options.soak and (options.resume or options.full):
+        parser.error("--resume and --full go with --long or --soak")
     if options.release and not for_pytest:
         parser.error("--release needs -k NAME or a file; --long runs everything on a release build")
-    if unknown := set(options.long or ()) - set(long.areas()):
-        parser.error(f"there is no area {min(unknown)}; there are: {', '.join(long.areas())}")
     for_pytest = [str(Path(word).absolute()) if _is_path(word) else word for word in for_pytest]
+    areas = _chosen_areas(parser, options, for_pytest)
     os.chdir(REPOSITORY)
     # Maven ends before an optimizing compiler pays.
     os.environ.setdefault("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
@@ -36,8 +36,9 @@ def main() -> int:
     try:
         if options.prepare:
             _prepare()
-        elif options.long is not None:
-            return int(not long.run(options.long or long.areas(), options.resume, for_pytest))
+        elif areas:
+            folder = soak.FOLDER if options.soak else long.FOLDER
+            return int(not long.run(areas, folder, options.resume, is_selection=bool(for_pytest)))
         elif for_pytest:
             _edit(for_pytest, options.release)
         else:
@@ -51,16 +52,37 @@ def main() -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    epilog = f"Other arguments go to pytest. Areas: {', '.join(long.areas())}."
+    epilog = f"Other arguments go to pytest. Areas of --long: {', '.join(long.areas())}."
+    epilog += f" Areas of --soak: {', '.join(soak.areas(0))}."
     parser = argparse.ArgumentParser(prog="tests/run", usage=USAGE, epilog=epilog, allow_abbrev=False)
-    parser.add_argument("--long", nargs="*", metavar="AREA", help="goes on after a failure; logs are in target/long")
-    parser.add_argument("--resume", action="store_true", help="leaves out the areas that passed in the last long run")
+    tier = parser.add_mutually_exclusive_group()
+    tier.add_argument("--long", nargs="*", metavar="AREA", help="goes on after a failure; logs are in target/long")
+    tier.add_argument("--soak", nargs="+", metavar=("MINUTES", "AREA"), help="the same, with logs in target/soak")
+    parser.add_argument("--resume", action="store_true", help="leaves out the areas that passed in the last run")
     parser.add_argument(
         "--full", action="store_true", help="client suites at full length; writes their page and the table of mutants"
     )
     parser.add_argument("--release", action="store_true", help="runs the chosen tests on a release build")
     parser.add_argument("--prepare", action="store_true", help="fetches all tools, makes a release build, and ends")
     return parser
+
+
+def _chosen_areas(
+    parser: argparse.ArgumentParser, options: argparse.Namespace, for_pytest: Sequence[str]
+) -> dict[str, long.Work]:
+    """Empty without --long and --soak. A wrong command line ends the program."""
+    if options.soak:
+        minutes, *names = options.soak
+        if not minutes.isdecimal() or int(minutes) == 0 or for_pytest:
+            parser.error("--soak takes a number of minutes, and then only areas: --soak 60 chaos")
+        areas = soak.areas(int(minutes))
+    elif options.long is not None:
+        names, areas = options.long, long.areas(for_pytest)
+    else:
+        return {}
+    if unknown := set(names) - set(areas):
+        parser.error(f"there is no area {min(unknown)}; there are: {', '.join(areas)}")
+    return {name: areas[name] for name in names or areas}
 
 
 def _edit(for_pytest: Sequence[str], is_release: bool) -> None:

@@ -1,0 +1,52 @@
+"""The soak tier: looks for rare failures with seeds that never ran before. The printed commands repeat them."""
+
+import itertools
+import math
+import time
+from functools import partial
+
+from tiers import long, tools
+from tiers.commands import TARGET, Shell
+
+FOLDER = TARGET / "soak"
+# From 400 seeds on, the simulator also checks that everything was exercised.
+SEEDS_IN_A_RANGE = 600
+# With its final checks, a run has to end within the limit of a command.
+LONGEST_CHAOS_MINUTES = 120
+
+
+def areas(minutes: int) -> dict[str, long.Work]:
+    """The work of each area. `month` and `mutants` have their own length."""
+    return {"seeds": partial(seeds, minutes), "chaos": partial(chaos, minutes), "month": month, "mutants": mutants}
+
+
+def seeds(minutes: int, shell: Shell) -> None:
+    """Each kind of simulation in turn, until one fails or ends after the time is over."""
+    long.build_simulations(shell)
+    end = time.monotonic() + minutes * 60
+    for first in itertools.count(int(time.time()) * SEEDS_IN_A_RANGE, SEEDS_IN_A_RANGE):
+        for command in long.simulations(first, SEEDS_IN_A_RANGE):
+            shell.run(*command)
+            if time.monotonic() >= end:
+                return
+
+
+def chaos(minutes: int, shell: Shell) -> None:
+    """Three real nodes with all features, under all faults."""
+    for prepare in (tools.venv, tools.kafka_jars, tools.release_programs):
+        prepare(shell)
+    runs = math.ceil(minutes / LONGEST_CHAOS_MINUTES)
+    for _ in range(runs):
+        options = ("--features=all", f"--minutes={minutes / runs:g}", f"--seed={int(time.time())}")
+        shell.run(tools.PYTHON, "tests/chaos", "long", *options)
+
+
+def month(shell: Shell) -> None:
+    """A cluster for 30 days of virtual time."""
+    long.build_simulations(shell)
+    shell.run(long.SIMULATOR, "soak", "--seed", str(int(time.time())))
+
+
+def mutants(shell: Shell) -> None:
+    """The simulator has to find every deliberate bug. A full run writes their table."""
+    shell.run("cargo", "xtask", "mutants", *["--write"] * long.is_full())
