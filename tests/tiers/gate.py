@@ -8,9 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from tiers import tools
 from tiers.commands import REPOSITORY, TARGET, Shell, Timed, Word, on_idle_cores, timed
 
-# Below 400 seeds the simulator does not check that everything was exercised. The soak tier does.
-# The first seeds of clusters are unit tests.
-SEEDS, CLUSTER_SEEDS = "0..10", "8..24"
 HOSTILE_FRAMES = "40000"
 # Most other tests use librdkafka.
 CLIENT_SUITES = ("java_4_4",)
@@ -36,16 +33,11 @@ def build(shell: Shell) -> None:
 
 
 def tests(shell: Shell) -> None:
-    """Unit tests, and the tests marked `gate`. Those mostly wait, so three run at once, and seeds get what is left."""
-    simulator = TARGET / "debug/chronik-sim"
+    """Unit tests, and the tests marked `gate`. Those mostly wait, so three run at once, beside the fuzzer."""
     chosen = ["-m", "gate", "--numprocesses=3", "--dist=loadfile", "--durations=10", "--quiet"]
     if os.environ.get("CI"):
         chosen.append("--no-skips")
-    with on_idle_cores(
-        (simulator, "run", "--seeds", SEEDS),
-        (simulator, "run", "--seeds", CLUSTER_SEEDS, "--brokers", "3..5"),
-        (TARGET / "debug/chronik-hostile", "--frames", HOSTILE_FRAMES, "--seed", "1"),
-    ):
+    with on_idle_cores((TARGET / "debug/chronik-hostile", "--frames", HOSTILE_FRAMES, "--seed", "1")):
         shell.run("cargo", "test", "--locked", "--quiet")
         with on_idle_cores(*_lints_of_the_bench()):
             shell.run(*tools.pytest(*chosen, "tests"))
