@@ -34,15 +34,22 @@ UNRETRIED = (
         "librdkafka",
         LIBRDKAFKA,
         "admin-groups",
-        "Not coordinator|got 16, expected 6[89]$",
+        "(?is)^(?!.*commit).*Not coordinator|got 16, expected 6[89]$",
         "The deletion of a group returns NOT_COORDINATOR.",
     ),
     Unretried(
         "KafkaJS",
         "kafkajs",
         OF_OFFSETS,
-        r"error (6|78):|undefined \(reading 'some'\)",
-        "Calls for offsets do not follow a new leader. `deleteTopicRecords` throws a TypeError if the old one is gone.",
+        "error (6|78):",
+        "Calls for offsets do not follow a new leader.",
+    ),
+    Unretried(
+        "KafkaJS",
+        "kafkajs",
+        "admin-delete-records",
+        r"undefined \(reading 'some'\)",
+        "`deleteTopicRecords` throws a TypeError if the old leader is gone.",
     ),
     Unretried(
         "kafka-python 2.0, kafka-go, Sarama",
@@ -62,8 +69,8 @@ UNRETRIED = (
         "kafka-go, Sarama",
         "kafka_go|sarama",
         ".*",
-        # A wait for members quotes their earlier trouble, which does not excuse missing records.
-        "(?s)^(?!.*trouble:).*connect: connection refused",
+        # Producers have to retry. A wait for members quotes their earlier trouble, which excuses no missing records.
+        "(?s)^(?!produce|begin|commit|abort|copy|.*trouble:).*connect: connection refused",
         "An admin call fails if the node that the library has chosen from its last Metadata refuses the connection.",
     ),
     Unretried(
