@@ -5,7 +5,7 @@ from confluent_kafka import Consumer
 
 from support import kafka_tools
 from support.deadline import PATIENCE_S, Deadline
-from support.reading import learn_topics
+from support.reading import learn_topics, without_errors
 
 # Partition and offset.
 Place = tuple[int, int]
@@ -19,7 +19,7 @@ def by_librdkafka(bootstrap: str, topic: str, count: int) -> list[Place]:
     while len(places) < count:
         deadline.check(f"{count} records, of which {len(places)} came")
         found = consumer.consume(count - len(places), 0.1)
-        places += [(it.partition(), it.offset()) for it in found if not it.error()]
+        places += [(it.partition(), it.offset()) for it in without_errors(found)]
     consumer.commit(asynchronous=False)
     consumer.close()
     return places

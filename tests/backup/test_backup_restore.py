@@ -16,7 +16,7 @@ from support.commands import output_of
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker
 from support.logs import assert_equal, fetch, logs_of, segment_bytes
-from support.reading import read_partitions
+from support.reading import read_partitions, without_errors
 
 pytestmark = pytest.mark.chronik_only
 
@@ -198,7 +198,7 @@ def test_clients_wait_for_a_restore_that_is_killed_and_continued(started, tmp_pa
 
     assert "from another snapshot" in refusal(2, "restore", tmp_path, brokers=target.bootstrap)
     assert 0 < backup("restore", tmp_path, "--snapshot", "1", brokers=target.bootstrap)["sent_bytes"] < whole
-    first = wait_until("a record", PATIENCE_S, lambda: [it for it in member.consume(1, 0.1) if not it.error()])
+    first = wait_until("a record", PATIENCE_S, lambda: without_errors(member.consume(1, 0.1)))
     assert first[0].offset() == 5_990
     member.close()
     assert_equal(logs_of([target], "orders"), logs_of([source], "orders"))

@@ -11,6 +11,9 @@ import threading
 
 from confluent_kafka import OFFSET_END, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
+from support.codes import REBALANCING, is_moving
+from support.reading import without_errors
+
 
 def tell(line: str) -> None:
     os.write(sys.stdout.fileno(), f"{line}\n".encode())
@@ -35,7 +38,7 @@ def consume(bootstrap: str, topic: str, group: str | None) -> None:
     else:
         consumer.subscribe([topic])
     while True:
-        if not any(message.error() is None for message in consumer.consume(1_000, 0.05)):
+        if not without_errors(consumer.consume(1_000, 0.05)):
             continue
         try:
             if group is not None:
@@ -43,10 +46,13 @@ def consume(bootstrap: str, topic: str, group: str | None) -> None:
             tell("consumer -" if group is None else "group -")
         except KafkaException as error:
             # The library leaves it to the application to repeat a commit.
+            if not (is_moving(code := error.args[0].code()) or code in REBALANCING):
+                raise
             print(error, file=sys.stderr)
 
 
 if __name__ == "__main__":
+    threading.excepthook = lambda raised: tell(f"failed {raised.exc_value!r}")
     bootstrap, topic, group = sys.argv[1:]
     for work, last in ((produce, "1"), (produce, "all"), (consume, None), (consume, group)):
         threading.Thread(target=work, args=(bootstrap, topic, last)).start()

@@ -9,6 +9,7 @@ import time
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer
 
+from support.codes import is_moving
 from support.producing import DURABLE
 
 TIMEOUTS = {"socket.timeout.ms": 5_000, "socket.connection.setup.timeout.ms": 3_000, "reconnect.backoff.max.ms": 200}
@@ -32,8 +33,9 @@ def main(name: str, bootstrap: str, topic: str, partitions: int, rate: int, repe
             sent += 1
         producer.poll(0)
         for message in consumer.consume(1_000, 0.05):
-            if message.error():
-                print(message.error(), file=sys.stderr)
+            if error := message.error():
+                print(error, file=sys.stderr)
+                assert is_moving(error.code()), error
             else:
                 print(f"read {message.key().decode()} {message.partition()} {message.offset()}")
         if is_sending and select.select([sys.stdin], [], [], 0)[0]:

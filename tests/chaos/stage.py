@@ -2,17 +2,17 @@
 
 import json
 import logging
-import re
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, Message, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, KafkaError, Message, TopicPartition
 
 from chaos.librdkafka_client import TIMEOUTS
-from security.acls import REFUSALS, Acl
+from security.acls import Acl
 from support.clusters import Cluster, partitions_of
+from support.codes import NOT_YET, REBALANCING, SHARE_SESSION_LOST, is_moving
 from support.commands import command
 from support.deadline import PATIENCE_S, Deadline, watch
 from support.reading import Entry, assert_same, messages
@@ -21,13 +21,6 @@ from support.threads import Working
 # Of each topic that a feature creates: every node leads one.
 LANES = range(3)
 INTERNAL = ("__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas")
-# No fault excuses these errors of a consumer.
-INEXCUSABLE = {*REFUSALS, KafkaError._AUTO_OFFSET_RESET, KafkaError._BAD_MSG}
-# What a command says while a node is away, or a leader, coordinator or controller is elected.
-NOT_YET = re.compile(
-    "cannot (reach|connect)|lost the connection|did not answer|REQUEST_TIMED_OUT|NOT_ENOUGH_REPLICAS"
-    "|NOT_(LEADER|CONTROLLER|COORDINATOR)|_NOT_AVAILABLE|LOAD_IN_PROGRESS"
-)
 # A look may start a process.
 LOOK_INTERVAL_S = 0.5
 
@@ -166,14 +159,21 @@ def read_at(bootstrap: str, topic: str, partitions: int, least: int) -> list[lis
     return logs
 
 
+def is_excused(error: KafkaError) -> bool:
+    """Whether a fault explains this error of a client."""
+    code = error.code()
+    return not error.fatal() and (
+        is_moving(code) or code in {*REBALANCING, *SHARE_SESSION_LOST, KafkaError.KAFKA_STORAGE_ERROR}
+    )
+
+
 def records(polled: Iterable[Message], log: logging.Logger) -> list[Message]:
     """The messages that are no errors."""
     found = []
     for message in polled:
         if (error := message.error()) is None:
             found.append(message)
-        elif error.fatal() or error.code() in INEXCUSABLE:
-            raise KafkaException(error)
         else:
+            assert is_excused(error), error
             log.info("%s", error)
     return found

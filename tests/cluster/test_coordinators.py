@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from groups import protocol
 from groups.asking import Asker
 from support.clusters import Cluster
-from support.codes import NO_COORDINATOR, final_code
+from support.codes import NO_COORDINATOR, REBALANCING, final_code
 from support.deadline import PATIENCE_S, wait_until
 from support.nodes import Node
 from support.producing import UNHEARD
@@ -48,13 +48,13 @@ class Member:
     def state(self) -> tuple[str, list[int], int]:
         return self.consumer.memberid(), self.owned(), self.rebalances
 
-    def commits(self, offset: int, may_fail: bool = False) -> bool:
+    def commits(self, offset: int, again: frozenset[int] = AWAY) -> bool:
         offsets = [TopicPartition("t", index, offset) for index in self.owned()]
         try:
             errors = [one.error for one in self.consumer.commit(offsets=offsets, asynchronous=False) if one.error]
         except KafkaException as failure:
             errors = [failure.args[0]]
-        assert may_fail or all(error.code() in AWAY for error in errors), errors
+        assert all(error.code() in again for error in errors), errors
         return not errors
 
     def _note(self, _consumer: Consumer, partitions: list[TopicPartition]) -> None:
@@ -93,7 +93,11 @@ def test_groups_of_both_protocols_outlive_their_coordinator(cluster: Cluster, en
         members = [Member(cluster, group) for group in [*PROTOCOLS] * 2]
         for member in members:
             stack.enter_context(closing(member.consumer))
-        poll_until("even shares", members, lambda one: len(one.owned()) == 2 and one.commits(0, may_fail=True))
+        poll_until(
+            "even shares",
+            members,
+            lambda one: len(one.owned()) == 2 and one.commits(0, AWAY | REBALANCING | {KafkaError._ASSIGNMENT_LOST}),
+        )
         settled = [member.state() for member in members]
 
         def check(offset: int) -> None:

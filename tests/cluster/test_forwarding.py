@@ -17,6 +17,7 @@ from support.disks import stand_still
 from support.exchange import error_codes
 from support.harness import HOST
 from support.metrics import scrape
+from support.reading import without_errors
 from support.requests import ask, create, fetch, produce, topic
 from support.routes import CALM, add_forwarding_listener, call, move_lead, partitions
 from support.writer import Writer
@@ -35,7 +36,7 @@ def read_as_group(address: str, group: str) -> list[bytes]:
     consumer, values, deadline = Consumer({"bootstrap.servers": address} | config), [], Deadline(PATIENCE_S)
     consumer.subscribe(["t"])
     while len(values) < len(VALUES):
-        values += [one.value() for one in consumer.consume(len(VALUES), 0.1) if not one.error()]
+        values += [one.value() for one in without_errors(consumer.consume(len(VALUES), 0.1))]
         deadline.check(f"all records for group {group}")
     consumer.close()
     return sorted(values)

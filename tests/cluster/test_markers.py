@@ -8,6 +8,7 @@ from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import HOST
 from support.nodes import Node
 from support.producing import transactional
+from support.reading import without_errors
 from support.requests import ask
 from support.routes import add_forwarding_listener, call, partitions
 
@@ -43,7 +44,7 @@ def committed(address: str, last: bytes) -> list[list[bytes]]:
     values, deadline = [[] for _ in PARTITIONS], Deadline(PATIENCE_S)
     while not all(last in one for one in values):
         for message in consumer.consume(100, 0.1):
-            values[message.partition()] += [] if message.error() else [message.value()]
+            values[message.partition()] += [it.value() for it in without_errors([message])]
         deadline.check(f"{last} in {values}")
     consumer.close()
     return values

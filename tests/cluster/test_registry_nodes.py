@@ -20,6 +20,7 @@ from schemas.registries import Registry, avro, fixed, json_schema, protobuf
 from support.clusters import Cluster
 from support.codes import HTTP_UNAVAILABLE, final_code
 from support.deadline import PATIENCE_S, wait_until
+from support.reading import without_errors
 
 pytestmark = pytest.mark.chronik_only
 
@@ -50,9 +51,7 @@ def round_trip(
     consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "unused", "enable.auto.commit": False})
     try:
         consumer.assign([TopicPartition("orders", 0, sent[0][1].offset())])
-        record = wait_until("the record", PATIENCE_S, lambda: [it for it in consumer.consume(1, 1) if not it.error()])[
-            0
-        ]
+        record = wait_until("the record", PATIENCE_S, lambda: without_errors(consumer.consume(1, 1)))[0]
     finally:
         consumer.close()
     assert bool(record.headers()) == bool(conf)

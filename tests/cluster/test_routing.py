@@ -9,6 +9,7 @@ from confluent_kafka import Consumer, TopicPartition
 from support import wire
 from support.batches import Batch
 from support.clusters import Cluster
+from support.codes import final_code
 from support.deadline import PATIENCE_S, wait_until
 from support.exchange import Request, error_codes
 from support.metrics import scrape
@@ -129,7 +130,7 @@ def test_a_follower_serves_committed_records_only(cluster: Cluster):
 
     third.kill9()
     assert only(leader, produce("", "t", Batch(), acks=1))["errorCode"] == 0
-    wait_until("the follower's copy", PATIENCE_S, lambda: only(follower, fetch("", "t", 4))["errorCode"] == 0)
+    assert final_code(lambda: only(follower, fetch("", "t", 4))["errorCode"], PATIENCE_S, {NOT_LEADER}) == 0
     uncommitted = only(follower, fetch("", "t", 2))
     assert (uncommitted["errorCode"], uncommitted["highWatermark"], uncommitted["records"]) == (0, 2, b"")
 

@@ -43,8 +43,9 @@ def scan_by_curl(urls: list[str]):
     turns = cycle(urls)
 
     def ask(path: str, body: dict) -> dict | None:
-        command = [require_tool("curl"), "--silent", "--fail", "--noproxy", "*", "--json", json.dumps(body)]
+        command = [require_tool("curl"), "-sS", "--fail", "--noproxy", "*", "--json", json.dumps(body)]
         done = subprocess.run([*command, next(turns) + path], capture_output=True, timeout=PATIENCE_S)
+        assert b"returned error" not in done.stderr or b"error: 503" in done.stderr, done
         return None if done.returncode else json.loads(done.stdout)
 
     page = ask("/t/_search?size=100", FAILED)

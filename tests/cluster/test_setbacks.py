@@ -12,7 +12,7 @@ from support import raw, wire
 from support.admin import admin
 from support.clusters import Cluster
 from support.codes import final_code
-from support.deadline import PATIENCE_S, wait_until
+from support.deadline import PATIENCE_S
 from support.routes import CALM, move_lead
 from support.writer import Writer
 
@@ -53,7 +53,8 @@ def test_a_gap_gets_the_error_that_caused_it_until_the_client_goes_back(cluster:
 
         def need(count: int, gap_error: int) -> None:
             set_min_isr(count)
-            wait_until(f"the leader to need {count} replicas", PATIENCE_S, lambda: send(probe, 9) == [gap_error])
+            before = {NOT_ENOUGH_REPLICAS, OUT_OF_ORDER_SEQUENCE_NUMBER} - {gap_error}
+            assert final_code(lambda: produce(connection, probe, 9), PATIENCE_S, before) == gap_error
 
         assert send(known, 0) + send(probe, 0) == [0, 0]
         need(3, NOT_ENOUGH_REPLICAS)

@@ -11,6 +11,7 @@ from support.codes import final_code
 from support.deadline import PATIENCE_S, Deadline
 from support.harness import HOST
 from support.producing import transactional
+from support.reading import without_errors
 from support.requests import ask, create, topic
 from support.routes import CALM, add_forwarding_listener, call
 
@@ -40,7 +41,7 @@ def committed_until(address: str, last: str) -> list[list[str]]:
     consumer.assign([TopicPartition("t", partition, 0) for partition in range(3)])
     values: list[list[str]] = [[], [], []]
     while any(last not in of_one for of_one in values):
-        if (one := consumer.poll(0.1)) is not None and not one.error():
+        for one in without_errors(consumer.consume(1, 0.1)):
             values[one.partition()].append(one.value().decode())
         deadline.check(f"{last} in all partitions, beside {values}")
     consumer.close()

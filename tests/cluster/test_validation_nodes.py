@@ -34,7 +34,7 @@ def test_a_leader_knows_at_once_what_another_node_has_registered_or_removed(clus
         assert verdict(leader, "t", framing(registry.register("t-value", fixed(size))))[:2] == (0, size)
     registry.get("DELETE /subjects/t-value/versions/30")
     registry.get("DELETE /subjects/t-value/versions/30?permanent=true")
-    wait_until("a refusal", 10, lambda: send(leader, "t", framing(30)).code == INVALID_RECORD)
+    assert final_code(lambda: send(leader, "t", framing(30)).code, 10, {0}) == INVALID_RECORD
     # Followers have checked nothing.
     cluster.wait_in_sync("t")
     assert not any("chronik_schema_invalid" in name for it in cluster.others(leader) for name in scrape(it))

@@ -30,6 +30,7 @@ from security.logins import (
     sasl_listener,
 )
 from support.admin import create_topic
+from support.codes import HTTP_UNAVAILABLE, final_code
 from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, ChronikBroker, free_port, server_binary
 from support.proc import of_threads
@@ -333,7 +334,10 @@ def test_no_password_crosses_the_network_less_protected_than_at_the_listener(new
     server.spawn()
     logged(server, "CLIENTS://")
     api = Api(server)
-    wait_until("a login", PATIENCE_S, lambda: api.send("GET", "/v1/session", headers=header(BOB)).status == 200)
+    assert (
+        final_code(lambda: api.send("GET", "/v1/session", headers=header(BOB)).status, PATIENCE_S, HTTP_UNAVAILABLE)
+        == 200
+    )
     for headers in (FROM_NETWORK, FROM_NETWORK | header(BOB)):
         assert "METRICS:SSL" in api.ask("GET", "session", status=403, headers=headers)["detail"]
 

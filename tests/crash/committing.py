@@ -3,7 +3,9 @@
 import threading
 from collections import Counter
 
-from confluent_kafka import Consumer, KafkaException, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+
+from support.codes import REBALANCING, is_moving
 
 PROTOCOLS: dict[str, dict[str, str | int]] = {
     "classic": {"session.timeout.ms": 6_000, "heartbeat.interval.ms": 500},
@@ -93,8 +95,7 @@ class Member(threading.Thread):
     def _step(self) -> None:
         for message in self._consumer.consume(500, timeout=0.1):
             if message.error() is not None:
-                # What is in the way is away again, or the check at the end misses records.
-                self._group.errors[message.error().name()] += 1
+                self._count(message.error())
                 continue
             self.note(message.partition(), message.offset())
         if self._uncommitted:
@@ -109,16 +110,20 @@ class Member(threading.Thread):
         self._group.read[partition].add(offset)
         self._uncommitted[partition] = offset + 1
 
+    def _count(self, error: KafkaError) -> None:
+        assert is_moving(error.code()) or error.code() in REBALANCING, error
+        self._group.errors[error.name()] += 1
+
     def _commit(self) -> None:
         offsets = [TopicPartition(self._topic, partition, at) for partition, at in self._uncommitted.items()]
         try:
             committed = self._consumer.commit(offsets=offsets, asynchronous=False)
         except KafkaException as error:
-            self._group.errors[error.args[0].name()] += 1
+            self._count(error.args[0])
             return
         for one in committed:
             if one.error is not None:
-                self._group.errors[one.error.name()] += 1
+                self._count(one.error)
                 continue
             if self._uncommitted.get(one.partition) == one.offset:
                 del self._uncommitted[one.partition]

@@ -20,7 +20,7 @@ from support.harness import Broker
 from support.injecting import WRITES, FailingCalls, HangingCalls
 from support.metrics import scrape
 from support.producing import Sent, assert_kept
-from support.reading import read_partitions
+from support.reading import read_partitions, without_errors
 
 pytestmark = pytest.mark.chronik_only
 
@@ -140,8 +140,7 @@ def test_a_consumer_that_asks_where_to_begin_is_told_after_the_restart(start_bro
 def next_message(reader: Consumer) -> Message:
     deadline = Deadline(FAILURE_DEADLINE_S)
     while True:
-        message = reader.poll(0.1)
-        if message is not None and message.error() is None:
+        for message in without_errors(reader.consume(1, 0.1)):
             return message
         deadline.check("a record")
 

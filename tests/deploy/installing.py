@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from manual.page import Step, steps
+from manual.page import STARTING, Step, steps
 from manual.terminal import Terminal
 from support.harness import REPOSITORY
 
@@ -25,7 +25,7 @@ def readme_example() -> list[Step]:
     return example
 
 
-def do(terminal: Terminal, command: str, shown: str | None = None, status: int = 0, retry: bool = False) -> None:
+def do(terminal: Terminal, command: str, shown: str | None = None, status: int = 0, retry: str = "") -> None:
     """Types a command, which has to end with this status and print what is shown."""
     terminal.check(Step("the test", command, shown, status, retry))
 
@@ -33,6 +33,6 @@ def do(terminal: Terminal, command: str, shown: str | None = None, status: int =
 def follow_readme(terminal: Terminal) -> None:
     """Starts `chronik standalone`, which keeps running, and follows the README's first example."""
     terminal.run("chronik standalone 2>broker.log &")
-    do(terminal, "curl -f localhost:9990/readyz || { cat broker.log; false; }", retry=True)
+    do(terminal, "curl -f localhost:9990/readyz || { cat broker.log; false; }", retry=STARTING)
     for step in readme_example():
         terminal.check(step)

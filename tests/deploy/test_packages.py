@@ -49,7 +49,7 @@ def test_names_come_from_hosts_and_dns_whatever_modules_the_machine_names(bare: 
     follow_readme(bare)
     do(bare, "chronik topic list -X broker:9092 --timeout 2s | grep hello", status=1)
     bare.run(f"{sys.executable} {Path(__file__).with_name('name_server.py')} &")
-    do(bare, "chronik topic list -X broker:9092 | grep hello", retry=True)
+    do(bare, "chronik topic list -X broker:9092 | grep hello", retry="cannot reach")
 
 
 @pytest.mark.root

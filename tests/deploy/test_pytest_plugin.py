@@ -7,6 +7,7 @@ from textwrap import dedent
 import pytest
 
 from deploy.installing import do, package
+from manual.page import NOTHING
 from manual.terminal import Terminal
 from support.harness import REPOSITORY
 
@@ -103,10 +104,10 @@ def test_a_kill_of_pytest_leaves_nothing(user: Terminal, venv: Path, workers: in
     """
     save(user, "test_it.py", test)
     user.run(f"{venv}/bin/pytest -n {workers} --max-worker-restart=0 --basetemp=base &>log &")
-    do(user, "test -s pid && ls tmp | wc -l", shown="2", retry=True)
+    do(user, "test -s pid && ls tmp | wc -l", shown="2", retry=NOTHING)
     do(user, NOTHING_LEFT, status=1)
     do(user, f"kill {kill}")
-    do(user, NOTHING_LEFT, shown="", retry=True)
+    do(user, NOTHING_LEFT, shown="", retry="chronik")
 
 
 def test_a_program_without_pytest_outlives_a_node_and_finds_the_server_in_a_target_folder(user: Terminal, venv: Path):
@@ -138,7 +139,7 @@ def test_a_program_without_pytest_outlives_a_node_and_finds_the_server_in_a_targ
     do(user, f"{venv}/bin/pip install --no-index --target=packages {package('*.whl')}")
     shown = "Chronik did not start (exit status 2):\nChronik was not ready within 0 s:"
     do(user, "PYTHONPATH=packages python -S -W error plain.py", shown)
-    do(user, NOTHING_LEFT, shown="", retry=True)
+    do(user, NOTHING_LEFT, shown="", retry="chronik")
 
 
 def test_a_type_checker_knows_the_package(user: Terminal, venv: Path):

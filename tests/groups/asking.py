@@ -2,7 +2,7 @@
 
 from groups import protocol
 from groups.protocol import Identity, Joined
-from support.deadline import wait_until
+from support.codes import NO_COORDINATOR, final_code
 from support.exchange import error_codes
 from support.messages import ApiConnection
 
@@ -79,9 +79,5 @@ def wait_for_coordinators(port: int, groups: list[str]) -> None:
     """Returns once all these groups can be asked: their topic is there, and loaded."""
     with Asker(port) as asker:
         for group in groups:
-
-            def ready(group: str = group) -> bool:
-                found = asker.find_coordinator(group) == protocol.NONE
-                return found and asker.fetch(group, "none", 1)[0] == protocol.NONE
-
-            wait_until(f"the coordinator of {group}", READY_DEADLINE_S, ready)
+            ask = lambda group=group: asker.find_coordinator(group) or asker.fetch(group, "none", 1)[0]
+            assert final_code(ask, READY_DEADLINE_S, NO_COORDINATOR) == protocol.NONE

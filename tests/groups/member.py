@@ -19,11 +19,12 @@ from pathlib import Path
 
 from crc32c import crc32c
 from kafka import ConsumerRebalanceListener, KafkaConsumer, TopicPartition
-from kafka.errors import CommitFailedError, KafkaError
+from kafka.errors import BrokerResponseError, CommitFailedError, KafkaError
 from kafka.structs import OffsetAndMetadata
 
 from groups.asking import Asker
 from groups.protocol import NONE
+from support.codes import MOVING, REBALANCING
 
 SESSION_TIMEOUT_MS = 6_000
 HEARTBEAT_INTERVAL_MS = 500
@@ -92,6 +93,8 @@ def main() -> None:
             # The group went on without this member; what it read will be read again.
             continue
         except KafkaError as error:
+            if isinstance(error, BrokerResponseError) and error.errno not in MOVING | REBALANCING:
+                raise
             # The broker is away: the next call connects again.
             print(type(error).__name__, error, file=sys.stderr)
             time.sleep(RETRY_S)

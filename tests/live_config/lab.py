@@ -10,6 +10,7 @@ from typing import Any
 from differential.scenarios.settings import BROKER, DELETE, change, resource
 from support.batches import Batch, now_ms
 from support.clusters import Cluster, partitions_of
+from support.codes import UNDECIDED, final_code
 from support.commands import command, json_of
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.disks import stand_still
@@ -91,7 +92,7 @@ class Lab:
         for broker, keys in self.changed.items():
             removal = resource(BROKER, broker, configs=[change(key, None, DELETE) for key in keys])
             removed = lambda it=removal: self.ask("IncrementalAlterConfigs", resources=[it])["responses"][0]
-            wait_until(f"the removal of {keys}", EFFECT_S, lambda removed=removed: removed()["errorCode"] == 0)
+            assert final_code(lambda removed=removed: removed()["errorCode"], EFFECT_S, UNDECIDED) == 0
         if self._topics:
             self.ask("DeleteTopics", topics=[{"name": name} for name in self._topics], timeoutMs=30_000)
         for peer in self._peers.values():

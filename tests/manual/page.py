@@ -13,7 +13,7 @@ Blank lines and the width of columns are not compared, and neither is what `VARY
 A comment in the line before a block changes its meaning:
 
     <!-- test: skip, REASON -->   The block is not run.
-    <!-- test: retry -->          Each command is repeated until it does what the page shows.
+    <!-- test: retry, REGEX -->   A command that does not yet do what the page shows is repeated, if it prints a match.
     <!-- test: file NAME -->      The reader saves the block as this file.
 """
 
@@ -27,6 +27,9 @@ from pathlib import Path
 
 # What differs from run to run: times, ids of topics and clusters, and process ids.
 VARYING = (r"\d{4}-\d\d-\d\dT[\d:.]+Z", r"(?<=\bid )[\w-]{22}", r"(?<=\bpid )\d+")
+# For `Step.retry`: what `grep` prints without a match, and what `curl -f` says of a node that is not ready.
+NOTHING = "^$"
+STARTING = r"curl: \(7\)|error: 503"
 
 _BLOCK = re.compile(
     r"^(?: *<!-- test: (?P<mark>[^\n]*?) -->\n+)?(?P<indent> *)```(?P<language>\w*)\n(?P<body>.*?)^(?P=indent)```$",
@@ -44,7 +47,8 @@ class Step:
     # None where the page does not show what is printed.
     shown: str | None = None
     status: int = 0
-    retry: bool = False
+    # A regular expression for what the command prints while it is too early. Any other answer is final.
+    retry: str = ""
 
 
 def steps(page: Path) -> list[Step]:
@@ -62,10 +66,10 @@ def steps(page: Path) -> list[Step]:
             found.append(Step(f"{page}:{line}", save))
         elif mark.startswith("skip, "):
             continue
-        elif block["language"] in ("console", "sh") and mark in ("", "retry"):
-            found += _commands(page, line, body, block["language"] == "console", mark == "retry")
+        elif block["language"] in ("console", "sh") and (not mark or mark.startswith("retry, ")):
+            found += _commands(page, line, body, block["language"] == "console", mark.removeprefix("retry, "))
         elif mark or body.startswith("$ "):
-            raise ValueError(f"{page}:{line}: commands need `console` or `sh`; marks are `skip, `, `retry` and `file `")
+            raise ValueError(f"{page}:{line}: commands need `console` or `sh`; marks are `skip, `, `retry, `, `file `")
     if not found:
         raise ValueError(f"{page} has no commands")
     return found
@@ -87,7 +91,7 @@ def _lines(text: str, varying: Sequence[str]) -> Iterator[str]:
         yield line
 
 
-def _commands(page: Path, first_line: int, body: str, has_prompts: bool, retry: bool) -> Iterator[Step]:
+def _commands(page: Path, first_line: int, body: str, has_prompts: bool, retry: str) -> Iterator[Step]:
     lines = body.splitlines()
     at = 0
     while at < len(lines):

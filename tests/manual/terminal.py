@@ -11,6 +11,7 @@ import select
 import shlex
 import subprocess
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -68,16 +69,17 @@ class Terminal:
         """Runs a step. Raises `AssertionError` if its status or output is not that of the page."""
         outcomes: list[Outcome] = []
 
-        def passes() -> bool:
-            outcomes.append(last := self.run(step.command))
-            is_shown = step.shown is None or agrees(step.shown, last.printed, (*VARYING, *varying))
-            return last.status == step.status and is_shown
+        def passes(outcome: Outcome) -> bool:
+            is_shown = step.shown is None or agrees(step.shown, outcome.printed, (*VARYING, *varying))
+            return outcome.status == step.status and is_shown
 
-        try:
-            passed = wait_until(step.place, self._patience_s, passes) if step.retry else passes()
-        except TimeoutError:
-            passed = False
-        if not passed:
+        def is_final() -> bool:
+            outcomes.append(last := self.run(step.command))
+            return passes(last) or not (step.retry and re.search(step.retry, last.printed))
+
+        with suppress(TimeoutError):
+            wait_until(step.place, self._patience_s, is_final)
+        if not passes(outcomes[-1]):
             raise AssertionError(
                 f"{step.place}: $ {step.command}\n"
                 f"--- the page: status {step.status}\n{step.shown or ''}\n"

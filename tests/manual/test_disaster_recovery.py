@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from manual.page import Step, steps
+from manual.page import NOTHING, STARTING, Step, steps
 from manual.terminal import Terminal
 from support.harness import REPOSITORY
 
@@ -37,7 +37,7 @@ class Site:
     def __init__(self, terminal: Terminal):
         self.terminal = terminal
 
-    def run(self, command: str, shown: str | None = None, retry: bool = False) -> None:
+    def run(self, command: str, shown: str | None = None, retry: str = "") -> None:
         self.terminal.check(Step("the test", command, shown, retry=retry))
 
     def follow(self, heading: str) -> None:
@@ -66,7 +66,7 @@ class Site:
 
     def wait_ready(self, *nodes: int) -> None:
         for node in nodes:
-            self.run(f"curl -f 'localhost:{9990 + node}/readyz?caught_up'", retry=True)
+            self.run(f"curl -f 'localhost:{9990 + node}/readyz?caught_up'", retry=STARTING)
 
     def kill(self, *nodes: int) -> None:
         for node in nodes:
@@ -89,18 +89,18 @@ class Site:
     def upload(self, cents: int) -> None:
         """One more record, which then leaves the leader's disk."""
         self.write(cents)
-        self.run("chronik remote status | grep -E '^orders .* 0( bytes)? +0 +20'", retry=True)
+        self.run("chronik remote status | grep -E '^orders .* 0( bytes)? +0 +20'", retry=NOTHING)
 
     def assert_orders(self, *cents: int, topic: str = "orders") -> None:
         """Waits for the last one. The others have to be right by then."""
         read, orders = f"chronik consume {topic} -b -e --decode -f value", [f'{{"cents":{it}}}' for it in cents]
-        self.run(f"{read} | grep -F '{orders[-1]}'", retry=True)
+        self.run(f"{read} | grep -F '{orders[-1]}'", retry=NOTHING)
         self.run(read, "\n".join(orders))
 
     def assert_goes_on(self, *kept: int) -> None:
         self.upload(2)
         self.assert_orders(*kept, 2)
-        self.run("chronik remote verify $BUCKET", retry=True)
+        self.run("chronik remote verify $BUCKET")
 
 
 def one_disk(site: Site, heading: str) -> None:
@@ -182,9 +182,9 @@ def test_the_commands_lead_out(terminal: Terminal, heading: str) -> None:
     site.run("chronik topic create orders -p 1 -c remote.storage.enable=true -c local.retention.ms=1")
     site.register("orders", "cents")
     site.upload(1)
-    site.run("curl -f localhost:9999/readyz", retry=True)
+    site.run("curl -f localhost:9999/readyz", retry=STARTING)
     site.follow("Prepare")
     site.run("chronik mirror status main --wait 50s --brokers $STANDBY")
-    site.run("chronik remote status | grep -E '^_schemas .* 0 +20'", retry=True)
+    site.run("chronik remote status | grep -E '^_schemas .* 0 +20'", retry=NOTHING)
 
     LOSSES[heading](site, heading)

@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from manual.page import Step, steps
+from manual.page import NOTHING, STARTING, Step, steps
 from manual.terminal import Terminal
 from support import kafka_tools
+from support.codes import NOT_YET
 from support.harness import KAFKA_LIB, REPOSITORY, KafkaBroker
 from support.tools import require_tool
 
@@ -19,7 +20,7 @@ DOCS = REPOSITORY / "docs"
 def start_broker(terminal: Terminal, options: str = "") -> None:
     """The running broker that a page takes for granted."""
     terminal.run(f"chronik standalone --metrics-port 9990 {options} 2>> broker.log &")
-    terminal.check(Step("the start of a broker", "curl -f localhost:9990/readyz", retry=True))
+    terminal.check(Step("the start of a broker", "curl -f localhost:9990/readyz", retry=STARTING))
 
 
 def require_kafka() -> None:
@@ -94,7 +95,7 @@ def test_a_topic_is_tiered_returned_recovered_and_attached(terminal: Terminal) -
         terminal.run(f"export {variable}=$BUCKET")
         start_broker(terminal)
 
-    uploaded = Step("the upload", "chronik remote status | grep -E '^orders .* 0 +20'", retry=True)
+    uploaded = Step("the upload", "chronik remote status | grep -E '^orders .* 0 +20'", retry=NOTHING)
     quick = "CHRONIK_REMOTE_UPLOAD_MS=0 KAFKA_REMOTE_LOG_MANAGER_TASK_INTERVAL_MS=200"
     terminal.run(f"BUCKET=$PWD/bucket; export {quick} CHRONIK_REMOTE_URL=$BUCKET")
     start_broker(terminal)
@@ -103,7 +104,7 @@ def test_a_topic_is_tiered_returned_recovered_and_attached(terminal: Terminal) -
     terminal.check(tier)
     for step in others:
         if "remote recover" in step.command:
-            terminal.check(Step(tier.place, tier.command, retry=True))
+            terminal.check(Step(tier.place, tier.command, retry="still being deleted"))
             terminal.check(uploaded)
             new_cluster("CHRONIK_REMOTE_URL")
         elif "remote attach" in step.command:
@@ -128,7 +129,9 @@ def test_a_group_moves_from_apache_kafka_and_back(terminal: Terminal, tmp_path: 
     kafka = KafkaBroker(tmp_path / "kafka", {"offsets.topic.num.partitions": "1"})
     terminal.run(f"OLD={kafka.bootstrap} NEW=localhost:9092; {shlex.join(kafka.command())} &> kafka.log &")
     start_broker(terminal)
-    terminal.check(Step("the start of Kafka", "chronik topic create orders --if-not-exists -X $OLD", retry=True))
+    terminal.check(
+        Step("the start of Kafka", "chronik topic create orders --if-not-exists -X $OLD", retry=NOT_YET.pattern)
+    )
     read = "chronik consume orders --group billing -f value"
     terminal.check(Step("Kafka", f"seq 3 | chronik produce orders -X $OLD && {read} -X $OLD --from-beginning -n 2"))
 

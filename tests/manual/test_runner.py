@@ -43,7 +43,7 @@ def test_output_is_compared_whole(shown: str, printed: str, expected: bool) -> N
         "```console\ntrue\n```\n",
         "```sh\ncat <<END\n```\n",
         "<!-- test: skip -->\n```sh\ntrue\n```\n",
-        "<!-- test: retry -->\nText.\n```sh\ntrue\n```\n",
+        "<!-- test: retry, ^$ -->\nText.\n```sh\ntrue\n```\n",
     ],
 )
 def test_a_page_that_would_go_untested_is_refused(tmp_path: Path, text: str) -> None:
@@ -79,7 +79,7 @@ ab
 $ echo no >&2; false     # exit status 1
 no
 ```
-<!-- test: retry -->
+<!-- test: retry, 1|2 -->
 ```console
 $ echo $((++TRIES))
 3
@@ -98,7 +98,8 @@ def test_a_page_is_typed_into_one_shell(tmp_path: Path, terminal: Terminal) -> N
         ("```sh\ntrue\nfalse\n```\n", r"page\.md:3: \$ false"),
         ("```sh\ntrue  # exit status 1\n```\n", "the command: status 0"),
         ("```console\n$ echo a\nb\n```\n", "the command: status 0\na"),
-        ("<!-- test: retry -->\n```sh\nfalse\n```\n", "the command: status 1"),
+        ("<!-- test: retry, ^$ -->\n```sh\nfalse\n```\n", "the command: status 1"),
+        ("<!-- test: retry, 1 -->\n```console\n$ echo $((++TRIES))\n3\n```\n", "the command: status 0\n2"),
         ("```sh\ntail -f /dev/null\n```\n", "does not end"),
         ("```sh\nexit\n```\n", "has ended the shell"),
     ],

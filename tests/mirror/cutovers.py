@@ -17,6 +17,7 @@ from confluent_kafka import KafkaError, Message, Producer, TopicPartition
 from mirror.moves import run
 from security.acls import EVERY_ACL
 from support import harness
+from support.codes import is_moving
 from support.deadline import PATIENCE_S, wait_until
 from support.exchange import Peer
 from support.harness import Broker, free_port
@@ -96,7 +97,12 @@ class Side:
     def takes(self, topic: str, value: str = "a record of some length") -> bool:
         """Whether one attempt to write to the first partition succeeds."""
         producer = self.producer(**{"enable.idempotence": False, "retries": 0})
-        return deliver(producer, topic, [{"value": value, "partition": 0}]) == [0]
+        (code,) = deliver(producer, topic, [{"value": value, "partition": 0}])
+        # A copy answers NOT_ENOUGH_REPLICAS, and a fenced topic of Kafka one of these two.
+        assert code in (0, KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.TOPIC_AUTHORIZATION_FAILED) or is_moving(code), (
+            code
+        )
+        return code == 0
 
     def producer(self, **config: object) -> Producer:
         return Producer({"bootstrap.servers": self.bootstrap, "logger": UNHEARD, **DURABLE} | config)

@@ -13,6 +13,7 @@ import pytest
 from cluster.conftest import DISK_BYTES
 from queues.sharing import ACCEPT, RECORD_LIMIT, RELEASE, Member, Queue, acquired, commit, kill_and_start, take
 from support.clusters import Cluster
+from support.codes import MOVING, SHARE_SESSION_LOST
 from support.deadline import PATIENCE_S, wait_until
 from support.disks import HARSH, broker_on, cut_power, make_disk
 from support.exchange import error_codes
@@ -107,7 +108,7 @@ def working(queue: Queue) -> Iterator[Callable[[], None]]:
             returned = [offset for offset in offsets if confirmed_at.get(offset, asked_at) < asked_at]
             assert not returned, f"{returned} were confirmed, and are delivered again"
             with suppress(OSError):
-                if offsets and member.acknowledge(*((offset, offset, ACCEPT) for offset in offsets)) == 0:
+                if offsets and _has_succeeded(member.acknowledge(*((offset, offset, ACCEPT) for offset in offsets))):
                     confirmed_at.update(dict.fromkeys(offsets, time.monotonic()))
             if turn % 100 == 0:
                 member.heartbeat()
@@ -135,11 +136,17 @@ def working(queue: Queue) -> Iterator[Callable[[], None]]:
     assert delivered == set(range(written))
 
 
+def _has_succeeded(*codes: int) -> bool:
+    """An error that no kill explains fails."""
+    assert set(codes) <= {0, *MOVING, *SHARE_SESSION_LOST}, codes
+    return not any(codes)
+
+
 def _try_fetch(member: Member, records: int) -> dict[int, int]:
     """The delivery count of each offset that a fetch acquires. After an error the member opens a new session."""
     with suppress(OSError):
         answer = member.ask("ShareFetch", maxRecords=records, maxWaitMs=100, shareAcquireMode=RECORD_LIMIT)
-        if not any(error_codes(answer)):
+        if _has_succeeded(*error_codes(answer)):
             return {offset: one.count for one in acquired(answer) for offset in range(one.first, one.last + 1)}
     member.vanish()
     # The back-off of a client.

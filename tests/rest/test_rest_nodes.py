@@ -142,8 +142,8 @@ def test_a_write_goes_on_after_an_unclean_election_has_taken_its_predecessor(
     one.kill9()
     two.start()
     cluster.wait_in_sync("t", [two])
-    is_served = lambda: proxies[3].send("GET /topics/t/partitions/0/records?offset=0")[0] == 200
-    wait_until("the new leader", PATIENCE_S, is_served)
+    read = lambda: proxies[3].send("GET /topics/t/partitions/0/records?offset=0")
+    assert watch("the new leader", read, lambda it: "50003" not in str(it[1]))[0] == 200
     assert write("next") == 1
     assert values(proxies[3].read("t", query="offset=1")) == ["next"]
 

@@ -43,6 +43,8 @@ from schemas.validating import (
 )
 from support import raw, wire
 from support.admin import create_topic
+from support.codes import final_code
+from support.commands import output_of
 from support.deadline import wait_until
 from support.harness import SMALL, Broker
 from support.metrics import scrape
@@ -180,7 +182,7 @@ def test_a_new_version_passes_at_once_and_a_removed_one_soon_fails(either: tuple
         while time.monotonic() < until:
             assert code() != INVALID_RECORD, "it is deleted softly"
         registry.get("DELETE /subjects/t1-value?permanent=true")
-        wait_until("a refusal", 10, lambda: code() == INVALID_RECORD)
+        assert final_code(code, 10, {0}) == INVALID_RECORD
 
     def is_at_rest() -> bool:
         before = switches(broker)
@@ -365,7 +367,7 @@ def test_a_restore_and_a_mirror_check_nothing(start: Start, tmp_path: Path):
     backup("create", tmp_path, brokers=broker.bootstrap)
     backup("restore", tmp_path, brokers=restored.bootstrap)
     run(mirrored, "mirror", "create", "old", "--from", broker.bootstrap)
-    wait_until("the mirrored topic", PATIENCE_S, lambda: command(mirrored, "topic", "describe", "t").returncode == 0)
+    wait_until("the mirrored topic", PATIENCE_S, lambda: "t" in output_of(mirrored.bootstrap, "topic", "list").split())
     run(mirrored, "mirror", "promote", "old", "--all")
     for target in (restored, mirrored):
         assert stored(target, "t") == old

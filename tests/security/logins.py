@@ -28,6 +28,7 @@ from support.deadline import wait_for_all
 from support.exchange import Peer
 from support.harness import Broker, ChronikBroker
 from support.producing import write_records
+from support.reading import without_errors
 
 PLAIN, SHA_256, SHA_512, BEARER = MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
 SCRAM_CODES = {SHA_256: 1, SHA_512: 2}
@@ -206,7 +207,7 @@ def round_trip(address: str, topic: str, values: list[bytes], config: dict[str, 
     found: list[bytes | None] = []
 
     def read() -> list[bytes | None]:
-        found.extend(message.value() for message in reader.consume(len(values), 0.05) if not message.error())
+        found.extend(message.value() for message in without_errors(reader.consume(len(values), 0.05)))
         return found
 
     with closing(

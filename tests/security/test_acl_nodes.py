@@ -37,6 +37,7 @@ from security.encrypted_nodes import make_encrypted_nodes
 from security.encrypted_nodes import start as start_encrypted
 from security.logins import plain_users as users_with_own
 from support.batches import Batch
+from support.codes import MOVING, UNDECIDED, final_code
 from support.deadline import PATIENCE_S, wait_until
 from support.exchange import Request
 from support.harness import HOST, free_port
@@ -90,9 +91,9 @@ def start(nodes: list[Node]) -> None:
         node.wait_ready()
 
 
-def comes_to(user: User, request: Request, codes: set[int]) -> None:
+def wait_served(user: User, request: Request, *before: int) -> None:
     """A node may learn of a change a moment after another one has answered."""
-    wait_until(f"{codes} for {request.api} of {user.name}", PATIENCE_S, lambda: user.codes(request) == codes)
+    assert final_code(lambda: max(user.codes(request), default=0), PATIENCE_S, {*MOVING, *before}) == 0
 
 
 def commit_twice(config: dict, name: str, partitions: int) -> None:
@@ -121,7 +122,7 @@ def test_every_node_obeys_the_acls_for_its_own_and_for_forwarded_clients(nodes: 
             {"partitionIndex": index, "brokerIds": [1 + (index + step) % 3 for step in range(3)]}
             for index in PARTITIONS
         ]
-        comes_to(root, ask("CreateTopics", "", topics=[topic("t", -1, -1, assignments=spread)]), set())
+        wait_served(root, ask("CreateTopics", "", topics=[topic("t", -1, -1, assignments=spread)]), *UNDECIDED)
         for node, operation in zip(nodes, ("Write", "Read", "Describe"), strict=True):
             grant(login(node, "root"), Acl("ann", operation, "Topic", "t", host=HOST))
         grant(root, Acl("ann", "Read", "Group", "*"))
@@ -138,7 +139,7 @@ def test_every_node_obeys_the_acls_for_its_own_and_for_forwarded_clients(nodes: 
                 (offsets_at("", "t", -1, partition=index), TOPIC_REFUSED),
                 (ask("OffsetFetch", "", groups=[{"groupId": group, "topics": None}]), GROUP_REFUSED),
             ):
-                comes_to(ann, request, set())
+                wait_served(ann, request, refusal)
                 assert bob.codes(request) == {refusal}
         nodes[2].wait_for_line('"refused"', "User:bob", "Describe on Topic:t")
 
@@ -176,7 +177,7 @@ def test_every_node_obeys_the_acls_for_its_own_and_for_forwarded_clients(nodes: 
             ann, bob = (login(node, name, node.outside) for name in ("ann", "bob"))
             ann.admin = bob
             assert ann.codes(fetch("", "t")) == {TOPIC_REFUSED}
-            comes_to(bob, fetch("", "t"), set())
+            wait_served(bob, fetch("", "t"))
 
 
 def test_a_node_that_its_peers_would_refuse_says_which_line_is_missing(nodes: list[Node]):
@@ -220,7 +221,7 @@ def test_certificates_name_nodes_and_those_who_search(request: pytest.FixtureReq
             return {hit["_index"] for hit in json.load(answer)["hits"]["hits"]}
 
     assert found(admin) == {"open", "shut"}
-    wait_until("ann to find her topic only", PATIENCE_S, lambda: found(ann) == {"open"})
+    assert wait_until("ann to find something", PATIENCE_S, lambda: found(ann)) == {"open"}
 
     # Questions and markers cross the encrypted links.
     (done,) = client.create_topics([NewTopic("spread", 3, replica_assignment=[[1], [2], [3]])]).values()

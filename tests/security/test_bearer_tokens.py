@@ -23,6 +23,7 @@ from security.logins import (
     shake_hands,
 )
 from support import wire
+from support.codes import final_code
 from support.deadline import wait_until
 from support.harness import ChronikBroker
 from support.serving import scratch, serve
@@ -137,8 +138,8 @@ def test_new_keys_are_fetched_and_the_last_ones_outlive_the_issuer(server: Chron
     logged(server, "it answers 503", "The last keys stay in use")
     assert retired.attempt(server.port).code == 0
     keys.status = 200
-    wait_until("the new key", PATIENCE_S, lambda: new.attempt(server.port).code == 0)
-    wait_until("the retired key to go", PATIENCE_S, lambda: retired.attempt(server.port).code == FAILED)
+    assert final_code(lambda: new.attempt(server.port).code, PATIENCE_S, {FAILED}) == 0
+    assert final_code(lambda: retired.attempt(server.port).code, PATIENCE_S, {0}) == FAILED
 
 
 def test_only_the_configured_address_is_read(server: ChronikBroker, keys: KeyServer, tmp_path):

@@ -22,7 +22,7 @@ from security.logins import ALLOWED_URLS, base64url, openssl
 from security.quotas import limited
 from support import harness, wire
 from support.admin import admin, create_topic
-from support.deadline import wait_until
+from support.deadline import wait_until, watch
 from support.exchange import Peer
 from support.harness import Broker, server_binary, write_properties
 from support.serving import enter, scratch, serve
@@ -163,7 +163,8 @@ def site(request: pytest.FixtureRequest) -> Site:
         client.alter_user_scram_credentials([user])["alice"].result(PATIENCE_S)
     made = Site(broker, ports | {"PLAINTEXT": broker.port}, authority, provider)
     listing = made.command("BOTH", made.password(), "topic", "list")
-    wait_until("the user", PATIENCE_S, lambda words=listing: not subprocess.run(words, capture_output=True).returncode)
+    attempt = lambda: subprocess.run(listing, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert watch("the user", attempt, lambda it: "Authentication failed" not in it.stderr).returncode == 0
     return made
 
 
@@ -249,7 +250,7 @@ def test_errors_say_what_to_do(site: Site, topic: str):
         grant(peer, Acl("bob", "Read", "Topic", topic))
     in_group = site.command("BOTH", bob, "consume", topic, "--group", "g", "--timeout", "5s")
     refusal = lambda: subprocess.run(in_group, capture_output=True, text=True, timeout=PATIENCE_S).stderr
-    wait_until("the refusal of the group", PATIENCE_S, lambda: "Ask for an ACL on this group" in refusal())
+    assert "Ask for an ACL on this group" in watch("the new ACL", refusal, lambda it: "ACL on this topic" not in it)
 
 
 @pytest.mark.chronik_only

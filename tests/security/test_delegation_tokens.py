@@ -11,7 +11,7 @@ from security.acls import AUTHORIZER, Acl, grant
 from security.encrypted import logged
 from security.logins import ADMIN, FAILED, PATIENCE_S, SHA_256, SHA_512, Login, Session, bootstrap, sasl_listener
 from support import kafka_tools
-from support.deadline import wait_until
+from support.codes import final_code
 from support.exchange import Request
 from support.harness import ChronikBroker, write_properties
 from support.serving import scratch, serve
@@ -103,7 +103,7 @@ def test_a_token_and_its_sessions_expire(server: ChronikBroker):
     ann.ask("ExpireDelegationToken", hmac=token["hmac"], expiryTimePeriodMs=3_600_000)
     assert 3_000_000 < login_of(token).attempt(server.port).lifetime_ms <= 3_600_000
     ann.ask("ExpireDelegationToken", hmac=token["hmac"], expiryTimePeriodMs=50)
-    wait_until("the token to expire", PATIENCE_S, lambda: login_of(token).attempt(server.port).code == FAILED)
+    assert final_code(lambda: login_of(token).attempt(server.port).code, PATIENCE_S, {0}) == FAILED
     logged(server, "login failed", "the delegation token has expired")
     renew = lambda: ann.ask("RenewDelegationToken", hmac=token["hmac"], renewPeriodMs=-1)["errorCode"]
     assert (renew(), token["tokenId"] in seen(ann)) == (EXPIRED, False)

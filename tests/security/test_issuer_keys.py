@@ -12,7 +12,7 @@ import pytest
 from security.certificates import Authority
 from security.encrypted import logged
 from security.logins import BEARER, FAILED, PATIENCE_S, Issuer, refusal, sasl_listener
-from support.deadline import wait_until
+from support.codes import final_code
 from support.harness import ChronikBroker, free_port
 from support.web import QuietHandler, serving_http
 
@@ -70,7 +70,7 @@ def trust(broker: ChronikBroker, keys: Keys, url: str) -> ChronikBroker:
 
 def wait_for(code: int, broker: ChronikBroker, keys: Keys) -> None:
     login = keys.issuer.login("carol")
-    wait_until(f"a login with the code {code}", PATIENCE_S, lambda: login.attempt(broker.port).code == code)
+    assert final_code(lambda: login.attempt(broker.port).code, PATIENCE_S, {0, FAILED} - {code}) == code
 
 
 @pytest.mark.gate

@@ -23,6 +23,7 @@ from security.logins import (
     round_trip,
 )
 from support import wire
+from support.codes import final_code
 from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, free_port
 from support.metrics import scrape
@@ -83,7 +84,8 @@ def test_nodes_log_in_to_each_other_and_let_nobody_else_in(nodes: list[Node], to
     wait_until("followers to log in again", PATIENCE_S, lambda: scrape(first)[repeated] >= 2)
     user = Login(SHA_256, "ann", "password-of-ann")
     Session(third).add_user(user)
-    wait_until("every node to know the user", PATIENCE_S, lambda: all(user.attempt(it.port).code == 0 for it in nodes))
+    for node in nodes:
+        assert final_code(lambda it=node: user.attempt(it.port).code, PATIENCE_S, {FAILED}) == 0
     assert "lets anybody in" not in first.stderr()
 
     for kind, listener in (("wal", "BROKER"), ("raft", "the raft listener")):

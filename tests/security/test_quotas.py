@@ -16,7 +16,7 @@ from support.deadline import Deadline, wait_until
 from support.exchange import Peer, Request, error_codes
 from support.harness import Broker
 from support.metrics import scrape
-from support.reading import consumer
+from support.reading import consumer, without_errors
 from support.serving import scratch, serve
 
 pytestmark = pytest.mark.kafka_tools
@@ -86,7 +86,7 @@ def test_consumers_get_their_rate_and_every_record(broker: Broker, admin: Peer, 
             reader.assign([TopicPartition(topic, 0, 0)])
         while min(map(len, offsets)) < 50:
             for reader, seen in zip(readers, offsets, strict=True):
-                seen += [one.offset() for one in reader.consume(50, 0.01) if not one.error()]
+                seen += [one.offset() for one in without_errors(reader.consume(50, 0.01))]
             deadline.check("all records")
         seconds = time.monotonic() - began
         for reader in readers:

@@ -226,7 +226,7 @@ def test_ids_above_their_limit_are_loaded_and_work_and_only_new_ones_are_refused
 
     broker.properties["transactional.id.expiration.ms"] = "1000"
     broker.restart()
-    watch("room for an id", lambda: answer_code(broker, init("new"), 4), lambda code: code == 0)
+    assert final_code(lambda: answer_code(broker, init("new"), 4), PATIENCE_S, {POLICY_VIOLATION}) == 0
     watch("the expiry", lambda: state_of(broker, "transactional_ids"), lambda it: it == 0)
     Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "real"}).init_transactions(PATIENCE_S)
 
@@ -245,7 +245,7 @@ def test_at_their_limit_new_groups_are_refused_until_some_are_deleted(start_brok
     assert answer_code(broker, commit("report-0"), -2) == 0
     for group in ("report-0", "report-1"):
         output_of(broker.bootstrap, "group", "delete", group)
-    watch("room for a group", lambda: answer_code(broker, commit("new"), -2), lambda code: code == 0)
+    assert final_code(lambda: answer_code(broker, commit("new"), -2), PATIENCE_S, {POLICY_VIOLATION}) == 0
 
 
 def test_at_their_limit_new_members_are_refused_and_known_ones_may_join_again(start_broker):

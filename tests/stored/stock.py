@@ -15,7 +15,7 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartiti
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic, ResourceType
 
 from support.producing import write_records
-from support.reading import consumer
+from support.reading import consumer, without_errors
 
 DEADLINE_S = 30.0
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
@@ -94,7 +94,7 @@ def _commit(bootstrap: str, group: str, protocol: str) -> None:
     member.subscribe(["codec-gzip"])
     seen = 0
     while seen < GROUP_READS:
-        seen += len([message for message in member.consume(GROUP_READS - seen, 5) if not message.error()])
+        seen += len(without_errors(member.consume(GROUP_READS - seen, 5)))
     member.commit(asynchronous=False)
     member.close()
 

@@ -23,6 +23,7 @@ from support.harness import Broker
 from support.producing import transactional
 from support.reading import messages
 from support.statuses import NEWEST_LEVEL
+from upgrade.versions import wait_raisable
 
 __all__ = ["own_network", "root"]
 
@@ -83,8 +84,7 @@ def finalize(brokers: str, nodes: Sequence[Broker]) -> None:
     """The three commands of the page."""
     before = stored_level(nodes[0])
     assert upgrade(brokers) == (before, False)
-    dry_run = lambda: command(brokers, "cluster", "upgrade", "--finalize", "--dry-run").returncode == 0
-    wait_until("a dry run to pass", PATIENCE_S, dry_run)
+    wait_raisable(brokers)
     if before == 0:
         assert_refused(nodes)
     assert upgrade(brokers, "--finalize") == (NEWEST_LEVEL, True)

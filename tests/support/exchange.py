@@ -7,7 +7,7 @@ from typing import Any
 
 from support import messages, wire
 from support.batches import Batch
-from support.codes import NO_COORDINATOR
+from support.codes import NO_COORDINATOR, final_code
 from support.deadline import wait_until
 from support.harness import Broker
 from support.messages import NO_ID, Uuid
@@ -135,11 +135,7 @@ class Peer:
         self.first_epoch = settling["partitions"][0]["leaderEpoch"]
         for kind in (GROUP, TRANSACTION):
             self.ask("FindCoordinator", keyType=kind, coordinatorKeys=["any"])
-        wait_until(
-            "a producer id",
-            self.patience_s,
-            lambda: not self.ask("InitProducerId", transactionalId=None)["errorCode"],
-        )
+        assert final_code(lambda: self.ask("InitProducerId", transactionalId=None)["errorCode"], self.patience_s) == 0
 
     def connect(self) -> wire.Connection:
         return wire.Connection(self.port, self.patience_s)

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from support import raw, wire
 from support.batches import next_offset, split
 from support.clusters import partitions_of
+from support.codes import MOVING
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import Broker
 from support.reading import assert_same
@@ -37,6 +38,7 @@ def offsets_at(connection: wire.Connection, topic: str, partitions: Iterable[int
     """A partition is left out while the broker is not its leader, or not sure of its high watermark."""
     wanted = wire.array([wire.string(topic) + wire.array(struct.pack(">iq", index, time) for index in partitions)])
     ([(_name, rows)],) = wire.decode(OFFSETS, connection.call(wire.LIST_OFFSETS, 1, struct.pack(">i", -1) + wanted))
+    assert all(error in {0, *MOVING} for _index, error, _time, _offset in rows), rows
     return {index: offset for index, error, _time, offset in rows if not error}
 
 
@@ -64,6 +66,8 @@ def log_of(brokers: list[Broker], topic: str, partition: int) -> Log:
                 deadline.check(f"offset {at} of {topic} [{partition}]")
                 error, found = fetch(connection, topic, partition, at)
                 if error:
+                    # Retention may have taken the offset meanwhile.
+                    assert error in MOVING or offset_at(connection, topic, partition, EARLIEST) != start, error
                     return None
                 batches += found
                 at = next_offset(found[-1]) if found else at

@@ -61,6 +61,14 @@ def messages(bootstrap: str, partitions: Iterable[TopicPartition], **config) -> 
         reader.close()
 
 
+def without_errors(polled: Iterable[confluent_kafka.Message]) -> list[confluent_kafka.Message]:
+    """The records of a poll. An error fails, unless a node that is away or a new leader explains it."""
+    found = list(polled)
+    errors = [error for one in found if (error := one.error())]
+    assert all(is_moving(it.code()) for it in errors), errors
+    return [one for one in found if not one.error()]
+
+
 def read_topic(bootstrap: str, topic: str, partitions: int = 1, **config) -> list[confluent_kafka.Message]:
     """Every record of the first so many partitions."""
     return list(

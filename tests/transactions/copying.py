@@ -7,8 +7,9 @@ from contextlib import closing
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
+from support.codes import TRANSACTION_EXPIRED, is_moving
 from support.deadline import PATIENCE_S, wait_until
-from support.reading import offsets_call
+from support.reading import offsets_call, without_errors
 from support.threads import Working
 
 QUICK = {"reconnect.backoff.max.ms": 200, "log_level": 0}
@@ -69,7 +70,7 @@ class Copier(Working):
             super().close()
 
     def _copy(self) -> None:
-        records = [one for one in self._consumer.consume(100, PAUSE_S) if one.error() is None]
+        records = without_errors(self._consumer.consume(100, PAUSE_S))
         if not records:
             return
         self._producer.begin_transaction()
@@ -85,7 +86,8 @@ class Copier(Working):
                 return
             self._producer.flush(PATIENCE_S)
         except KafkaException as failure:
-            if not failure.args[0].txn_requires_abort():
+            error = failure.args[0]
+            if not (error.txn_requires_abort() and (is_moving(error.code()) or error.code() in TRANSACTION_EXPIRED)):
                 raise
         self._producer.abort_transaction(PATIENCE_S)
         self._rewind()

@@ -19,7 +19,7 @@ from support.clusters import Cluster
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.exchange import GROUP, Request
 from support.harness import free_port, write_properties
-from support.reading import assert_same, consumer
+from support.reading import assert_same, consumer, without_errors
 from support.requests import ask
 from support.threads import Working
 from transactions.by_hand import SMALL, Answer, Brokers
@@ -71,7 +71,7 @@ class Watch:
     def wait_for(self, count: int) -> None:
         def is_there() -> bool:
             self._program.check()
-            self.seen += [one.value() for one in self._reader.consume(5_000, LOOK_EVERY_S) if one.error() is None]
+            self.seen += [one.value() for one in without_errors(self._reader.consume(5_000, LOOK_EVERY_S))]
             return len(self.seen) >= count
 
         try:

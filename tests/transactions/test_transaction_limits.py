@@ -8,7 +8,6 @@ import pytest
 
 from differential.scenarios.transacting import FIRST, SECOND
 from support.admin import create_topic
-from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
 from support.kafka_tools import run_tool
 from support.requests import ask
@@ -64,11 +63,12 @@ def test_the_tool_finds_and_aborts_a_transaction_that_hangs(brokers: Brokers, to
     producer.write(topic, b"committed")
     producer.finish(commit=True)
     late = producer.writer.produce("", topic, 1)
-    assert any(error_codes(brokers.once(broker, late)))
+    refusal = frozenset(error_codes(brokers.once(broker, late))) - {0}
+    assert refusal
     off = {"name": "transaction.partition.verification.enable", "value": "false"}
     change = {"resourceType": 4, "resourceName": "", "configs": [off]}
     brokers.must(lambda: broker, ask("IncrementalAlterConfigs", "", resources=[change]))
-    wait_until("the late batch to be taken", PATIENCE_S, lambda: not any(error_codes(brokers.once(broker, late))))
+    assert not any(error_codes(brokers.ask(lambda: broker, late, refusal)))
     assert brokers.ends(topic) == (2, 4)
 
     _header, found = tool("find-hanging", "--topic", topic)

@@ -8,6 +8,7 @@ from schemas.registries import Registry
 from search.indexing import INDEXED, found, slices, wait_indexed
 from search.orders import ORDER, assert_indexed, body, send, write_orders
 from support.clusters import Cluster
+from support.codes import HTTP_UNAVAILABLE, final_code
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import server_binary
 from upgrade.versions import install, upgrade, wait_raisable
@@ -45,8 +46,7 @@ def test_the_index_goes_forth_and_back_and_is_decoded_after_the_raise(cluster: C
 
     wait_raisable(cluster.bootstrap)
     assert upgrade(cluster.bootstrap, "--finalize").returncode == 0
-    wait_until(
-        "the registry", PATIENCE_S, lambda: registry.ask("POST /subjects/t-value/versions", body(ORDER))[0] == 200
-    )
+    register = lambda: registry.ask("POST /subjects/t-value/versions", body(ORDER))[0]
+    assert final_code(register, PATIENCE_S, HTTP_UNAVAILABLE | {501}) == 200
     wait_until("every node to decode", PATIENCE_S, lambda: all(found([it], "t", "n:1")[0] for it in cluster.nodes))
     assert_indexed(cluster.nodes, "t", "status:failed", [{"n": 1234, "status": "failed"}])

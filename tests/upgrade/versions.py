@@ -5,8 +5,9 @@ import subprocess
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from support.codes import NOT_YET
 from support.commands import command, json_of
-from support.deadline import PATIENCE_S, wait_until
+from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import ChronikBroker
 from support.statuses import NEWEST_LEVEL
 
@@ -50,9 +51,22 @@ def report(brokers: str, *flags: str) -> dict[str, Any]:
     return json_of(brokers, "cluster", "upgrade", *flags)
 
 
+def dry_run(brokers: str, *wordings: str) -> subprocess.CompletedProcess:
+    """The first dry run of a raise that has one of these wordings, or else a final answer.
+
+    A node that has just started counts once both connections with the controller stand.
+    """
+
+    def is_final(done: subprocess.CompletedProcess) -> bool:
+        is_early = "is not connected" in done.stderr or NOT_YET.search(done.stderr)
+        return not is_early or any(words in done.stderr for words in wordings)
+
+    return watch("the answer to a dry run", lambda: upgrade(brokers, "--finalize", "--dry-run"), is_final)
+
+
 def wait_raisable(brokers: str) -> None:
-    """A node that has just started counts once both connections with the controller stand."""
-    wait_until("a dry run to pass", PATIENCE_S, lambda: upgrade(brokers, "--finalize", "--dry-run").returncode == 0)
+    done = dry_run(brokers)
+    assert done.returncode == 0, done
 
 
 def knows_only(node_id: int, known: int) -> tuple[str, str]:
@@ -65,12 +79,8 @@ def knows_only(node_id: int, known: int) -> tuple[str, str]:
 
 def wait_refusal(brokers: str, *wordings: str) -> None:
     """Returns once a raise is refused with one of these wordings. Only then is it really asked for."""
-
-    def is_refused() -> bool:
-        said = upgrade(brokers, "--finalize", "--dry-run").stderr
-        return any(words in said for words in wordings)
-
-    wait_until(f"the refusal {wordings[0]!r}", PATIENCE_S, is_refused)
+    tried = dry_run(brokers, *wordings)
+    assert any(words in tried.stderr for words in wordings), tried
     done = upgrade(brokers, "--finalize")
     assert done.returncode == 1 and "INVALID_UPDATE_VERSION" in done.stderr, done
 

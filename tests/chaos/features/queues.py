@@ -9,7 +9,7 @@ from typing import NamedTuple
 from confluent_kafka import AcknowledgeType, KafkaException, Message, ShareConsumer
 
 from chaos.features.feature import PAUSE_S, Feature, Feed, Verdict
-from chaos.stage import INEXCUSABLE, LANES, Stage, records
+from chaos.stage import LANES, Stage, is_excused, records
 from support.deadline import PATIENCE_S
 from support.reading import Entry
 
@@ -123,10 +123,11 @@ class Queues(Feature):
                 consumer.acknowledge(one, kind(one))
             results = {place.partition: error for place, error in consumer.commit_sync(PATIENCE_S).items()}
         except KafkaException as failure:
-            if failure.args[0].fatal() or failure.args[0].code() in INEXCUSABLE:
+            if not is_excused(failure.args[0]):
                 raise
             log.info("%s", failure)
         answered = time.monotonic()
+        assert all(is_excused(error.args[0]) for error in results.values() if error), results
         for one in taken:
             job, error = int(one.key()), results.get(one.partition(), "no answer")
             log.info("job %d, attempt %d: %s, %s", job, one.delivery_count(), kind(one).name, error or "confirmed")

@@ -17,6 +17,7 @@ from security.logins import ADMIN, FAILED, SHA_512, Login, Session, bootstrap
 from support import messages as definitions
 from support import wire
 from support.batches import Batch
+from support.codes import final_code
 from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
 from support.harness import free_port
@@ -83,7 +84,7 @@ class LockedDoor(Door):
 
     def open(self) -> None:
         for node in self._nodes:
-            wait_until("the first user", PATIENCE_S, lambda node=node: self.try_login(node, ADMIN) == 0)
+            assert final_code(lambda node=node: self.try_login(node, ADMIN), PATIENCE_S, {FAILED}) == 0
         self._grant(WATCHING)
 
     def admit(self, user: str, rights: Iterable[Acl]) -> Account:
@@ -91,7 +92,7 @@ class LockedDoor(Door):
         with closing(Caller(self, self._nodes[0], ADMIN, PATIENCE_S)) as admin:
             admin.add_user(login)
         for node in self._nodes:
-            wait_until(f"the user {user}", PATIENCE_S, lambda node=node: self.try_login(node, login) == 0)
+            assert final_code(lambda node=node: self.try_login(node, login), PATIENCE_S, {FAILED}) == 0
         self._grant(tuple(rights))
         return self._account_of(login)
 

@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
 
 from chaos.features.feature import PAUSE_S, Feature, Feed, Verdict
-from chaos.stage import LANES, Stage, records
+from chaos.stage import LANES, Stage, is_excused, records
+from support.codes import TRANSACTION_EXPIRED
 from support.deadline import PATIENCE_S
 from support.producing import DURABLE
 from support.reading import Entry, offsets_call
@@ -120,7 +121,8 @@ class Transactions(Feature):
             # An abort would drop the records that are not sent yet.
             self._producer.flush(PATIENCE_S)
         except KafkaException as failure:
-            if not failure.args[0].txn_requires_abort():
+            error = failure.args[0]
+            if not (error.txn_requires_abort() and (is_excused(error) or error.code() in TRANSACTION_EXPIRED)):
                 raise
             self._log.info("transaction %d has to be aborted: %s", turn, failure)
         return False

@@ -13,6 +13,7 @@ from clients.program import checks, security
 from clients.program.client import Client, Group, Member, Outgoing, Producer, Record, Refused, Transactional
 from clients.program.report import Settings, Skip
 from support.deadline import Deadline
+from support.reading import without_errors
 
 DEADLINE_S = 30.0
 READ_DEADLINE_S = 30.0
@@ -107,11 +108,10 @@ class ConfluentMember(Member):
 
     def poll(self, seconds: float) -> list[Record]:
         polled = self._consumer.consume(500, seconds)
-        found = [one for one in polled if one.error() is None]
         for error in [*self._errors, *(one.error() for one in polled if one.error() is not None)]:
             if error.fatal() or error.code() == KafkaError._FATAL:
                 raise self._fatal(error)
-        return [record(one) for one in found]
+        return [record(one) for one in without_errors(polled)]
 
     def assignment(self) -> set[int]:
         return {one.partition for one in self._consumer.assignment()}
@@ -275,7 +275,7 @@ class Confluent(Client):
             member.subscribe([source])
             while len(found) < count:
                 deadline.check(f"{count} records of {source}")
-                found += [one for one in member.consume(count - len(found), 0.2) if one.error() is None]
+                found += without_errors(member.consume(count - len(found), 0.2))
             producer.begin()
             producer.send(target, [Outgoing(one.value()) for one in found])
             offsets, metadata = [TopicPartition(source, 0, found[-1].offset() + 1)], member.consumer_group_metadata()
