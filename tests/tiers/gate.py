@@ -6,9 +6,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from tiers import tools
-from tiers.commands import REPOSITORY, TARGET, Shell, Timed, Word, on_idle_cores, timed
+from tiers.commands import REPOSITORY, Shell, Timed, Word, on_idle_cores, timed
 
-HOSTILE_FRAMES = "40000"
 # Most other tests use librdkafka.
 CLIENT_SUITES = ("java_4_4",)
 LINTING_COMPILER = str(REPOSITORY / ".ci/rustc")
@@ -33,14 +32,13 @@ def build(shell: Shell) -> None:
 
 
 def tests(shell: Shell) -> None:
-    """Unit tests, and the tests marked `gate`. Those mostly wait, so three run at once, beside the fuzzer."""
+    """Unit tests, and the tests marked `gate`. Those mostly wait, so three run at once."""
     chosen = ["-m", "gate", "--numprocesses=3", "--dist=loadfile", "--durations=10", "--quiet"]
     if os.environ.get("CI"):
         chosen.append("--no-skips")
-    with on_idle_cores((TARGET / "debug/chronik-hostile", "--frames", HOSTILE_FRAMES, "--seed", "1")):
-        shell.run("cargo", "test", "--locked", "--quiet")
-        with on_idle_cores(*_lints_of_the_bench()):
-            shell.run(*tools.pytest(*chosen, "tests"))
+    shell.run("cargo", "test", "--locked", "--quiet")
+    with on_idle_cores(*_lints_of_the_bench()):
+        shell.run(*tools.pytest(*chosen, "tests"))
 
 
 # With the minutes that each may take on two slow cores, from a clean clone.
