@@ -310,7 +310,7 @@ impl FileTable {
             let opened = open();
             let errno = opened.as_ref().err().and_then(Errno::from_io_error);
             let is_out_of_files = matches!(errno, Some(Errno::MFILE | Errno::NFILE));
-            let victim = self.victim().filter(|_| is_out_of_files);
+            let victim = is_out_of_files.then(|| self.victim()).flatten();
             let Some(victim) = victim else { return opened };
             self.evict(&victim);
         }
