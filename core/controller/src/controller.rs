@@ -333,6 +333,9 @@ impl Controller {
         let Some(active) = &mut self.active else {
             return;
         };
+        if let Some(failover) = &mut active.failover {
+            failover.note_partitions(records);
+        }
         let mut records = Cow::Borrowed(records);
         let events = self.witness.events(&active.pending, &records);
         if !events.is_empty() {

@@ -59,6 +59,13 @@ impl MetadataDelta {
         self.reset || !unchanged
     }
 
+    /// Whether the settings of this broker may have changed, and with them the defaults of its topics.
+    #[must_use]
+    pub fn changes_settings_of(&self, node_id: NodeId) -> bool {
+        let changed = &self.broker_configs_changed;
+        self.reset || changed.contains(&None) || changed.contains(&Some(node_id))
+    }
+
     pub(crate) fn partition_changed(&mut self, partition: TopicPartition) {
         if !self.partitions_created.contains(&partition) {
             self.partitions_changed.insert(partition);

@@ -70,8 +70,8 @@ pub(crate) struct Failover {
     /// When preferred leaders return next.
     rebalance_at: Option<Mono>,
     factors: Factors,
-    /// The image that was last searched for short partitions.
-    grown_at: Offset,
+    /// The image that was last searched for short partitions; `None` while there are none.
+    grown_at: Option<Offset>,
 }
 
 /// What replicas have reported of a partition without a leader.
@@ -98,7 +98,7 @@ impl Failover {
     pub(crate) fn new(now: Mono, settings: FailoverSettings, factors: Factors) -> Self {
         Self {
             factors,
-            grown_at: Offset::ZERO,
+            grown_at: Some(Offset::ZERO),
             settings,
             sessions: Sessions::new(now, settings.session_timeout),
             triage: Triage::default(),
@@ -153,6 +153,15 @@ impl Failover {
                     self.needs_review = true;
                 }
             }
+        }
+    }
+
+    /// Notes whether proposed records leave a partition short of replicas. Only then are all searched after each entry.
+    pub(crate) fn note_partitions(&mut self, records: &[MetadataRecord]) {
+        use MetadataRecord::{PartitionChanged, PartitionCreated};
+        let is_short = |record: &MetadataRecord| matches!(record, PartitionCreated(it) | PartitionChanged(it) if it.state.is_short);
+        if records.iter().any(is_short) {
+            self.grown_at = Some(Offset::ZERO);
         }
     }
 
@@ -265,8 +274,10 @@ impl Failover {
             }
         }
         self.fill_vacancies(now, &mut draft);
-        if std::mem::replace(&mut self.grown_at, image.offset()) != image.offset() {
+        if self.grown_at.is_some_and(|at| at != image.offset()) {
             self.factors.grow(&mut draft, wall_ms);
+            let has_short = image.partitions().any(|(_, state)| state.is_short);
+            self.grown_at = has_short.then(|| image.offset());
         }
         if self.rebalance_at.is_some_and(|due| due <= now) {
             self.rebalance(now, &mut draft);

@@ -276,7 +276,7 @@ impl ViewBuilder {
         }
         let own = image.broker(self.node_id);
         let is_current = own.is_some_and(|broker| broker.incarnation == self.incarnation);
-        let everything = delta.reset || !delta.broker_configs_changed.is_empty();
+        let everything = delta.changes_settings_of(self.node_id);
         self.broker.take_if(|_| everything);
         let of_static = || BrokerConfig::resolve(&Layers::of_static(&self.static_broker));
         let version_of = |name: &String| Some((name.clone(), image.unopened_mirror_version(name)?));

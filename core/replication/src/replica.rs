@@ -158,6 +158,14 @@ impl Replica {
         self.followers.iter().all(rests)
     }
 
+    /// Whether [`Replica::update`] would have nothing new to take from this.
+    #[must_use]
+    pub fn knows(&self, membership: &Membership) -> bool {
+        let members = self.followers.iter().map(|it| &it.member);
+        (self.partition_epoch, self.min_isr) == (membership.partition_epoch, membership.min_isr)
+            && members.eq(&membership.followers)
+    }
+
     /// The metadata has changed within this leader epoch. Returns whether the high watermark moved.
     pub fn update(&mut self, now: Mono, membership: &Membership) -> bool {
         assert!(

@@ -78,7 +78,11 @@ impl Shard {
         let membership = membership(view, topic, state);
         let own = self.leader_epoch(slot);
         if own == Some(state.leader_epoch) {
-            return self.update_isr(now, slot, &membership, out);
+            // A new setting or broker brings all partitions here. Records would wait while followers hear of each.
+            if !self.replicas.led(slot).replica.knows(&membership) {
+                self.update_isr(now, slot, &membership, out);
+            }
+            return;
         }
         assert!(own < Some(state.leader_epoch), "leader epochs only rise");
         let is_next = own.is_some_and(|own| own.0 + 1 == state.leader_epoch.0);

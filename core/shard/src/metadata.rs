@@ -48,7 +48,9 @@ impl Shard {
             self.replicas.forget_traffic(&view);
             self.following.forget_deleted(&view);
         }
-        let all_configs = delta.reset || !delta.broker_configs_changed.is_empty();
+        let all_configs = delta.changes_settings_of(view.node_id);
+        // The rates of both ends count.
+        self.reads.throttles.is_stale |= !delta.broker_configs_changed.is_empty();
         for partition in affected(&view, delta) {
             let is_reconfigured =
                 all_configs || delta.topic_configs_changed.contains(&partition.topic_id);
@@ -244,22 +246,29 @@ impl Replicas {
 
 /// The partitions whose replicas may have to act on a delta.
 fn affected(view: &ClusterView, delta: &MetadataDelta) -> BTreeSet<TopicPartition> {
-    let spares_brokers = delta.brokers_registered.is_empty()
-        && delta.brokers_changed.is_empty()
-        && delta.broker_configs_changed.is_empty();
-    if delta.reset || !spares_brokers {
-        return view.partitions().map(|(_, partition)| partition).collect();
+    let (image, own) = (&view.image, view.node_id);
+    let mut brokers = &delta.brokers_registered | &delta.brokers_changed;
+    if delta.reset || brokers.contains(&own) {
+        // This node may have logs of partitions that have moved away while it was down.
+        return image.partitions().map(|(partition, _)| partition).collect();
     }
-    let reconfigured = delta
+    brokers.extend(delta.changes_settings_of(own).then_some(own));
+    let of_brokers = (!brokers.is_empty())
+        .then(|| image.partitions())
+        .into_iter()
+        .flatten();
+    let of_brokers =
+        of_brokers.filter(|(_, state)| state.replicas.iter().any(|it| brokers.contains(it)));
+    let topics = delta
         .topic_configs_changed
         .iter()
-        .filter_map(|id| view.image.topic(*id));
-    let changed = delta
-        .partitions_created
-        .iter()
-        .chain(&delta.partitions_changed);
-    reconfigured
-        .flat_map(|topic| topic.identities())
+        .filter_map(|id| image.topic(*id));
+    let of_topics = topics.flat_map(|topic| topic.identities().zip(&topic.partitions));
+    let held = of_brokers
+        .chain(of_topics)
+        .filter(|(_, state)| state.replicas.contains(&own));
+    let changed = delta.partitions_created.union(&delta.partitions_changed);
+    held.map(|(partition, _)| partition)
         .chain(changed.copied())
         .collect()
 }

@@ -27,7 +27,7 @@ const LEAST_READ_BYTES: usize = 16 << 10;
 pub(super) struct Throttles {
     copies: BTreeMap<(TopicPartition, NodeId), Copying>,
     buckets: BTreeMap<Limits, Bucket>,
-    /// A view has brought a partition that moves.
+    /// A view has brought a partition that moves, or settings of a broker.
     pub(super) is_stale: bool,
     /// The partitions that a Fetch got nothing of, each with the bucket that it waits for.
     held: BTreeSet<(Limits, TopicPartition)>,

@@ -95,3 +95,12 @@ fn nothing_stays_of_forgotten_and_unknown_partitions_or_of_a_closed_connection()
     leader.step(ShardInput::Requests(vec![end]));
     assert!(!leader.wakes(1));
 }
+
+#[test]
+fn a_view_that_leaves_a_partition_as_it_is_has_no_news_for_followers() {
+    let mut leader = Leader::new();
+    assert!(leader.round(1, &[], &[]).is_empty());
+    let same = whole_view(leader.shard.replicas.view());
+    assert!(leader.step(same).is_empty());
+    assert!(leader.round(2, &[], &[]).is_empty());
+}
