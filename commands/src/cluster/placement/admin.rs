@@ -16,13 +16,15 @@ use chronik_model::{ErrorCode, NodeId};
 
 use super::layout::{Layout, Node, Place, Placed};
 use super::plan::Moves;
-use super::progress::Sizes;
+use super::progress::{Progress, Sizes};
 
 const CORDON: &str = "cordoned.log.dirs";
 /// A request is tried for this long, or for `--timeout` if that is more.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The records of one request have to fit in one entry of the metadata log.
 const PARTITIONS_PER_REQUEST: usize = 1_000;
+/// Each move opens and deletes logs, and may elect a leader. Producers would wait behind thousands that begin at once.
+const MOVES_AT_ONCE: usize = 200;
 
 /// The client of the placement commands.
 pub(super) struct Admin<'a> {
@@ -147,7 +149,17 @@ impl<'a> Admin<'a> {
             .iter()
             .any(|(place, it)| it.len() != layout.partitions[place].target().len());
         let moves = moves.iter().map(|(it, to)| (&*it.topic, it.index, &to[..]));
-        for chunk in Vec::from_iter(moves).chunks(PARTITIONS_PER_REQUEST) {
+        let (moves, mut progress) = (Vec::from_iter(moves), Progress::default());
+        for (step, chunk) in moves.chunks(MOVES_AT_ONCE).enumerate() {
+            if step > 0 {
+                progress.pause(|| {
+                    format!(
+                        "{} of {} moves have begun",
+                        step * MOVES_AT_ONCE,
+                        moves.len()
+                    )
+                });
+            }
             let call = calls::reassign(chunk, changes_factor, throttle);
             self.attempt(|client, to| {
                 let answers = client.call(to, &call)?.or_refused("move replicas")?;
