@@ -93,9 +93,8 @@ impl Indexer {
                 continue;
             }
             self.bench = None;
-            if !self.logs.is_empty() || left == Left::ForLater {
-                thread::sleep(PAUSE);
-            }
+            // Also without an index: a round looks at all topics, and each change of the metadata is news.
+            thread::sleep(PAUSE);
             if left == Left::Nothing {
                 self.indexes.await_news();
             }
