@@ -6,6 +6,7 @@ use std::time::Duration;
 use chronik_client::{Target, parse_duration, plain, system};
 use chronik_mirror::decision::Remedy;
 use chronik_mirror::document::Document;
+use chronik_mirror::period::stretched;
 use chronik_mirror::progress::{Progress, State, Summary};
 use chronik_mirror::runtime::OTHER_CLUSTER;
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicPartition};
@@ -180,11 +181,13 @@ impl Status {
     fn has_passed(&self, first_ms: &mut BTreeMap<Option<NodeId>, i64>) -> bool {
         let is_left_out = self.document.state.notes.contains_key("topics");
         let mut has_passed = self.copied_topics() > 0 || !(self.topics.is_empty() || is_left_out);
+        let age = stretched(REPORT_AGE, self.following().count());
+        let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
         for it in self.following() {
             let is_copying = it.progress.state == State::Copying;
             has_passed &= is_copying && {
                 let first_ms = first_ms.entry(it.leader).or_insert(it.progress.reported_ms);
-                it.progress.caught_up_ms >= Some(first_ms.saturating_add(REPORT_AGE_MS))
+                it.progress.caught_up_ms >= Some(first_ms.saturating_add(age_ms))
             };
         }
         has_passed
@@ -438,8 +441,8 @@ const PARTITION_COLUMNS: [&str; 8] = [
     "lag",
     "lag_seconds",
 ];
-/// A copier reports twice a second.
-const REPORT_AGE_MS: i64 = 600;
+/// The copier of a small mirror reports twice a second.
+const REPORT_AGE: Duration = Duration::from_millis(600);
 const PER_REQUEST: usize = 1000;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);

@@ -37,6 +37,7 @@ pub use self::rules::Rules;
 pub use self::settings::INHERITED_KEYS;
 pub use self::state::{Kind, Order, Outcome, Promotion, State, Step};
 use crate::document::Document;
+use crate::period::stretched_for;
 use crate::runtime::{Cluster, Failure, Handle, Target};
 
 /// One task's way to its mirror and to both clusters.
@@ -131,19 +132,11 @@ impl MirrorCoordinator {
                 let pause = if is_first_failure {
                     period / 4
                 } else {
-                    mirror.stretched(period)
+                    stretched_for(period, &mirror.handle.view(), &mirror.name)
                 };
                 mirror.handle.sleep(pause).await;
             }
         })
-    }
-
-    /// A pass may ask the source about every partition. A large mirror makes fewer, so that it takes a bounded share of a core.
-    fn stretched(&self, period: Duration) -> Duration {
-        let view = self.handle.view();
-        let topics = view.image.topics_of_mirror(&self.name);
-        let partitions: usize = topics.map(|it| it.partitions.len()).sum();
-        period * u32::try_from(1 + partitions / PARTITIONS_PER_PERIOD).unwrap_or(1)
     }
 
     /// The document as this node has it now.
@@ -306,7 +299,6 @@ fn listed<T: AsRef<str>>(names: &[T]) -> String {
     }
 }
 
-const PARTITIONS_PER_PERIOD: usize = 10_000;
 const MAX_CONFLICTS: usize = 10;
 const MAX_LINES: usize = 50;
 const MAX_LINE_BYTES: usize = 500;

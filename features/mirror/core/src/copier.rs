@@ -52,6 +52,8 @@ struct Copier {
     due: Cell<Option<Mono>>,
     /// How many brokers of the source it fetches from.
     pumps: Cell<usize>,
+    /// How many partitions follow the source, on all nodes together.
+    following: Cell<usize>,
     /// This node's share of the rate, in bytes a second.
     rate_bytes: Cell<Option<u64>>,
     /// The rate allows the next Fetch from then on.
@@ -73,6 +75,7 @@ pub(crate) async fn run(handle: Handle, name: String, document: Document) {
         has_news: Cell::default(),
         due: Cell::default(),
         pumps: Cell::default(),
+        following: Cell::default(),
         rate_bytes: Cell::default(),
         free_at: Cell::default(),
         offsets_age_ms: Cell::default(),
@@ -139,7 +142,7 @@ impl Copier {
     fn take_parts(&self, view: &ClusterView) {
         let (document, now) = (self.document.borrow(), self.handle.now());
         let mut before = self.parts.take();
-        let (mut parts, mut in_all) = (BTreeMap::new(), 0_u64);
+        let (mut parts, mut in_all) = (BTreeMap::new(), 0);
         for topic in view.image.topics() {
             let mirrored = topic.mirrored.as_ref();
             let Some(mirrored) =
@@ -147,7 +150,7 @@ impl Copier {
             else {
                 continue;
             };
-            in_all += topic.partitions.len() as u64;
+            in_all += topic.partitions.len();
             for (id, image) in topic.identities().zip(&topic.partitions) {
                 if image.leader != Some(view.node_id) {
                     continue;
@@ -173,12 +176,14 @@ impl Copier {
                 parts.insert(key, part);
             }
         }
-        let share = |rate: u64| (rate.saturating_mul(parts.len() as u64) / in_all.max(1)).max(1);
+        let share =
+            |rate: u64| (rate.saturating_mul(parts.len() as u64) / in_all.max(1) as u64).max(1);
         let rate_bytes = document.rate_bytes.map(share);
         if self.rate_bytes.replace(rate_bytes) != rate_bytes {
             self.free_at.set(now.mono);
         }
         self.parts.replace(parts);
+        self.following.set(in_all);
         self.is_restaged.set(true);
         self.handle.wake_all();
     }
@@ -288,6 +293,10 @@ impl Copier {
         }
         reason.truncate(reason.floor_char_boundary(MAX_REASON_BYTES));
         (part.progress.state, part.progress.reason) = (state, reason);
+    }
+
+    fn stretched(&self, period: Duration) -> Duration {
+        crate::period::stretched(period, self.following.get())
     }
 
     fn wake_placer(&self, at: Mono) {

@@ -20,6 +20,7 @@ pub mod document;
 pub mod dump;
 pub mod groups;
 pub mod own;
+pub mod period;
 pub mod progress;
 mod reads;
 pub mod runtime;

@@ -11,6 +11,7 @@ use chronik_protocol::own::mirror::{Phase, TopicChange};
 use super::Obstacle::{Call, Fatal, Refused, Unmet};
 use super::state::{Kind, Order, State, Step};
 use super::{Attempt, MirrorCoordinator, failover, fence, promotion, reverse, write_back};
+use crate::period::stretched_for;
 
 pub(super) async fn run(mirror: MirrorCoordinator) {
     let current = || mirror.stored().document.state.order.clone();
@@ -128,7 +129,9 @@ async fn take(mirror: &MirrorCoordinator, order: &Order) {
     };
     let reports = async {
         loop {
-            mirror.handle.sleep(REPORT_PERIOD).await;
+            // Each line is a change of the metadata, after which all copiers look at their partitions.
+            let period = stretched_for(REPORT_PERIOD, &mirror.handle.view(), &mirror.name);
+            mirror.handle.sleep(period).await;
             let line = super::few(vec![obstacle.borrow().clone()]).concat();
             let report = |_: &mut State, order: &mut Order| {
                 order.waits_for.clone_from(&line);

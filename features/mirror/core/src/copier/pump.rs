@@ -119,7 +119,7 @@ impl Pump {
         let wait = match (is_new, copier.due.get()) {
             (true, _) => Duration::ZERO,
             (false, Some(_)) => SHORT_WAIT,
-            (false, None) => WAIT,
+            (false, None) => copier.stretched(WAIT).min(LONGEST_WAIT),
         };
         let began = handle.now();
         let options = FetchOptions {
@@ -130,7 +130,7 @@ impl Pump {
         self.finish_append().await;
         if let Some(answers) = answers {
             match self.sweep_at <= handle.now().mono {
-                true => self.sweep_at = handle.now().mono + SWEEP,
+                true => self.sweep_at = handle.now().mono + copier.stretched(SWEEP),
                 false => asked.retain(|(key, _)| answers.contains_key(key)),
             }
             self.take(asked, answers, began.wall_ms);
@@ -376,6 +376,8 @@ const FRAME_BYTES: usize = 64 << 10;
 /// How long the source holds a Fetch without news; and while a part may join soon.
 const WAIT: Duration = Duration::from_millis(500);
 const SHORT_WAIT: Duration = Duration::from_millis(100);
+/// A part that joins, as after an election here, waits for the Fetch under way.
+const LONGEST_WAIT: Duration = Duration::from_secs(2);
 /// A source that answers at once, and brings nothing, is not asked more often.
 const LEAST_WAIT: Duration = Duration::from_millis(10);
 /// Parts without news hear only so often that they have caught up, so that a busy one does not pay for them.

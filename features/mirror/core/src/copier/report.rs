@@ -18,12 +18,12 @@ pub(super) async fn run(copier: Rc<Copier>) {
     let (handle, mut logged) = (&copier.handle, BTreeSet::new());
     loop {
         let news = handle.until(|| copier.has_news.get().then_some(()));
-        handle.within(EVERY, news).await;
+        handle.within(copier.stretched(EVERY), news).await;
         copier.has_news.set(false);
         tell_leader(&copier).await;
         handle.publish(&copier.name, summary(&copier));
         logged = log(&copier, &logged);
-        handle.sleep(BETWEEN).await;
+        handle.sleep(copier.stretched(BETWEEN)).await;
     }
 }
 

@@ -14,6 +14,7 @@ use chronik_protocol::own::handover::{CopiedOffset, GroupAction, GroupCopy, Stan
 use super::source::{self, Listed, Topics};
 use super::{Ends, Scope, copy, here, is_held};
 use crate::document::Source;
+use crate::period::stretched_for;
 use crate::runtime::{Cluster, Handle};
 
 /// From the start of one round to that of the next.
@@ -35,8 +36,8 @@ pub async fn follow(handle: Handle, name: String) {
             handle.next_view(&view).await;
             continue;
         };
+        let next = handle.now().mono + stretched_for(ROUND, &view, &name);
         drop(view);
-        let next = handle.now().mono + ROUND;
         follower.take_if(|it| it.address != scope.document.source);
         let follower = follower.get_or_insert_with(|| Follower::new(&handle, &scope));
         let trouble = Box::pin(follower.round(&scope)).await.err();
