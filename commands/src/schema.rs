@@ -94,14 +94,10 @@ impl Run<'_> {
     }
 
     fn list(&mut self, subject: Option<&str>, deleted: bool) -> ClientResult<Output> {
-        if let Some(subject) = subject {
-            let versions = self.session.versions(subject, deleted)?;
-            return Ok(summaries(&versions, deleted));
-        }
-        let mut versions = Vec::new();
-        for subject in self.session.subjects(deleted)? {
-            versions.extend(self.session.newest(&subject, deleted)?);
-        }
+        let versions = match subject {
+            Some(subject) => self.session.versions(subject, deleted)?,
+            None => self.session.newest_of_all(deleted)?,
+        };
         Ok(summaries(&versions, deleted))
     }
 

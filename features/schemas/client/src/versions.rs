@@ -1,6 +1,6 @@
 //! Versions of subjects, and the schemas that they parse to.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use chronik_client::{ClientError, ClientResult, plain};
@@ -18,6 +18,8 @@ use super::{Session, escaped};
 const MAX_IMPORTS: usize = 1_000;
 /// The stack of the thread that parses a schema for decoding: as much as the registry has, whoever calls.
 const STACK_BYTES: usize = 8 << 20;
+/// Schemas that one request lists.
+const PAGE: usize = 200;
 
 /// A schema as a registry takes and gives it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -140,6 +142,34 @@ impl Session<'_> {
             .map(|it| self.version(subject, Some(it.0)))
             .transpose()?;
         Ok(version.map(|it| Version { deleted, ..it }))
+    }
+
+    /// [`Self::newest`] of each subject, in few requests.
+    pub fn newest_of_all(&mut self, deleted: bool) -> ClientResult<Vec<Version>> {
+        let (subjects, mut listed) = (self.subjects(deleted)?, BTreeMap::new());
+        // An outside registry may ignore `latestOnly`.
+        let paged = if self.registry.is_outside() {
+            0
+        } else {
+            subjects.len()
+        };
+        for offset in (0..paged).step_by(PAGE) {
+            let path =
+                format!("/schemas?subjectPrefix=:*:&latestOnly=true&offset={offset}&limit={PAGE}");
+            // A page of very large schemas is refused.
+            let Ok(page) = self
+                .get(&path, "list the schemas")
+                .and_then(|it| it.json::<Vec<Version>>())
+            else {
+                break;
+            };
+            listed.extend(page.into_iter().map(|it| (it.subject.clone(), it)));
+        }
+        let newest = subjects.iter().map(|subject| match listed.remove(subject) {
+            Some(version) => Ok(Some(version)),
+            None => self.newest(subject, deleted),
+        });
+        newest.filter_map(Result::transpose).collect()
     }
 
     /// The schema that a record names, if there is one, and its subject if the registry tells. `subject` chooses the context.
