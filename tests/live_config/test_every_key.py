@@ -157,7 +157,7 @@ def test_the_largest_values_stop_no_node(three: Loaded):
     values = {key["key"]: largest.get(kinds[key["key"]]) for key in live_keys(lab.node)}
     # These are held to other values, or would rightly refuse the producer.
     left_out = ("heartbeat.interval.ms", ".level", "min.insync.replicas", "message.max.bytes")
-    values |= {"default.replication.factor": 2**15 - 1, "num.partitions": 100_000}
+    values |= {"default.replication.factor": 2**15 - 1, "num.partitions": 100_000, "chronik.offsets.record.version": 4}
     try:
         lab.set({key: value for key, value in values.items() if value and not key.endswith(left_out)})
         writer.wait_for_progress()
