@@ -2,6 +2,7 @@
 
 pub(crate) mod binary;
 mod choice;
+mod container;
 mod decode;
 mod defaults;
 mod encode;
@@ -11,9 +12,11 @@ mod print;
 mod resolve;
 #[cfg(test)]
 mod tests;
+mod value_type;
 
 use crate::json::Json;
 pub use choice::Choice;
+pub use container::Container;
 use logical::Logical;
 
 /// A type, with all named types that it can reach.

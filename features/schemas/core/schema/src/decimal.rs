@@ -67,7 +67,8 @@ pub(crate) fn scaled(number: &str, scale: u32) -> Option<(bool, String)> {
 }
 
 /// The integer that a JSON number is, also if it is spelled `1.0` or `1e3`.
-pub(crate) fn integer(number: &str) -> Option<i128> {
+#[must_use]
+pub fn integer(number: &str) -> Option<i128> {
     number.parse().ok().or_else(|| {
         let (negative, digits) = scaled(number, 0)?;
         let sign = if negative { "-" } else { "" };

@@ -14,6 +14,7 @@ mod pattern;
 #[cfg(test)]
 mod tests;
 mod validate;
+mod value_type;
 
 use self::node::Graph;
 use self::validate::Missing;

@@ -20,14 +20,17 @@ mod tags;
 #[cfg(test)]
 mod tests;
 mod time;
+mod value_type;
 mod walk;
 
-pub use avro::Choice;
+pub use avro::{Choice, Container};
 pub use compatibility::{Check, Direction, Finding, Level, Policy};
+pub use decimal::integer;
 pub use error::{PayloadError, SchemaError};
 pub use form::JsonWriter;
 pub use framing::{Framed, Guid, SchemaId};
 pub use schema::{Format, Import, MAX_IMPORTED_BYTES, MAX_SCHEMA_BYTES, Picker, Rules, Schema};
 pub use tags::{EntityType, SchemaEntity, SchemaTags};
 pub use time::Unit;
+pub use value_type::{Member, ValueType};
 pub use walk::{Budget, Leaf, MAX_DEPTH, Visitor};

@@ -17,6 +17,7 @@ mod read;
 mod tests;
 mod tokens;
 mod types;
+mod value_type;
 mod walk;
 mod wire;
 

@@ -6,6 +6,7 @@ use crate::compatibility::{Direction, Finding, Policy};
 use crate::error::{PayloadError, SchemaError};
 use crate::form::JsonWriter;
 use crate::tags::{self, OnEntity};
+use crate::value_type::{Expansion, ValueType};
 use crate::walk::{Budget, Ignore, Visitor};
 use crate::{avro, json, json_schema, protobuf};
 pub use pick::Picker;
@@ -200,6 +201,27 @@ impl Schema {
             Parsed::Avro(it) => it.record_name_of(payload),
             Parsed::Json(it) => it.record_name(),
         }
+    }
+
+    /// Tells apart the types that the records of this schema have: the messages of Protobuf. Never store it.
+    ///
+    /// # Errors
+    /// The schema has no such message.
+    pub fn root_of(&self, message: &[u32], payload: &[u8]) -> Result<usize, PayloadError> {
+        match &self.0 {
+            Parsed::Protobuf(it) => it.root_index(message, payload),
+            Parsed::Avro(_) | Parsed::Json(_) => Ok(0),
+        }
+    }
+
+    /// The type of what [`Self::walk`] hands out, for a result of [`Self::root_of`].
+    #[must_use]
+    pub fn value_type(&self, root: usize) -> ValueType {
+        Expansion::deepest(|expansion| match &self.0 {
+            Parsed::Avro(it) => it.value_type(expansion),
+            Parsed::Protobuf(it) => it.value_type(root, expansion),
+            Parsed::Json(it) => it.value_type(expansion),
+        })
     }
 
     /// Whether it has a *choice*: an Avro union other than that of `null` and one type.

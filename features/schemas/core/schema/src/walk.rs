@@ -49,8 +49,8 @@ pub trait Visitor {
     fn end_array(&mut self) -> Result<(), PayloadError> {
         Ok(())
     }
-    /// The next value is that of a [choice](crate::Schema::has_choices).
-    fn begin_choice(&mut self) {}
+    /// The next value is that of a [choice](crate::Schema::has_choices), in the branch with this index.
+    fn begin_choice(&mut self, _branch: usize) {}
     /// That value has ended.
     fn end_choice(&mut self, _choice: Choice<'_>) -> Result<(), PayloadError> {
         Ok(())

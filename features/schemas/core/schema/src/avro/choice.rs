@@ -141,7 +141,7 @@ impl Visitor for Wrapper<'_> {
         self.writer.end_array()
     }
 
-    fn begin_choice(&mut self) {
+    fn begin_choice(&mut self, _branch: usize) {
         self.open.push(self.writer.next_position());
     }
 

@@ -67,7 +67,8 @@ impl<V: Visitor> Walk<'_, V> {
             self.node(branch, depth)?;
             self.visitor.end_object()
         } else if is_choice(branches) {
-            self.visitor.begin_choice();
+            let index = branches.element_offset(branch);
+            self.visitor.begin_choice(index.expect("it is one of them"));
             self.node(branch, depth)?;
             self.visitor.end_choice(Choice { branches, branch })
         } else {

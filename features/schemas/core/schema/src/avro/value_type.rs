@@ -1,0 +1,93 @@
+//! An Avro schema as a [`ValueType`].
+
+use super::logical::{DURATION_PARTS, Logical};
+use super::{Body, Field, Kind, Node, Primitive, Schema};
+use crate::value_type::{Expansion, Member, ValueType};
+
+impl Schema {
+    pub(crate) fn value_type(&self, expansion: &mut Expansion) -> ValueType {
+        self.type_of(&self.root, expansion)
+    }
+
+    fn type_of(&self, node: &Node, expansion: &mut Expansion) -> ValueType {
+        if let Some(logical) = self.logical(node) {
+            return of_logical(logical);
+        }
+        match &node.kind {
+            Kind::Primitive(it) => of_primitive(*it),
+            Kind::Array(item) => {
+                expansion.nested(None, 1, |it| ValueType::List(self.type_of(item, it).into()))
+            }
+            Kind::Map(item) => {
+                expansion.nested(None, 2, |it| ValueType::Map(self.type_of(item, it).into()))
+            }
+            Kind::Union(branches) => self.type_of_union(branches, expansion),
+            Kind::Named(index) => match &self.definition(*index).body {
+                Body::Enum { .. } => ValueType::Text,
+                Body::Fixed(_) => ValueType::Bytes,
+                Body::Record { fields, .. } => expansion.nested(Some(*index), fields.len(), |it| {
+                    self.type_of_record(fields, it)
+                }),
+            },
+        }
+    }
+
+    fn type_of_record(&self, fields: &[Field], expansion: &mut Expansion) -> ValueType {
+        let member = |field: &Field| Member {
+            aliases: field.aliases.clone(),
+            ..Member::new(&field.name, self.type_of(&field.node, expansion))
+        };
+        ValueType::record(fields.iter().map(member).collect())
+    }
+
+    fn type_of_union(&self, branches: &[Node], expansion: &mut Expansion) -> ValueType {
+        let member = |node: &Node, expansion: &mut Expansion| {
+            let tag = self.tag(node);
+            let name = self.named(node).map_or(tag, |it| it.name.simple());
+            Member {
+                identity: Some(tag.to_owned()),
+                ..Member::new(name, self.type_of(node, expansion))
+            }
+        };
+        let mut branches = Vec::from_iter(branches.iter().enumerate());
+        branches.retain(|it| it.1.kind != Kind::Primitive(Primitive::Null));
+        match branches[..] {
+            [] => ValueType::Any,
+            [(_, only)] => self.type_of(only, expansion),
+            _ => expansion.nested(None, branches.len(), |expansion| {
+                let members = branches.iter().map(|it| (it.0, member(it.1, expansion)));
+                ValueType::Choice(members.collect())
+            }),
+        }
+    }
+}
+
+const fn of_primitive(primitive: Primitive) -> ValueType {
+    match primitive {
+        Primitive::Null => ValueType::Any,
+        Primitive::Boolean => ValueType::Bool,
+        Primitive::Int => ValueType::Int,
+        Primitive::Long => ValueType::Long,
+        Primitive::Float => ValueType::Float,
+        Primitive::Double => ValueType::Double,
+        Primitive::Bytes => ValueType::Bytes,
+        Primitive::String => ValueType::Text,
+    }
+}
+
+fn of_logical(logical: Logical) -> ValueType {
+    match logical {
+        Logical::Decimal { precision, scale } => ValueType::Decimal(precision, scale),
+        Logical::BigDecimal => ValueType::Any,
+        Logical::Uuid => ValueType::Text,
+        Logical::Date => ValueType::Date,
+        Logical::Time(_) => ValueType::Time,
+        Logical::Timestamp(_) => ValueType::Timestamp,
+        Logical::LocalTimestamp(_) => ValueType::LocalTimestamp,
+        Logical::Duration => ValueType::record(
+            DURATION_PARTS
+                .map(|it| Member::new(it, ValueType::Long))
+                .into(),
+        ),
+    }
+}

@@ -1,0 +1,88 @@
+//! A JSON Schema as a [`ValueType`]. Only what holds for all values gives a type: of several alternatives, none does.
+
+use std::collections::BTreeMap;
+
+use super::Schema;
+use super::node::{Combine, Graph, Id, Node, Objects, ROOT};
+use crate::value_type::{Expansion, Member, ValueType};
+
+/// The most nodes that are looked at for one value.
+const MAX_DEMANDS: usize = 64;
+
+impl Schema {
+    pub(crate) fn value_type(&self, expansion: &mut Expansion) -> ValueType {
+        type_of(&self.graph, &[ROOT], expansion)
+    }
+}
+
+/// The type of the values that satisfy all of `ids`.
+fn type_of(graph: &Graph, ids: &[Id], expansion: &mut Expansion) -> ValueType {
+    let is_text = |json: &String| json.starts_with('"') || json == "null";
+    let mut objects = Vec::new();
+    for id in demands(graph, ids) {
+        let own = Some(id.0 as usize);
+        #[expect(clippy::wildcard_enum_match_arm, reason = "the others give no type")]
+        match &graph[id].node {
+            Node::Boolean => return ValueType::Bool,
+            Node::Number(it) if it.typed && it.is_integer => return ValueType::Long,
+            Node::Number(it) if it.typed => return ValueType::Double,
+            Node::Text(it) if it.typed => return ValueType::Text,
+            Node::Enum(values) if values.iter().all(is_text) => return ValueType::Text,
+            Node::Const(value) if is_text(value) => return ValueType::Text,
+            Node::Array(array) if array.typed && array.tuple.is_none() => {
+                let items = array.items.as_slice();
+                return expansion.nested(own, 1, |it| {
+                    ValueType::List(type_of(graph, items, it).into())
+                });
+            }
+            Node::Object(it) if !it.properties.is_empty() => objects.push((own, &**it)),
+            _ => {}
+        }
+    }
+    let Some(&(first, _)) = objects.first() else {
+        return ValueType::Any;
+    };
+    let parts = objects.iter().map(|it| it.1.properties.len()).sum();
+    expansion.nested(first, parts, |expansion| {
+        record(graph, objects.iter().map(|it| it.1), expansion)
+    })
+}
+
+fn record<'a>(
+    graph: &Graph,
+    objects: impl Iterator<Item = &'a Objects>,
+    expansion: &mut Expansion,
+) -> ValueType {
+    let (mut properties, mut is_open) = (BTreeMap::<&str, Vec<Id>>::new(), true);
+    for object in objects {
+        for (name, id) in &object.properties {
+            properties.entry(name).or_default().push(*id);
+        }
+        let rest = object.rest.additional.map(|it| &graph[it].node);
+        is_open &= !(matches!(rest, Some(Node::Never)) && object.patterns.is_empty());
+    }
+    let members = properties
+        .iter()
+        .map(|(name, ids)| Member::new(name, type_of(graph, ids, expansion)));
+    ValueType::Record {
+        members: members.collect(),
+        is_open,
+    }
+}
+
+/// `ids`, and the nodes that a value other than null satisfies with them.
+fn demands(graph: &Graph, ids: &[Id]) -> Vec<Id> {
+    let mut found: Vec<Id> = ids.iter().map(|it| graph.target(*it)).collect();
+    for at in 0..MAX_DEMANDS {
+        let Some(id) = found.get(at) else { break };
+        if let Node::Combined(combine, parts) = &graph[*id].node {
+            let parts = parts.iter().map(|it| graph.target(*it));
+            let parts = parts.filter(|it| !matches!(graph[*it].node, Node::Null));
+            if *combine == Combine::All || parts.clone().nth(1).is_none() {
+                found.extend(parts.take(MAX_DEMANDS));
+            }
+        }
+    }
+    found.truncate(MAX_DEMANDS);
+    found
+}
