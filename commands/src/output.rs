@@ -41,7 +41,7 @@ impl<E: From<io::Error>> Output<E> {
     }
 
     /// Of a command that has written its records as they came.
-    pub(crate) const fn streamed() -> Self {
+    pub const fn streamed() -> Self {
         Self {
             json: None,
             lines: Vec::new(),
@@ -66,7 +66,7 @@ impl<E: From<io::Error>> Output<E> {
     }
 
     /// The command ends with this failure, once its result is written.
-    pub(crate) fn failing(self, failure: Option<E>) -> Self {
+    pub fn failing(self, failure: Option<E>) -> Self {
         Self { failure, ..self }
     }
 

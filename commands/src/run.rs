@@ -24,8 +24,17 @@ pub fn run(
     stdout: &mut dyn Write,
     stderr: &mut dyn Write,
 ) -> ExitCode {
+    run_with(stdout, stderr, &|out| execute(command, globals, out))
+}
+
+/// The same for a command of another crate, which `execute` runs.
+pub fn run_with(
+    stdout: &mut dyn Write,
+    stderr: &mut dyn Write,
+    execute: &dyn Fn(&mut dyn Write) -> ClientResult<()>,
+) -> ExitCode {
     let mut out = BufWriter::new(stdout);
-    let done = execute(command, globals, &mut out);
+    let done = execute(&mut out);
     match done.and_then(|()| Ok(out.flush()?)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is_broken_pipe() => {

@@ -261,7 +261,7 @@ fn tell(text: &str) {
 }
 
 /// A time, or how long ago.
-fn parse_when(text: &str) -> Result<RangeInclusive<i64>, String> {
+pub fn parse_when(text: &str) -> Result<RangeInclusive<i64>, String> {
     let ago = parse_time(&format!("now-{text}"), now_ms());
     ago.or_else(|_| parse_time(text, now_ms()))
         .map_err(|error| error.0)

@@ -30,11 +30,12 @@ fn is_typed() -> bool {
 }
 
 /// The way to ask a person before a change.
-pub(crate) struct Prompt<'a>(&'a mut dyn Write);
+#[expect(missing_debug_implementations, reason = "it holds a writer")]
+pub struct Prompt<'a>(&'a mut dyn Write);
 
 impl<'a> Prompt<'a> {
     /// `None` for a script, which is never asked.
-    pub(crate) fn new(format: OutputFormat, out: &'a mut dyn Write) -> Option<Self> {
+    pub fn new(format: OutputFormat, out: &'a mut dyn Write) -> Option<Self> {
         (format == OutputFormat::Table && is_typed()).then_some(Self(out))
     }
 
@@ -71,7 +72,7 @@ impl Confirmation {
     ///
     /// # Errors
     /// Those of [`Prompt::ask`] and of `act`.
-    pub(crate) fn run(
+    pub fn run(
         self,
         prompt: Option<Prompt<'_>>,
         mut plan: Output,

@@ -153,7 +153,7 @@ pub(super) enum Language {
 
 impl RegistryArgs {
     /// The registry that the options name. Nothing is sent yet.
-    pub(crate) fn open(&self, globals: &GlobalArgs) -> ClientResult<Registry> {
+    pub fn open(&self, globals: &GlobalArgs) -> ClientResult<Registry> {
         let properties = globals.login.command_config.as_deref();
         Registry::open(
             self.registry.as_deref(),

@@ -319,6 +319,8 @@ mod chosen {
         AnybodyAcknowledges: "a member may acknowledge the records of another",
         WriteHasLastChangeOnly: "a write of a share-partition lacks the earlier changes that are not confirmed",
         BadRecordTakesItsBatch: "records that have failed often are delivered in full batches up to their last attempt",
+        TableCommitIgnoresOffsets: "a table's writer commits its files although the table's offsets have moved",
+        TableCommitIgnoresCleanup: "a table's writer commits files that a cleanup may have deleted",
     }
 
     thread_local! {

@@ -30,10 +30,16 @@ impl Principal {
         name: Cow::Borrowed("registry"),
     };
 
+    /// The table writers of a node, likewise.
+    pub const TABLE: Self = Self {
+        kind: Cow::Borrowed("Node"),
+        name: Cow::Borrowed("table"),
+    };
+
     /// Whether it is a part of a node. Such a part needs no login and no ACL, and has no quota.
     #[must_use]
     pub fn is_of_node(&self) -> bool {
-        *self == Self::MIRROR || *self == Self::REGISTRY
+        *self == Self::MIRROR || *self == Self::REGISTRY || *self == Self::TABLE
     }
 
     /// The user with this name.

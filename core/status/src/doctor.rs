@@ -116,6 +116,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(crate::memory::findings(status));
     findings.extend(crate::versions::finding(status));
     findings.extend(crate::remote::findings(status));
+    findings.extend(crate::tables::findings(status));
     findings.extend(clocks(status));
     let order = [
         "nodes",
@@ -128,6 +129,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
         "disk",
         "memory",
         "remote",
+        "tables",
         "clocks",
         "files",
     ];

@@ -21,6 +21,7 @@ mod remote;
 mod report;
 mod status;
 mod survey;
+mod tables;
 mod turn;
 mod verdicts;
 mod versions;
@@ -46,6 +47,7 @@ pub use status::{
     QuorumMember, QuorumStatus, Reason, Verdict, Work, span,
 };
 pub use survey::{Note, Survey, Want};
+pub use tables::{MOST_TABLE_OFFSETS, MOST_TABLES, TableStatus, TableTrouble};
 pub use turn::{Next, Turn, Waiter, Wish};
 pub use versions::Build;
 

@@ -59,6 +59,9 @@ pub struct Report {
     /// Its part in tiered storage; `None` if neither it nor its cluster has a bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remote: Option<crate::RemoteStatus>,
+    /// The tables that it writes; at most [`crate::MOST_TABLES`]. No topic has one below level 2.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<crate::TableStatus>,
 }
 
 /// Raft, as one node sees it.

@@ -73,6 +73,7 @@ impl Reporter {
             vitals,
             state,
             mirrors: hub.services.all().flat_map(|it| it.mirrors()).collect(),
+            tables: hub.services.all().flat_map(|it| it.tables()).collect(),
             // The survey adds the rest.
             ..Report::default()
         }

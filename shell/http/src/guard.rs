@@ -80,6 +80,14 @@ impl Guard {
         guard
     }
 
+    /// This port tells the columns and the files of tables. [`Inside`] says where a caller needs a name for that.
+    pub fn of_catalog(config: &ServerConfig) -> Self {
+        let mut guard = Self::of_logins(config, Place::Catalog, "CATALOG");
+        guard.rules.has_no_pages = true;
+        guard.rules.for_strangers = Some(Need::Read);
+        guard
+    }
+
     /// Why the port `name` at `address` serves fewer callers than that suggests, if it does.
     pub fn warning(&self, name: &str, address: &HostPort) -> Option<String> {
         if let Some(why) = &self.rules.closed {
@@ -174,6 +182,7 @@ fn host_names(config: &ServerConfig) -> Vec<String> {
         .chain(&config.search)
         .chain(&config.registry)
         .chain(&config.rest)
+        .chain(&config.catalog)
         .chain(config.cluster.iter().map(|it| &it.advertised));
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let names = addresses.map(|it| &it.host).chain(&config.console.hosts);

@@ -101,6 +101,19 @@ impl Port {
         }
     }
 
+    /// As that of search.
+    pub fn for_catalog(config: &ServerConfig, services: Vec<Arc<dyn Service>>) -> Self {
+        Self {
+            name: "catalog",
+            thread: "catalog-http",
+            place: Place::Catalog,
+            address: config.catalog.clone(),
+            is_early: false,
+            guard: Guard::of_catalog(config),
+            services,
+        }
+    }
+
     /// Starts to serve, and returns the address that was bound. The thread lives as long as the process.
     ///
     /// # Errors

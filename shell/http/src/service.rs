@@ -14,7 +14,7 @@ use chronik_node::{
     Client, ClusterView, Identity, PartitionAnswer, RegistryQuestion, SchemaQuestion, Shard, Ticket,
 };
 use chronik_runtime::clock::Clock;
-use chronik_status::{Report, Wish};
+use chronik_status::{Report, TableStatus, Wish};
 
 use crate::{MirrorStatus, Pieces, Problem, Request, Response, Route, Work};
 
@@ -68,6 +68,11 @@ pub trait Service: Debug + Send + Sync {
 
     /// Its part of [`Report::mirrors`].
     fn mirrors(&self) -> Vec<MirrorStatus> {
+        Vec::new()
+    }
+
+    /// Its part of [`Report::tables`].
+    fn tables(&self) -> Vec<TableStatus> {
         Vec::new()
     }
 

@@ -113,6 +113,8 @@ pub struct StoreSample {
     pub mirrored: Vec<MirroredSample>,
     /// The mirrors of the cluster.
     pub mirrors: Vec<MirrorSample>,
+    /// The tables that this node writes, each with the time that it is behind.
+    pub tables: Vec<(chronik_status::TableStatus, std::time::Duration)>,
     /// Tiered storage; `None` if neither the node nor its cluster has a bucket.
     pub remote: Option<chronik_status::RemoteStatus>,
     /// The topics whose batches this node has checked against schemas.

@@ -17,6 +17,7 @@ mod schemas;
 mod shares;
 mod space;
 mod speed;
+mod tables;
 mod tls;
 mod traffic;
 mod transactions;
@@ -66,6 +67,10 @@ pub(super) const TABLE: &[Section] = &[
     Section {
         question: "Do mirrors keep up?",
         families: mirrors::MIRRORS,
+    },
+    Section {
+        question: "Do tables keep up?",
+        families: tables::TABLES,
     },
     Section {
         question: "Does the schema registry answer?",

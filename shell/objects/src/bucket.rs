@@ -16,6 +16,7 @@ mod tests;
 mod transport;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use std::{env, fmt, future, io, thread};
@@ -24,6 +25,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use chronik_client::Retry;
 use chronik_tier::{ObjectData, ObjectError, ObjectOp};
+use chronik_tls::HttpRequest;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload, RetryConfig};
@@ -38,6 +40,8 @@ use transport::Transport;
 
 /// A body leaves in pieces of this size, and each shows that the server still reads.
 const PIECE_BYTES: usize = 16 << 10;
+/// How long a table's request is repeated. Its writer then tells of the failure, and begins again.
+const TABLE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A store in a bucket.
 #[derive(Debug)]
@@ -61,6 +65,8 @@ struct Cloud {
     has_session_token: bool,
     /// Of the objects of tiered storage; `None` leaves it to the bucket.
     storage_class: Option<String>,
+    /// Only S3 has one.
+    signer: Option<s3::Signer>,
 }
 
 /// What the library has for each cloud.
@@ -119,6 +125,7 @@ impl Bucket {
             prefix,
             patience: match user {
                 User::Backup(timeout) => 3 * timeout,
+                User::Table => TABLE_PATIENCE,
                 User::Tier => Duration::ZERO,
             },
             refuses_keys: AtomicBool::new(false),
@@ -160,9 +167,9 @@ impl Bucket {
     }
 
     /// `false` if the mode forbids it.
-    fn write(&self, key: &str, bytes: &[u8], mode: &PutMode) -> io::Result<bool> {
+    fn write(&self, key: &str, bytes: &Bytes, mode: &PutMode) -> io::Result<bool> {
         let path = self.path(key)?;
-        let pieces = bytes.chunks(PIECE_BYTES).map(Bytes::copy_from_slice);
+        let pieces = bytes.chunks(PIECE_BYTES).map(|it| bytes.slice_ref(it));
         let payload: PutPayload = pieces.collect();
         let taken: fn(&Failure) -> bool = match *mode == PutMode::Create {
             true => Failure::is_taken,
@@ -199,13 +206,39 @@ impl Store for Bucket {
     }
 
     fn put(&self, key: &str, bytes: &[u8]) -> io::Result<()> {
-        self.write(key, bytes, &PutMode::Overwrite).map(drop)
+        self.put_shared(key, Bytes::copy_from_slice(bytes))
+    }
+
+    fn put_shared(&self, key: &str, bytes: Bytes) -> io::Result<()> {
+        self.write(key, &bytes, &PutMode::Overwrite).map(drop)
+    }
+
+    fn get_range(&self, key: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
+        let path = self.path(key)?;
+        let get = async || self.objects().get_range(&path, range.clone()).await;
+        Ok(self.send(Failure::is_absent, get)?.map(Vec::from))
+    }
+
+    fn sign(
+        &self,
+        service: &str,
+        url: &str,
+        request: HttpRequest<'_>,
+    ) -> io::Result<Vec<(String, Vec<u8>)>> {
+        let signer = self
+            .cloud
+            .signer
+            .as_ref()
+            .ok_or(io::ErrorKind::Unsupported)?;
+        self.runtime.block_on(signer.sign(service, url, request))
     }
 
     fn put_new(&self, key: &str, bytes: &[u8]) -> io::Result<bool> {
         // A file that is there may be that of an attempt whose answer was lost.
-        Ok(self.write(key, bytes, &PutMode::Create)?
-            || self.get(key)?.is_some_and(|stored| stored == bytes))
+        Ok(
+            self.write(key, &Bytes::copy_from_slice(bytes), &PutMode::Create)?
+                || self.get(key)?.is_some_and(|stored| stored == bytes),
+        )
     }
 
     fn list(&self, directory: &str) -> io::Result<BTreeMap<String, u64>> {
@@ -272,7 +305,7 @@ fn start_runtime(user: User) -> io::Result<Handle> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
     let serve = move || {
-        if user == User::Tier {
+        if matches!(user, User::Tier | User::Table) {
             give_way();
         }
         runtime.block_on(future::pending::<()>());

@@ -5,21 +5,35 @@ mod once;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chronik_tier::{ObjectData, ObjectError, ObjectOp};
 use tempfile::NamedTempFile;
 
+use crate::store::User;
 use crate::{MAX_FILE_BYTES, Store};
 
 /// A store in a local directory.
 #[derive(Debug)]
-pub(crate) struct Directory(pub(crate) PathBuf);
+pub(crate) struct Directory {
+    root: PathBuf,
+    /// Of new files, before the umask.
+    mode: u32,
+}
 
 impl Directory {
+    pub(crate) fn new(root: &str, user: User) -> Self {
+        Self {
+            root: root.into(),
+            mode: if user == User::Table { 0o666 } else { 0o600 },
+        }
+    }
+
     fn path(&self, key: &str) -> io::Result<PathBuf> {
-        std::path::absolute(self.0.join(key))
+        std::path::absolute(self.root.join(key))
     }
 }
 
@@ -29,7 +43,7 @@ impl Store for Directory {
     }
 
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
-        let Some(file) = present(File::open(self.0.join(key)))? else {
+        let Some(file) = present(File::open(self.root.join(key)))? else {
             return Ok(None);
         };
         let mut bytes = Vec::new();
@@ -37,21 +51,31 @@ impl Store for Directory {
         Ok(Some(bytes))
     }
 
+    fn get_range(&self, key: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
+        let Some(file) = present(File::open(self.root.join(key)))? else {
+            return Ok(None);
+        };
+        let mut bytes =
+            vec![0; usize::try_from(range.end - range.start).map_err(io::Error::other)?];
+        file.read_exact_at(&mut bytes, range.start)?;
+        Ok(Some(bytes))
+    }
+
     fn put(&self, key: &str, bytes: &[u8]) -> io::Result<()> {
         let path = self.path(key)?;
-        replace(written_beside(&path, bytes)?, &path)
+        replace(written_beside(&path, bytes, self.mode)?, &path)
     }
 
     fn put_new(&self, key: &str, bytes: &[u8]) -> io::Result<bool> {
         let path = self.path(key)?;
-        create(written_beside(&path, bytes)?, &path)
+        create(written_beside(&path, bytes, self.mode)?, &path)
     }
 
     fn list(&self, directory: &str) -> io::Result<BTreeMap<String, u64>> {
         let mut found = BTreeMap::new();
         let mut unread = vec![directory.to_owned()];
         while let Some(directory) = unread.pop() {
-            for entry in present(fs::read_dir(self.0.join(&directory)))?
+            for entry in present(fs::read_dir(self.root.join(&directory)))?
                 .into_iter()
                 .flatten()
             {
@@ -69,7 +93,7 @@ impl Store for Directory {
     }
 
     fn remove(&self, key: &str) -> io::Result<()> {
-        let path = self.0.join(key);
+        let path = self.root.join(key);
         if present(fs::remove_file(&path))?.is_some() {
             sync_parent(&path)?;
         }
@@ -85,7 +109,7 @@ fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 /// A synced file whose name begins with that of `path`, so that `prune` knows it if it is left behind.
-fn written_beside(path: &Path, bytes: &[u8]) -> io::Result<NamedTempFile> {
+fn written_beside(path: &Path, bytes: &[u8], mode: u32) -> io::Result<NamedTempFile> {
     let (directory, name) = path
         .parent()
         .zip(path.file_name())
@@ -94,6 +118,7 @@ fn written_beside(path: &Path, bytes: &[u8]) -> io::Result<NamedTempFile> {
     let prefix = format!("{}.part-", name.to_string_lossy());
     let mut file = tempfile::Builder::new()
         .prefix(&prefix)
+        .permissions(fs::Permissions::from_mode(mode))
         .tempfile_in(directory)?;
     file.as_file_mut().write_all(bytes)?;
     file.as_file().sync_all()?;

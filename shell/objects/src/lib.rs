@@ -1,6 +1,6 @@
-//! Objects in a directory or in a bucket of S3, Google or Azure, for backups and for tiered storage.
+//! Objects in a directory or in a bucket of S3, Google or Azure, for backups, tables and tiered storage.
 //!
-//! A backup calls a [`Store`], which waits and repeats. A node hands the requests of `chronik_tier` to [`Objects`], which tries each
+//! A backup or a table calls a [`Store`], which waits and repeats. A node hands the requests of `chronik_tier` to [`Objects`], which tries each
 //! once, on threads of its own.
 //!
 //! **Invariant**: a node asks the platform for keys only with
@@ -11,10 +11,12 @@ mod bucket;
 mod directory;
 mod pool;
 mod settings;
+mod spooled;
 mod store;
 #[cfg(test)]
 mod tests;
 
-pub use pool::Objects;
+pub use pool::{Objects, give_way};
 pub use settings::Settings;
-pub use store::{MAX_FILE_BYTES, Store, of_backup, of_tier};
+pub use spooled::Spooled;
+pub use store::{MAX_FILE_BYTES, Store, of_backup, of_table, of_tier};

@@ -94,7 +94,7 @@ impl fmt::Debug for Objects {
 }
 
 /// Lowers the priority of this thread. Only Linux has a nice value for each thread.
-pub(crate) fn give_way() {
+pub fn give_way() {
     if cfg!(target_os = "linux") {
         rustix::process::nice(NICENESS).unwrap_or_default();
     }

@@ -1,11 +1,13 @@
 //! Files by key, in a directory or a bucket, and which of the two an address names.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 use std::{fmt, io};
 
+use bytes::Bytes;
 use chronik_tier::{ObjectData, ObjectError, ObjectOp};
-use chronik_tls::without_password;
+use chronik_tls::{HttpRequest, without_password};
 
 use crate::Settings;
 use crate::bucket::Bucket;
@@ -37,6 +39,26 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// Replaces a file that is there.
     fn put(&self, key: &str, bytes: &[u8]) -> io::Result<()>;
 
+    /// The same without a copy, for a large file.
+    fn put_shared(&self, key: &str, bytes: Bytes) -> io::Result<()> {
+        self.put(key, &bytes)
+    }
+
+    /// These bytes of a file, which must have them. `None` if there is no such file.
+    fn get_range(&self, _key: &str, _range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// The headers that sign a request to another `service` of AWS at `url`, with the keys and the region of this bucket.
+    fn sign(
+        &self,
+        _service: &str,
+        _url: &str,
+        _request: HttpRequest<'_>,
+    ) -> io::Result<Vec<(String, Vec<u8>)>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// `false` if a file is there: it stays as it is.
     fn put_new(&self, key: &str, bytes: &[u8]) -> io::Result<bool>;
 
@@ -62,6 +84,7 @@ pub trait Store: fmt::Debug + Send + Sync {
 pub(crate) enum User {
     /// With the time that the server may be silent.
     Backup(Duration),
+    Table,
     Tier,
 }
 
@@ -81,6 +104,14 @@ pub fn of_tier(settings: &Settings) -> Result<Box<dyn Store>, String> {
     open(settings, User::Tier)
 }
 
+/// The store of tables. Its files in a directory are for other users too, as far as the umask allows. Nothing is sent yet.
+///
+/// # Errors
+/// What is wrong with the address, or missing in the settings and the environment.
+pub fn of_table(settings: &Settings) -> Result<Box<dyn Store>, String> {
+    open(settings, User::Table)
+}
+
 fn open(settings: &Settings, user: User) -> Result<Box<dyn Store>, String> {
     let place = settings.url.as_str();
     let shown = without_password(place);
@@ -98,13 +129,16 @@ fn open(settings: &Settings, user: User) -> Result<Box<dyn Store>, String> {
             Some(why) => Err(format!(
                 "{place:?} {why}. For a directory of that name, write ./{place}"
             )),
-            None => Ok(Box::new(Directory(place.into()))),
+            None => Ok(Box::new(Directory::new(place, user))),
         },
-        (Some(("file", path)), User::Tier) if path.starts_with('/') => {
-            Ok(Box::new(Directory(path.into())))
+        (Some(("file", path)), User::Tier | User::Table) if path.starts_with('/') => {
+            Ok(Box::new(Directory::new(path, user)))
         }
         (_, User::Tier) => Err(format!(
             "{shown:?} is no place for tiered storage: give a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
+        )),
+        (_, User::Table) => Err(format!(
+            "{shown:?} is no place for tables: give a directory, s3://BUCKET/PREFIX or gs://BUCKET/PREFIX"
         )),
         (_, User::Backup(_)) => Err(format!(
             "{shown:?} is no place for a backup: give a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"

@@ -11,6 +11,7 @@ use chronik_cli::mirror::MirrorCommand;
 use chronik_cli::remote::RemoteCommand;
 use chronik_cli::{ClientCommand, GlobalArgs, OutputFormat};
 use chronik_settings::ServerFlags;
+use chronik_table_commands::TablesCommand;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
@@ -73,6 +74,8 @@ enum Command {
     Mirror(MirrorCommand),
     #[command(subcommand)]
     Remote(RemoteCommand),
+    #[command(flatten)]
+    Tables(TablesCommand),
 }
 
 /// A command line that was understood.
@@ -98,6 +101,8 @@ pub(crate) enum Invocation {
     Mirror(MirrorCommand, GlobalArgs),
     /// Run a command of `remote`.
     Remote(RemoteCommand, GlobalArgs),
+    /// Run `sql`, or a command of `table`.
+    Tables(TablesCommand, GlobalArgs),
     /// Print [`completions`].
     Completions(Shell),
     /// Print [`VERSION_LINE`] behind the name of the program.
@@ -212,7 +217,7 @@ fn invocation(mut cli: Cli) -> Result<Invocation, clap::Error> {
         Command::Completions { shell } => Ok(Invocation::Completions(shell)),
         Command::Ready => Ok(Invocation::Ready),
         Command::Version => Ok(Invocation::Version),
-        Command::Client(_) | Command::Backup(_) | Command::Mirror(_) | Command::Remote(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
+        Command::Client(_) | Command::Backup(_) | Command::Mirror(_) | Command::Remote(_) | Command::Tables(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
             ErrorKind::ArgumentConflict,
             "server flags such as --kafka-port go with `standalone` or `start`; client commands \
              find their cluster with --brokers",
@@ -221,6 +226,7 @@ fn invocation(mut cli: Cli) -> Result<Invocation, clap::Error> {
         Command::Backup(command) => Ok(Invocation::Backup(command, cli.client)),
         Command::Mirror(command) => Ok(Invocation::Mirror(command, cli.client)),
         Command::Remote(command) => Ok(Invocation::Remote(command, cli.client)),
+        Command::Tables(command) => Ok(Invocation::Tables(command, cli.client)),
     }
 }
 

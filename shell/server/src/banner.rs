@@ -42,6 +42,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) registry: Option<SocketAddr>,
     /// Address of the REST port.
     pub(crate) rest: Option<SocketAddr>,
+    /// Address of the catalog port.
+    pub(crate) catalog: Option<SocketAddr>,
     /// The ports that speak TLS.
     pub(crate) tls: &'a [TlsPort],
     /// ACLs decide who may read and write.
@@ -70,6 +72,7 @@ pub(crate) fn announce(ready: &Ready<'_>) {
         search: bound(Place::Search),
         registry: bound(Place::Registry),
         rest: bound(Place::Rest),
+        catalog: bound(Place::Catalog),
         tls: &config.tls,
         has_authorizer: Authorizer::of(&config.static_broker).is_some(),
         // The stdout of an ephemeral server has one line.
@@ -101,6 +104,7 @@ impl Banner<'_> {
                 search = self.search.map(tracing::field::display),
                 registry = self.registry.map(tracing::field::display),
                 rest = self.rest.map(tracing::field::display),
+                catalog = self.catalog.map(tracing::field::display),
                 ready_ms = u64::try_from(self.ready_after.as_millis()).unwrap_or(u64::MAX),
                 "ready"
             );
@@ -125,14 +129,15 @@ impl Banner<'_> {
         }
     }
 
-    /// Where this machine reaches the ports of metrics, search, the registry and REST.
-    pub(crate) fn urls(&self) -> [Option<String>; 4] {
+    /// Where this machine reaches the ports of metrics, search, the registry, REST and the catalog.
+    pub(crate) fn urls(&self) -> [Option<String>; 5] {
         let url = |place, address| format!("{}://{}", self.scheme(place), Reachable(address));
         [
             self.http.map(|it| url(Place::Metrics, it)),
             self.search.map(|it| url(Place::Search, it)),
             self.registry.map(|it| url(Place::Registry, it)),
             self.rest.map(|it| url(Place::Rest, it)),
+            self.catalog.map(|it| url(Place::Catalog, it)),
         ]
     }
 
@@ -208,7 +213,7 @@ impl fmt::Display for Banner<'_> {
                 "  kafka   {bound}  ({name}advertised {advertised}{hint})"
             )?;
         }
-        let [http, search, registry, rest] = self.urls();
+        let [http, search, registry, rest, catalog] = self.urls();
         if let Some(http) = http {
             writeln!(
                 f,
@@ -224,6 +229,9 @@ impl fmt::Display for Banner<'_> {
         }
         if let Some(rest) = rest {
             writeln!(f, "  rest    {rest}   /topics")?;
+        }
+        if let Some(catalog) = catalog {
+            writeln!(f, "  catalog {catalog}   /v1/config")?;
         }
         write!(f, "  ready in {} ms.", self.ready_after.as_millis())?;
         self.suggest_commands(f)
@@ -401,6 +409,7 @@ mod tests {
             search: None,
             registry: None,
             rest: None,
+            catalog: None,
             tls: &[],
             has_authorizer: false,
             in_container: false,

@@ -33,7 +33,7 @@ pub(crate) fn line_of_node(ready: &Ready<'_>, banner: &Banner<'_>) -> Value {
     let listeners = banner.listeners.iter();
     let listeners = listeners.map(|it| (it.name.clone(), json!(it.advertised.to_string())));
     let cluster = ready.config.cluster.as_ref();
-    let [http, search, registry, rest] = banner.urls();
+    let [http, search, registry, rest, catalog] = banner.urls();
     json!({
         "bootstrap_servers": banner.listeners.first().map(|it| it.advertised.to_string()),
         "cluster_id": banner.cluster_id,
@@ -48,6 +48,7 @@ pub(crate) fn line_of_node(ready: &Ready<'_>, banner: &Banner<'_>) -> Value {
             "search": search,
             "registry": registry,
             "rest": rest,
+            "catalog": catalog,
         }],
     })
 }

@@ -35,6 +35,8 @@ const VALUES: &[&str] = &[
     "*",
     "other",
     "payload",
+    "text",
+    "upsert",
     "RecordNameStrategy",
 ];
 
@@ -118,6 +120,8 @@ fn names_in_code() -> BTreeSet<String> {
         "core/model/src/usage.rs",
         "core/shard/src/throttle.rs",
         "features/schemas/client/src/outside.rs",
+        "features/table/client/src/rest.rs",
+        "features/table/client/src/warehouse.rs",
         "shell/tls/src/settings.rs",
     ] {
         own += &code_of(&repository().join(file));

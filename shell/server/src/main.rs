@@ -58,6 +58,7 @@ fn main() -> ExitCode {
         }
         Invocation::Mirror(command, globals) => chronik_cli::mirror::run(&command, &globals),
         Invocation::Remote(command, globals) => chronik_cli::remote::run(&command, &globals),
+        Invocation::Tables(command, globals) => chronik_table_commands::run(&command, &globals),
         Invocation::Completions(shell) => print(&args::completions(shell)),
         Invocation::Version => print(format!("chronik-server {}\n", args::VERSION_LINE).as_bytes()),
     }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 pub(crate) const PRODUCT: [&str; 5] = ["client", "commands", "core", "features", "shell"];
 
 /// The crates that only the server is made of: the name under which each logs, and its folder.
-pub(crate) const SERVER_CRATES: [(&str, &str); 13] = [
+pub(crate) const SERVER_CRATES: [(&str, &str); 14] = [
     ("broker", "shell/broker"),
     ("console", "features/console"),
     ("disk", "shell/disk"),
@@ -29,6 +29,7 @@ pub(crate) const SERVER_CRATES: [(&str, &str); 13] = [
     ("search", "features/search/service"),
     ("server", "shell/server"),
     ("settings", "shell/settings"),
+    ("table", "features/table/service"),
 ];
 
 #[test]

@@ -10,6 +10,7 @@ use chronik_registry_service::Registry;
 use chronik_rest::Rest;
 use chronik_search_service::Search;
 use chronik_settings::ServerConfig;
+use chronik_table_service::Tables;
 
 /// All services of a node, by their ports.
 pub(crate) fn ports(node: &Arc<dyn Node>, config: &ServerConfig) -> Vec<Port> {
@@ -38,5 +39,6 @@ pub(crate) fn ports(node: &Arc<dyn Node>, config: &ServerConfig) -> Vec<Port> {
         Port::for_search(config, vec![Arc::new(Search::new(node, config))]),
         Port::for_registry(config, vec![Arc::new(Registry::new(node, config))]),
         Port::for_rest(config, rest.collect()),
+        Port::for_catalog(config, vec![Arc::new(Tables::new(node, config))]),
     ]
 }

@@ -77,6 +77,7 @@ pub(super) struct Addresses {
     search: Option<String>,
     registry: Option<String>,
     rest: Option<String>,
+    catalog: Option<String>,
 }
 
 /// One of `[[peers]]`.
@@ -126,6 +127,7 @@ fn translate(
     set("search.listener", parsed.bind.search.clone());
     set("registry.listener", parsed.bind.registry.clone());
     set("rest.listener", parsed.bind.rest.clone());
+    set("catalog.listener", parsed.bind.catalog.clone());
     set("listeners", parsed.bind.kafka.as_deref().map(plaintext));
     let listed = match &cluster {
         Some(cluster) => cluster.kafka.as_deref(),
@@ -197,6 +199,7 @@ impl Addresses {
             ("search", &self.search),
             ("registry", &self.registry),
             ("rest", &self.rest),
+            ("catalog", &self.catalog),
         ];
         all.into_iter()
             .filter_map(|(name, address)| Some((name, address.as_deref()?)))
@@ -342,7 +345,7 @@ const TOP_NAMES: &[&str] = &[
     "config",
 ];
 const ADDRESS_NAMES: &[&str] = &[
-    "kafka", "wal", "raft", "metrics", "search", "registry", "rest",
+    "kafka", "wal", "raft", "metrics", "search", "registry", "rest", "catalog",
 ];
 const PEER_NAMES: &[&str] = &["id", "kafka", "wal", "raft"];
 

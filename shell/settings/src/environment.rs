@@ -34,6 +34,8 @@ pub(super) struct Environment {
     pub(super) registry_port: Option<u16>,
     /// Stands in for `--rest-port`.
     pub(super) rest_port: Option<u16>,
+    /// Stands in for `--catalog-port`.
+    pub(super) catalog_port: Option<u16>,
     /// Stands in for `--advertise`.
     pub(super) advertise: Option<Advertise>,
     /// Whether this process is in a container, whose ports others publish as they see fit.
@@ -169,6 +171,7 @@ fn special(environment: &mut Environment, name: &str, value: &str) -> Option<Res
         "CHRONIK_SEARCH_PORT" => port(value).map(|port| environment.search_port = Some(port)),
         "CHRONIK_REGISTRY_PORT" => port(value).map(|port| environment.registry_port = Some(port)),
         "CHRONIK_REST_PORT" => port(value).map(|port| environment.rest_port = Some(port)),
+        "CHRONIK_CATALOG_PORT" => port(value).map(|port| environment.catalog_port = Some(port)),
         "CHRONIK_ADVERTISE" => value
             .parse()
             .map(|advertise| environment.advertise = Some(advertise)),

@@ -29,6 +29,9 @@ pub struct ServerFlags {
     /// Port to produce and consume over HTTP, with the API of Confluent's REST Proxy; 0 for any free one [default: none].
     #[arg(long, value_name = "PORT")]
     pub rest_port: Option<u16>,
+    /// Port for the Iceberg REST catalog of the tables; 0 for any free one [default: none].
+    #[arg(long, value_name = "PORT")]
+    pub catalog_port: Option<u16>,
     /// Where everything is stored [default: ./chronik-data].
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
@@ -68,6 +71,7 @@ impl ServerFlags {
             search_port: self.search_port.or(earlier.search_port),
             registry_port: self.registry_port.or(earlier.registry_port),
             rest_port: self.rest_port.or(earlier.rest_port),
+            catalog_port: self.catalog_port.or(earlier.catalog_port),
             data_dir: self.data_dir.or(earlier.data_dir),
             node_id: self.node_id.or(earlier.node_id),
             advertise: self.advertise.or(earlier.advertise),

@@ -121,12 +121,11 @@ fn load_from(
     let attachable = remote::attachable(&settings, &mut failure);
     failure.unless_any(())?;
 
-    let limit = cgroup::memory_limit(read_file);
-    let machine_bytes = cgroup::machine_bytes(read_file);
-    let sizing = Sizing::of(&settings, limit, machine_bytes, remote.memory_bytes());
+    let sizing = sizing(&settings, &remote, read_file);
     let static_broker = static_broker(&settings, &data_dir, &sizing, &remote);
     let search_port = flags.search_port.or(environment.search_port);
     let registry_port = flags.registry_port.or(environment.registry_port);
+    let catalog_port = flags.catalog_port.or(environment.catalog_port);
     let address = |key, port| http::optional_address(&settings, key, port, &listeners);
     let given = Given {
         settings: &settings,
@@ -143,6 +142,7 @@ fn load_from(
         search: address("search.listener", search_port),
         registry: address("registry.listener", registry_port),
         rest: address("rest.listener", flags.rest_port.or(environment.rest_port)),
+        catalog: address("catalog.listener", catalog_port),
         listeners,
         broker: BrokerConfig::resolve(&Layers::of_static(&static_broker)),
         static_broker,
@@ -154,6 +154,19 @@ fn load_from(
         warnings: environment.warnings,
     };
     ephemeral::keep_alone(given.choose(cluster, list)?, flags)
+}
+
+/// Tiered storage and tables take their memory beside the budget.
+fn sizing(
+    settings: &Settings,
+    remote: &Remote,
+    read_file: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
+) -> Sizing {
+    let tables = settings.text("chronik.table.url");
+    let of_tables = tables.and_then(|_| parsed(settings, "chronik.table.memory.bytes"));
+    let beside = remote.memory_bytes() + of_tables.unwrap_or(0);
+    let limit = cgroup::memory_limit(read_file);
+    Sizing::of(settings, limit, cgroup::machine_bytes(read_file), beside)
 }
 
 /// The values that the machines read: the settings, and what the process has chosen for them.
@@ -183,6 +196,7 @@ struct Given<'a> {
     search: Option<HostPort>,
     registry: Option<HostPort>,
     rest: Option<HostPort>,
+    catalog: Option<HostPort>,
     static_broker: BTreeMap<String, String>,
     broker: BrokerConfig,
     sizing: Sizing,
@@ -232,6 +246,7 @@ impl Given<'_> {
             search: self.search.clone(),
             registry: self.registry.clone(),
             rest: self.rest.clone(),
+            catalog: self.catalog.clone(),
             tls,
             logins,
             static_broker: self.static_broker.clone(),

@@ -57,6 +57,11 @@ impl Network {
                     "a node that is only a controller has no records: open the REST port on a broker",
                 ));
             }
+            if given.catalog.is_some() {
+                return Err(ConfigFailure::invalid(
+                    "a node that is only a controller has no tables: open the catalog port on a broker",
+                ));
+            }
             listeners.clear();
             cluster.broker_listener = None;
         }

@@ -36,6 +36,8 @@ pub struct ServerConfig {
     pub registry: Option<HostPort>,
     /// Where records are produced and consumed over HTTP, if at all.
     pub rest: Option<HostPort>,
+    /// Where the catalog of the tables is served over HTTP, if at all.
+    pub catalog: Option<HostPort>,
     /// The listeners that speak TLS.
     pub tls: Vec<TlsPort>,
     /// The listeners that have SASL, and this node's own logins.
@@ -112,6 +114,7 @@ impl ServerConfig {
             ("search.listener", self.search.as_ref()),
             ("registry.listener", self.registry.as_ref()),
             ("rest.listener", self.rest.as_ref()),
+            ("catalog.listener", self.catalog.as_ref()),
         ] {
             let shown = address.map(|it| (name.to_owned(), it.to_string()));
             self.static_broker.extend(shown);

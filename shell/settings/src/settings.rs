@@ -271,9 +271,8 @@ fn check_form(name: &str, value: &str) -> Result<(), String> {
             super::console::check_origins(value)
         }
         "log.level" => crate::parse_level(value).map(drop),
-        "metrics.listener" | "registry.listener" | "rest.listener" | "search.listener" => {
-            parsed::<super::HostPort>(value)
-        }
+        "catalog.listener" | "metrics.listener" | "registry.listener" | "rest.listener"
+        | "search.listener" => parsed::<super::HostPort>(value),
         "registry.topic" => match chronik_model::TopicName::new(value) {
             Ok(name) if name.is_internal() => Err("that topic belongs to the cluster".to_owned()),
             checked => checked.map(drop).map_err(|it| it.to_string()),

@@ -19,6 +19,7 @@ const METRICS: &str = "METRICS";
 const SEARCH: &str = "SEARCH";
 const REGISTRY: &str = "REGISTRY";
 const REST: &str = "REST";
+const CATALOG: &str = "CATALOG";
 
 /// A listener name with TLS.
 #[derive(Debug, Clone)]
@@ -52,6 +53,8 @@ pub enum Place {
     Registry,
     /// The REST port.
     Rest,
+    /// The catalog port.
+    Catalog,
 }
 
 impl TlsPort {
@@ -179,7 +182,7 @@ fn check_builders(settings: &Settings, failure: &mut ConfigFailure) {
     }
 }
 
-/// Unless the map names them, search, the registry and REST are as well protected as the first listener: they give out its records.
+/// Unless the map names them, the ports beside that of metrics are as well protected as the first listener: they give out its records.
 fn add_http(
     given: &Given<'_>,
     network: &Network,
@@ -190,8 +193,12 @@ fn add_http(
     let search = given.search.as_ref().map(|_| (SEARCH, Place::Search));
     let registry = given.registry.as_ref().map(|_| (REGISTRY, Place::Registry));
     let rest = given.rest.as_ref().map(|_| (REST, Place::Rest));
+    let catalog = given.catalog.as_ref().map(|_| (CATALOG, Place::Catalog));
     let metrics = Some((METRICS, Place::Metrics));
-    for (name, place) in [search, registry, rest, metrics].into_iter().flatten() {
+    for (name, place) in [search, registry, rest, catalog, metrics]
+        .into_iter()
+        .flatten()
+    {
         let is_taken = network.listeners.iter().any(|it| it.name == name);
         match protocols.get(name).filter(|_| !is_taken).map(String::as_str) {
             Some("PLAINTEXT") => {}

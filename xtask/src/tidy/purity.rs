@@ -65,6 +65,8 @@ const UNSAFE_FILES: &[&str] = &[
     "shell/broker/src/allocator.rs",
     // Fills memory that was not zeroed first.
     "shell/broker/src/event_loop/receive.rs",
+    // Maps a file, to upload it without a copy in memory.
+    "shell/objects/src/spooled.rs",
     // Asks for ids that are 0 in a PID namespace, where rustix panics.
     "commands/src/terminal.rs",
     // Wraps the system's allocator, to count what an input takes.

@@ -18,6 +18,7 @@ mod schemas;
 mod share;
 mod streams;
 mod subscription;
+mod table;
 mod tiering;
 mod topic_config;
 mod topic_keys;
@@ -50,6 +51,7 @@ pub use schemas::{SchemaDecode, SchemaValidation, SubjectStrategy, ValidationLev
 pub use share::{DeadLetters, ShareConfig, ShareOffsetReset, ShareSettings};
 pub use streams::StreamsSettings;
 pub use subscription::{Selector, Subscription, describe_subscription, subscription_key};
+pub use table::{TableFormat, TopicTable};
 pub use tiering::{RemoteSettings, TopicTiering};
 pub use topic_config::{TimestampType, TopicCompression, TopicConfig};
 pub use topic_keys::{topic_key, topic_keys};

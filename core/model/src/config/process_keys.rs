@@ -21,6 +21,8 @@ const LOG_FORMATS: &[&str] = &["auto", "text", "json"];
 const MOST_MS: i64 = u32::MAX as i64;
 
 config_keys! { PROCESS:
+    "catalog.listener" String [] ANY, ReadOnly Honoured
+        "Address for the Iceberg REST catalog of the tables, as host:port. If it is unset, there is no catalog port.";
     "chronik.cores" Int ["0"] between(0, 1024), ReadOnly Honoured
         "Cores for which the server starts threads. 0 means all that its CPU affinity and the CPU limit of its cgroup allow.";
     "chronik.memory.state.bytes" Long ["0"] at_least(0), ReadOnly Honoured
@@ -37,6 +39,36 @@ config_keys! { PROCESS:
         "The bucket of tiered storage: s3://BUCKET/PREFIX, gs://, az://, or a directory that all nodes share. It must be the same on all nodes.";
     "chronik.removed.exit.enable" Boolean ["true"] ANY, ReadOnly Honoured
         "Ends the process of a node that was removed from its cluster. With false it stays up and ready without serving, for supervisors that would start it again.";
+    "chronik.table.catalog.credential" Password [] ANY, ReadOnly Honoured
+        "OAuth client of the outside catalog, as id:secret.";
+    "chronik.table.catalog.oauth2.server.uri" String [] ANY, ReadOnly Honoured
+        "Token endpoint for chronik.table.catalog.credential. If it is unset, the catalog itself is asked.";
+    "chronik.table.catalog.scope" String ["catalog"] ANY, ReadOnly Honoured
+        "OAuth scope for chronik.table.catalog.credential.";
+    "chronik.table.catalog.signing.name" String [] ANY, ReadOnly Honoured
+        "Signs requests to the outside catalog with SigV4 for this service, such as glue, with the keys and the region of the tables' bucket.";
+    "chronik.table.catalog.token" Password [] ANY, ReadOnly Honoured
+        "Fixed bearer token for the outside catalog.";
+    "chronik.table.catalog.url" String [] ANY, ReadOnly Honoured
+        "An outside Iceberg REST catalog that takes the commits, without /v1. If it is unset, tables are committed in their own folders.";
+    "chronik.table.catalog.warehouse" String [] ANY, ReadOnly Honoured
+        "The warehouse that the outside catalog is asked for.";
+    "chronik.table.delete.delay.ms" Long ["86400000"] at_least(1_000), ReadOnly Honoured
+        "Milliseconds that a table's file stays at least when no snapshot names it. It must exceed your longest query, and chronik.table.lag.ms.";
+    "chronik.table.memory.bytes" Long ["67108864"] at_least(8 << 20), ReadOnly Honoured
+        "Memory that the node's table writers share, half for rows and half for the keys of upsert tables. It comes on top of chronik.memory.bytes.";
+    "chronik.table.namespace" String ["kafka"] ANY, ReadOnly Honoured
+        "The Iceberg namespace of the tables, and their folder below chronik.table.url.";
+    "chronik.table.storage.aws.access.key.id" Password [] ANY, ReadOnly Honoured
+        "Access key for the tables' bucket. If it is unset, AWS_ACCESS_KEY_ID applies.";
+    "chronik.table.storage.aws.secret.access.key" Password [] ANY, ReadOnly Honoured
+        "The secret of that access key.";
+    "chronik.table.storage.s3.endpoint.url" String [] ANY, ReadOnly Honoured
+        "Server of the tables' bucket. If it is unset, AWS_ENDPOINT_URL applies.";
+    "chronik.table.storage.s3.region" String [] ANY, ReadOnly Honoured
+        "Region of the tables' bucket. If it is unset, AWS_REGION applies.";
+    "chronik.table.url" String [] ANY, ReadOnly Honoured
+        "Where tables are stored: s3://BUCKET/PREFIX, gs://, or a directory that all nodes share. It must be the same on all nodes.";
     "cluster.id" String [] ANY, ReadOnly Honoured
         "Id of the cluster. If it is unset, the node takes the id in its data directory, or a new cluster chooses one.";
     "console.anonymous.records.enable" Boolean ["false"] ANY, ReadOnly Honoured

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::validate::{list_items, validate};
-use super::{ConfigKey, Layers, SchemaDecode, SchemaValidation, TopicTiering, topic_key};
+use super::{
+    ConfigKey, Layers, SchemaDecode, SchemaValidation, TopicTable, TopicTiering, topic_key,
+};
 
 /// The effective values of one topic. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq)]
@@ -61,6 +63,8 @@ pub struct TopicConfig {
     pub segment_bytes: u64,
     /// Age at which a segment closes.
     pub segment_ms: i64,
+    /// Whether and how it is written to a table.
+    pub table: TopicTable,
     /// `leader.replication.throttled.replicas`: `partition:broker` pairs, or `*`.
     pub throttled_leaders: BTreeSet<String>,
     /// `follower.replication.throttled.replicas`, in the same form.
@@ -131,6 +135,7 @@ impl TopicConfig {
             search_index: topic.is_on("chronik.search.enable"),
             segment_bytes: topic.number("segment.bytes"),
             segment_ms: topic.number("segment.ms"),
+            table: TopicTable::of(&topic),
             throttled_leaders: topic.items("leader.replication.throttled.replicas"),
             throttled_followers: topic.items("follower.replication.throttled.replicas"),
             tiering: TopicTiering::resolve(overrides, layers),
@@ -266,6 +271,12 @@ mod tests {
             schema_decode: SchemaDecode::Auto,
             schema_validation: SchemaValidation::default(),
             search_index: false,
+            table: TopicTable {
+                is_enabled: false,
+                format: crate::config::TableFormat::Binary,
+                lag_ms: 60_000,
+                is_upsert: false,
+            },
             segment_bytes: 1 << 30,
             segment_ms: week,
             throttled_leaders: BTreeSet::new(),

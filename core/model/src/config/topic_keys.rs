@@ -32,6 +32,14 @@ config_keys! { TOPIC:
     "chronik.search.enable" Boolean ["false"] ANY, PerTopic Honoured
         "Keeps an index of the topic's words, keys and headers, so that a search reads little; without it a search scans."
         <- "chronik.search.enable" Same;
+    "chronik.table.enable" Boolean ["false"] ANY, PerTopic Honoured
+        "Writes the topic to an Apache Iceberg table below chronik.table.url.";
+    "chronik.table.format" String ["binary"] Validator::OneOf(&["binary", "text", "json"]), PerTopic Honoured
+        "How the table reads values that name no schema: as one column of binary or of text, or as json by the latest JSON Schema of the subject TOPIC-value.";
+    "chronik.table.lag.ms" Long ["60000"] between(0, 3_600_000), PerTopic Honoured
+        "Milliseconds between two commits to the table, and so the time that a record may wait for its row.";
+    "chronik.table.mode" String ["append"] Validator::OneOf(&["append", "upsert"]), PerTopic Honoured
+        "With append the table has a row for each record, and with upsert one for each key. A table keeps the mode that it was created with.";
     "cleanup.policy" List ["delete"] Validator::ListOf(CLEANUP_POLICIES), PerTopic Honoured(NextCheck)
         "How old records are removed: delete drops whole segments, compact keeps the newest record of each key, and an empty list keeps everything."
         <- "log.cleanup.policy" Same;

@@ -61,6 +61,7 @@ impl Form<'_> {
             Self::Key("remote.copy.lag.ms" | "sasl.oauthbearer.allow.unverified.audience") => Some(Level::TWO),
             Self::Key("sasl.oauthbearer.allow.unverified.issuer" | "streams.assignor.name") => Some(Level::TWO),
             Self::Key("streams.rack.aware.assignment.tags") => Some(Level::TWO),
+            Self::Key("chronik.table.enable" | "chronik.table.format" | "chronik.table.lag.ms" | "chronik.table.mode") => Some(Level::TWO),
             Self::Field("tiered mirror") => Some(Level::TWO),
             Self::Field("restored id") => Some(Level::TWO),
             Self::Field("lag") => Some(Level::TWO),

@@ -89,6 +89,7 @@ pub(super) fn store_sampler(
         let mut sample = StoreSample {
             mirrored: Vec::new(),
             mirrors: Vec::new(),
+            tables: Vec::new(),
             remote: hub.remote_status(view.as_deref()),
             registry: chronik_metrics::RegistrySample::default(),
             rest: chronik_metrics::RestSample::default(),

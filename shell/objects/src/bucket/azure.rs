@@ -63,6 +63,7 @@ pub(super) fn open(container: &str, given: &Given<'_>) -> Result<Cloud, String> 
         .with_credentials(keys)
         .with_http_connector(transport.clone());
     Ok(Cloud {
+        signer: None,
         library: Box::new(Container {
             library: library.build().map_err(|error| error.to_string())?,
             account,

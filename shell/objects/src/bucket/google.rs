@@ -33,6 +33,7 @@ pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
         .with_http_connector(transport.clone())
         .with_retry(no_retries());
     Ok(Cloud {
+        signer: None,
         library: Box::new(library.build().map_err(|error| error.to_string())?),
         transport,
         names: Names {

@@ -2,11 +2,14 @@
 
 mod key_file;
 
+use std::io;
 use std::sync::Arc;
 
+use chronik_tls::HttpRequest;
 use object_store::StaticCredentialProvider;
 use object_store::aws::{
-    AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvider, Checksum,
+    AmazonS3Builder, AmazonS3ConfigKey as Key, AwsAuthorizer, AwsCredential, AwsCredentialProvider,
+    Checksum,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -42,6 +45,36 @@ const PLATFORM: [(&str, Key); 8] = [
     ("AWS_EC2_METADATA_SERVICE_ENDPOINT", Key::MetadataEndpoint),
 ];
 
+/// Signs requests to other services of AWS.
+#[derive(Debug)]
+pub(super) struct Signer {
+    keys: AwsCredentialProvider,
+    region: String,
+}
+
+impl Signer {
+    /// See [`crate::Store::sign`].
+    pub(super) async fn sign(
+        &self,
+        service: &str,
+        url: &str,
+        request: HttpRequest<'_>,
+    ) -> io::Result<Vec<(String, Vec<u8>)>> {
+        let keys = self.keys.get_credential().await?;
+        let head = http::Request::builder()
+            .method(request.method)
+            .uri(format!("{url}{}", request.path));
+        let mut signed = head
+            .body(request.body.to_vec().into())
+            .map_err(io::Error::other)?;
+        AwsAuthorizer::new(&keys, service, &self.region).try_authorize(&mut signed, None)?;
+        let headers = signed.headers().iter();
+        Ok(headers
+            .map(|(name, value)| (name.to_string(), value.as_bytes().to_vec()))
+            .collect())
+    }
+}
+
 /// # Errors
 /// Which setting or variable is missing or wrong.
 pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
@@ -71,6 +104,10 @@ pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
     let path_style = path_style.as_ref().map(Value::flag).transpose()?;
     let url = address(bucket, &region, endpoint.as_ref(), path_style)?;
     let transport = Transport::to(&url, given.user, || authorities(given))?;
+    let signer = Signer {
+        keys: Arc::clone(&keys),
+        region: region.text.clone(),
+    };
     let mut library = AmazonS3Builder::new()
         .with_bucket_name(bucket)
         .with_region(region.text)
@@ -94,6 +131,7 @@ pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
         },
         has_session_token,
         storage_class: storage_class(given)?,
+        signer: Some(signer),
     })
 }
 

@@ -24,6 +24,8 @@ use crate::store::{MAX_FILE_BYTES, User};
 const TRANSFER_TIME: Duration = Duration::from_secs(300);
 /// The same for tiered storage. An object takes that long at 5 kB/s.
 const TIER_TRANSFER_TIME: Duration = Duration::from_secs(3_600);
+/// How long the server of tables may be silent.
+const TABLE_SILENCE: Duration = Duration::from_secs(15);
 /// Tiered storage gives each request a time of its own, which is shorter.
 const TIER_SILENCE: Duration = Duration::from_secs(300);
 /// For tiered storage, the size of any answer but the bytes that were asked for. A listing has up to 1 MB.
@@ -53,6 +55,7 @@ impl Transport {
     ) -> Result<Self, String> {
         let (silence, transfer_time) = match user {
             User::Backup(timeout) => (timeout, TRANSFER_TIME),
+            User::Table => (TABLE_SILENCE, TRANSFER_TIME),
             User::Tier => (TIER_SILENCE, TIER_TRANSFER_TIME),
         };
         let http = Http::to(url, || Ok([system_roots(), also_trusted()?].concat()))?;
@@ -149,6 +152,7 @@ impl Transport {
     ) -> Result<Vec<u8>, Failure> {
         let (most_bytes, bound) = match self.user {
             User::Backup(_) => (MAX_FILE_BYTES, "any file of a backup has"),
+            User::Table => (part.unwrap_or(MAX_FILE_BYTES), "it was asked for"),
             User::Tier => (part.unwrap_or(MAX_TIER_TEXT_BYTES), "it was asked for"),
         };
         // The caller has reserved the memory of a part, and a buffer that grows would take up to twice as much.
@@ -171,7 +175,10 @@ impl Transport {
 
     fn silent(&self) -> Failure {
         let (host, silence) = (&self.host, self.silence);
-        let said = format!("{host} is silent for {silence:?}. Check it, or raise --timeout");
+        let mut said = format!("{host} is silent for {silence:?}");
+        if self.user != User::Table {
+            said += ". Check it, or raise --timeout";
+        }
         Failure::new(said, true)
     }
 

@@ -37,7 +37,7 @@ impl Directory {
             return Err(ObjectError::Failed(format!("{name:?} names no object")));
         }
         self.carry_out(op).unwrap_or_else(|error| {
-            let said = format!("{}: {error}", self.0.display());
+            let said = format!("{}: {error}", self.root.display());
             let refusals = [ErrorKind::PermissionDenied, ErrorKind::ReadOnlyFilesystem];
             Err(match refusals.contains(&error.kind()) {
                 true => ObjectError::Denied(said),
@@ -49,7 +49,7 @@ impl Directory {
     fn carry_out(&self, op: &ObjectOp) -> io::Result<Result<ObjectData, ObjectError>> {
         Ok(match op {
             ObjectOp::Put { name, bytes } => {
-                fs::metadata(&self.0)?;
+                fs::metadata(&self.root)?;
                 replace(self.unfinished(bytes)?, &self.path(name)?)?;
                 Ok(ObjectData::Done)
             }
@@ -59,9 +59,9 @@ impl Directory {
                     false => Err(ObjectError::Exists),
                 }
             }
-            ObjectOp::Get { name, range } => match present(File::open(self.0.join(name)))? {
+            ObjectOp::Get { name, range } => match present(File::open(self.root.join(name)))? {
                 Some(file) => Ok(ObjectData::Bytes(part(&file, range)?)),
-                None => fs::metadata(&self.0).map(|_| Err(ObjectError::Absent))?,
+                None => fs::metadata(&self.root).map(|_| Err(ObjectError::Absent))?,
             },
             ObjectOp::List {
                 prefix,
@@ -74,11 +74,11 @@ impl Directory {
                     limit,
                     found,
                 };
-                listing.enter(&self.0, prefix)?;
+                listing.enter(&self.root, prefix)?;
                 Ok(ObjectData::Listing(listing.found))
             }
             ObjectOp::Delete { name } => {
-                fs::metadata(&self.0)?;
+                fs::metadata(&self.root)?;
                 self.remove(name)?;
                 self.remove_empty_folders(name);
                 Ok(ObjectData::Done)
@@ -89,7 +89,7 @@ impl Directory {
     /// The clocks of nodes may differ, so the new file tells the time. A failure to tidy up is no failure to write.
     fn unfinished(&self, bytes: &[u8]) -> io::Result<NamedTempFile> {
         let folder = self.path(UNFINISHED)?;
-        let file = written_beside(&folder.join("object"), bytes)?;
+        let file = written_beside(&folder.join("object"), bytes, self.mode)?;
         let now = file.as_file().metadata()?.modified()?;
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let changed = entry.metadata().and_then(|it| it.modified());
@@ -103,7 +103,7 @@ impl Directory {
     /// A write that loses its folder to this fails, as any write may.
     fn remove_empty_folders(&self, name: &str) {
         for folder in Path::new(name).ancestors().skip(1) {
-            if folder.as_os_str().is_empty() || fs::remove_dir(self.0.join(folder)).is_err() {
+            if folder.as_os_str().is_empty() || fs::remove_dir(self.root.join(folder)).is_err() {
                 return;
             }
         }

@@ -104,7 +104,7 @@ fn values(key: &ConfigKey) -> String {
 
 /// The sections about brokers, each with how the names of its keys begin.
 #[rustfmt::skip] // A table has one line for each row.
-const SUBJECTS: [(&str, &str); 18] = [
+const SUBJECTS: [(&str, &str); 19] = [
     ("Node and cluster", "broker. chronik.cores chronik.removed. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
     ("Listeners and connections", "advertised. chronik.forwarding. connections. controller.listener. fetch. inter. listener max. security. socket."),
     ("Disk and memory", "chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
@@ -123,6 +123,7 @@ const SUBJECTS: [(&str, &str); 18] = [
     ("Search", "chronik.search. search."),
     ("Schema registry and REST", "chronik.registry. registry. rest."),
     ("Mirrors", "chronik.mirror."),
+    ("Tables", "catalog. chronik.table."),
 ];
 
 /// Where a server starts with something else than the default of the table, which is the one that Kafka reports.

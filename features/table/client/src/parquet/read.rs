@@ -1,0 +1,217 @@
+//! Reading files back: single columns for the keys of an upsert table, and all of them for a merge.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use parquet::basic::Type as Physical;
+use parquet::data_type::{
+    BoolType, ByteArrayType, DataType, DoubleType, FixedLenByteArrayType, FloatType, Int32Type,
+    Int64Type,
+};
+use parquet::errors::{ParquetError, Result};
+use parquet::file::reader::{FileReader as _, SerializedFileReader};
+use parquet::file::writer::SerializedColumnWriter;
+use parquet::schema::types::SchemaDescriptor;
+
+use super::{FileSchema, FileWriter, ParquetFile, if_any};
+
+/// The rows of a column that are in memory at once.
+const BATCH_ROWS: usize = 1024;
+/// A merge joins row groups up to this size before compression.
+const GROUP_BYTES: i64 = 64 << 20;
+
+/// A file that was downloaded.
+pub(crate) struct FileReader(SerializedFileReader<Bytes>);
+
+/// Some rows of one column.
+struct Batch<T> {
+    definitions: Vec<i16>,
+    /// Empty outside lists.
+    repetitions: Vec<i16>,
+    values: Vec<T>,
+    /// The definition level of an entry that has a value.
+    defined: i16,
+}
+
+/// A row group that goes into a merge.
+struct Input<'a> {
+    file: &'a FileReader,
+    group: usize,
+    first_row: u64,
+    /// The positions in the file that are left out, rising.
+    deleted: &'a [u64],
+}
+
+/// The rows of data files with the same columns as one file, each without the rows at its rising positions.
+pub(crate) fn merge(files: &[(FileReader, Vec<u64>)], spool: &Path) -> Result<ParquetFile> {
+    let schema = files[0].0.schema();
+    if files.iter().any(|it| it.0.schema() != schema) {
+        return Err(ParquetError::General(
+            "the files have different columns".to_owned(),
+        ));
+    }
+    let mut writer = FileWriter::new(&FileSchema(schema.root_schema_ptr()), spool)?;
+    for inputs in joined_groups(files) {
+        let mut group = writer.0.next_row_group()?;
+        for (index, column) in schema.columns().iter().enumerate() {
+            let copy = match column.physical_type() {
+                Physical::BOOLEAN => Input::copy::<BoolType>,
+                Physical::INT32 => Input::copy::<Int32Type>,
+                Physical::INT64 | Physical::INT96 => Input::copy::<Int64Type>,
+                Physical::FLOAT => Input::copy::<FloatType>,
+                Physical::DOUBLE => Input::copy::<DoubleType>,
+                Physical::BYTE_ARRAY => Input::copy::<ByteArrayType>,
+                Physical::FIXED_LEN_BYTE_ARRAY => Input::copy::<FixedLenByteArrayType>,
+            };
+            let mut writer = group.next_column()?.expect("it has this schema");
+            inputs
+                .iter()
+                .try_for_each(|it| copy(it, index, &mut writer))?;
+            writer.close()?;
+        }
+        group.close()?;
+    }
+    writer.finish()
+}
+
+/// For each row group of a merged file, those that it is made of. None is empty.
+fn joined_groups(files: &[(FileReader, Vec<u64>)]) -> Vec<Vec<Input<'_>>> {
+    let (mut all, mut joined, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for (file, deleted) in files {
+        let live_before = |row: u64| row - deleted.partition_point(|it| *it < row) as u64;
+        let mut first_row = 0;
+        for (group, about) in file.0.metadata().row_groups().iter().enumerate() {
+            let end = first_row + about.num_rows().unsigned_abs();
+            if live_before(first_row) < live_before(end) {
+                joined.push(Input {
+                    file,
+                    group,
+                    first_row,
+                    deleted,
+                });
+                bytes += about.total_byte_size();
+            }
+            if bytes >= GROUP_BYTES {
+                all.push(std::mem::take(&mut joined));
+                bytes = 0;
+            }
+            first_row = end;
+        }
+    }
+    all.extend(Some(joined).filter(|it| !it.is_empty()));
+    all
+}
+
+impl FileReader {
+    pub(crate) fn new(bytes: Bytes) -> Result<Self> {
+        SerializedFileReader::new(bytes).map(Self)
+    }
+
+    /// Shows `see` each row's value in the binary or string column with this id.
+    pub(crate) fn each_bytes(&self, id: i32, see: &mut dyn FnMut(Option<&[u8]>)) -> Result<()> {
+        self.each::<ByteArrayType>(id, &mut |it| see(it.map(AsRef::as_ref)))
+    }
+
+    /// The same for a column of longs.
+    pub(crate) fn each_long(&self, id: i32, see: &mut dyn FnMut(Option<&i64>)) -> Result<()> {
+        self.each::<Int64Type>(id, see)
+    }
+
+    fn each<T: DataType>(&self, id: i32, see: &mut dyn FnMut(Option<&T::T>)) -> Result<()> {
+        let mut columns = self.schema().columns().iter().map(|it| it.get_basic_info());
+        let index = columns.position(|it| it.has_id() && it.id() == id);
+        let index = index
+            .ok_or_else(|| ParquetError::General(format!("it has no column with the id {id}")))?;
+        let mut take = |batch: &mut Batch<T::T>| {
+            let mut values = batch.values.iter();
+            for level in &batch.definitions {
+                see((*level == batch.defined).then(|| values.next()).flatten());
+            }
+            // A required column has no levels.
+            values.for_each(|it| see(Some(it)));
+            Ok(())
+        };
+        (0..self.0.num_row_groups()).try_for_each(|group| self.read::<T>(group, index, &mut take))
+    }
+
+    fn read<T: DataType>(
+        &self,
+        group: usize,
+        column: usize,
+        mut take: impl FnMut(&mut Batch<T::T>) -> Result<()>,
+    ) -> Result<()> {
+        let reader = T::get_column_reader(self.0.get_row_group(group)?.get_column_reader(column)?);
+        let mut reader = reader
+            .ok_or_else(|| ParquetError::General("a column has an unexpected type".to_owned()))?;
+        let defined = self.schema().column(column).max_def_level();
+        loop {
+            let (mut definitions, mut repetitions, mut values) = Default::default();
+            match reader.read_records(
+                BATCH_ROWS,
+                Some(&mut definitions),
+                Some(&mut repetitions),
+                &mut values,
+            )? {
+                (0, 0, 0) => return Ok(()),
+                _ => take(&mut Batch {
+                    definitions,
+                    repetitions,
+                    values,
+                    defined,
+                })?,
+            }
+        }
+    }
+
+    fn schema(&self) -> &SchemaDescriptor {
+        self.0.metadata().file_metadata().schema_descr()
+    }
+}
+
+impl Input<'_> {
+    fn copy<T: DataType>(
+        &self,
+        column: usize,
+        writer: &mut SerializedColumnWriter<'_>,
+    ) -> Result<()> {
+        let mut rows = self.first_row..;
+        self.file.read::<T>(self.group, column, |batch| {
+            if !self.deleted.is_empty() {
+                batch.retain_rows(&mut || {
+                    rows.next()
+                        .is_some_and(|it| self.deleted.binary_search(&it).is_err())
+                });
+            }
+            if !batch.definitions.is_empty() {
+                writer.typed::<T>().write_batch(
+                    &batch.values,
+                    Some(&batch.definitions),
+                    if_any(&batch.repetitions),
+                )?;
+            }
+            Ok(())
+        })
+    }
+}
+
+impl<T> Batch<T> {
+    /// Asks `keeps_row` once for each row.
+    fn retain_rows(&mut self, keeps_row: &mut dyn FnMut() -> bool) {
+        let (mut entries, mut values, mut is_kept) = (Vec::new(), Vec::new(), false);
+        for (index, level) in self.definitions.iter().enumerate() {
+            if self.repetitions.get(index).is_none_or(|it| *it == 0) {
+                is_kept = keeps_row();
+            }
+            entries.push(is_kept);
+            values.extend((*level == self.defined).then_some(is_kept));
+        }
+        retain(&mut self.definitions, &entries);
+        retain(&mut self.repetitions, &entries);
+        retain(&mut self.values, &values);
+    }
+}
+
+fn retain<T>(all: &mut Vec<T>, kept: &[bool]) {
+    let mut kept = kept.iter();
+    all.retain(|_| kept.next() == Some(&true));
+}

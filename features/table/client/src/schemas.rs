@@ -1,0 +1,225 @@
+//! By which schema each value of a topic is read.
+//!
+//! A row stays as it was written. So a record waits while the registry is silent, and an answer that may change serves only
+//! the records that were fetched before it was given.
+
+use std::collections::BTreeMap;
+
+use chronik_client::{Client, ClientError};
+use chronik_model::TopicName;
+use chronik_model::batch::RecordView;
+use chronik_model::config::TableFormat;
+use chronik_registry_client::{Decode, Decoder, Part, Registry};
+use chronik_schema::framing::Body;
+use chronik_schema::{Format, Framed, Leaf, SchemaId, ValueType};
+use chronik_search::{Known, Naming};
+use chronik_table::{Content, Reading, Shredder, TableError, TableResult};
+
+/// With more schemas, or more bytes in their texts, all are forgotten.
+const MAX_SCHEMAS: usize = 256;
+const MAX_TEXT_BYTES: usize = 2 << 20;
+
+/// The schemas of one topic's values, each with how one [`Shredder`] reads it.
+#[derive(Debug)]
+pub struct Schemas {
+    registry: Registry,
+    topic: TopicName,
+    format: TableFormat,
+    decoder: Decoder,
+    /// Whether values are decoded that name their schema in a prefix, and in a header.
+    decodes: [Option<bool>; 2],
+    /// Whether a value that names no schema is a mistake.
+    expects_schemas: Option<bool>,
+    /// The latest schema of the subject, for [`TableFormat::Json`].
+    latest: Option<SchemaId>,
+    known: BTreeMap<SchemaId, Result<Learned, String>>,
+    plain: Option<Result<Reading, String>>,
+}
+
+#[derive(Debug)]
+struct Learned {
+    known: Known,
+    /// By [`chronik_schema::Schema::root_of`].
+    readings: BTreeMap<usize, Result<Reading, String>>,
+}
+
+impl Schemas {
+    /// Nothing is asked yet.
+    #[must_use]
+    pub fn new(registry: &Registry, topic: &TopicName, format: TableFormat) -> Self {
+        Self {
+            registry: registry.clone(),
+            topic: topic.clone(),
+            format,
+            decoder: Decoder::new(registry.clone(), topic.clone(), Decode::Auto),
+            decodes: [None; 2],
+            expects_schemas: None,
+            latest: None,
+            known: BTreeMap::new(),
+            plain: None,
+        }
+    }
+
+    /// Forgets the answers that may have changed. To be called after each fetch.
+    pub(crate) fn refresh(&mut self) {
+        self.decodes = self.decodes.map(|it| it.filter(|yes| *yes));
+        (self.expects_schemas, self.latest) = (None, None);
+        self.known.retain(|_, it| it.is_ok());
+    }
+
+    /// What a record's value is. `shredder` gets the columns for it.
+    pub(crate) fn content<'a>(
+        &'a mut self,
+        client: &mut Client,
+        shredder: &mut Shredder,
+        record: &RecordView<'a>,
+    ) -> TableResult<Content<'a>> {
+        let Some(value) = record.value else {
+            return Ok(Content::Tombstone);
+        };
+        let content = match (self.framing(client, record)?, self.format) {
+            (Some(framed), _) => self.schema(client, framed.id())?.and_then(|it| {
+                let body = framed
+                    .lenient_body(it.known.picker.schema())
+                    .map_err(|it| it.to_string())?;
+                it.content(shredder, body)
+            }),
+            (None, TableFormat::Json) => {
+                let (id, body) = (
+                    self.latest(client)?,
+                    Body {
+                        message: Vec::new().into(),
+                        payload: value,
+                    },
+                );
+                self.schema(client, id)?
+                    .and_then(|it| it.content(shredder, body))
+            }
+            (None, TableFormat::Text) => match str::from_utf8(value) {
+                Ok(text) => self.plain(shredder, ValueType::Text, Leaf::Text(text)),
+                Err(_) => Err("the value is not UTF-8".to_owned()),
+            },
+            (None, TableFormat::Binary) if self.expects_schemas(client) => {
+                Err("the value names no schema".to_owned())
+            }
+            (None, TableFormat::Binary) => {
+                self.plain(shredder, ValueType::Bytes, Leaf::Bytes(value))
+            }
+        };
+        Ok(content.unwrap_or_else(Content::Unreadable))
+    }
+
+    /// How the value names its schema, if it is meant to.
+    fn framing<'a>(
+        &mut self,
+        client: &mut Client,
+        record: &RecordView<'a>,
+    ) -> TableResult<Option<Framed<'a>>> {
+        let Some((framed, naming)) = Part::Value
+            .framed(record)
+            .filter(|it| it.1 != Naming::Doubtful)
+        else {
+            return Ok(None);
+        };
+        let decodes = &mut self.decodes[usize::from(naming == Naming::Header)];
+        if decodes.is_none() {
+            // The old decoder may remember that the subject was missing a moment ago.
+            self.decoder = Decoder::new(self.registry.clone(), self.topic.clone(), Decode::Auto);
+            *decodes = Some(
+                self.decoder
+                    .decodes(client, Part::Value, naming)
+                    .map_err(silent)?,
+            );
+        }
+        Ok((*decodes == Some(true)).then_some(framed))
+    }
+
+    /// A topic without schemas must not depend on the registry, so here its silence means no. The bytes are kept either way.
+    fn expects_schemas(&mut self, client: &mut Client) -> bool {
+        *self
+            .expects_schemas
+            .get_or_insert_with(|| self.decoder.is_known_to_decode(client, Part::Value))
+    }
+
+    fn latest(&mut self, client: &mut Client) -> TableResult<SchemaId> {
+        if self.latest.is_none() {
+            let latest = self
+                .registry
+                .through(client)
+                .latest(&Part::Value.subject(&self.topic))
+                .map_err(silent)?;
+            self.latest = latest
+                .filter(|it| it.definition.type_name() == Format::Json.name())
+                .map(|it| SchemaId::Id(it.id));
+        }
+        self.latest.ok_or(TableError::NoJsonSchema)
+    }
+
+    /// The inner error says why there is no such schema.
+    fn schema(
+        &mut self,
+        client: &mut Client,
+        id: SchemaId,
+    ) -> TableResult<Result<&mut Learned, String>> {
+        if !self.known.contains_key(&id) {
+            let text_bytes: usize = self
+                .known
+                .values()
+                .flatten()
+                .map(|it| it.known.text_bytes)
+                .sum();
+            if self.known.len() >= MAX_SCHEMAS || text_bytes > MAX_TEXT_BYTES {
+                self.known.clear();
+            }
+            let known = self
+                .decoder
+                .fetch(client, Part::Value, id)
+                .map_err(silent)?;
+            self.known.insert(
+                id,
+                known.map(|known| Learned {
+                    known,
+                    readings: BTreeMap::new(),
+                }),
+            );
+        }
+        Ok(self
+            .known
+            .get_mut(&id)
+            .expect("it was fetched")
+            .as_mut()
+            .map_err(|why| why.clone()))
+    }
+
+    fn plain<'a>(
+        &'a mut self,
+        shredder: &mut Shredder,
+        kind: ValueType,
+        leaf: Leaf<'a>,
+    ) -> Result<Content<'a>, String> {
+        let reading = self.plain.get_or_insert_with(|| shredder.learn(kind));
+        Ok(Content::Plain(reading.as_ref()?, leaf))
+    }
+}
+
+impl Learned {
+    fn content<'a>(
+        &'a mut self,
+        shredder: &mut Shredder,
+        body: Body<'a>,
+    ) -> Result<Content<'a>, String> {
+        let schema = self.known.picker.schema();
+        let root = schema
+            .root_of(&body.message, body.payload)
+            .map_err(|it| it.to_string())?;
+        let reading = self
+            .readings
+            .entry(root)
+            .or_insert_with(|| shredder.learn(schema.value_type(root)));
+        Ok(Content::Encoded(reading.as_ref()?, schema, body))
+    }
+}
+
+fn silent(error: ClientError) -> TableError {
+    TableError::Registry(format!("the records need the schema registry: {error}"))
+}

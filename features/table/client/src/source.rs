@@ -1,0 +1,372 @@
+//! A topic as a `read_committed` consumer gets it, with a check that its logs still have what was read.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use chronik_client::calls::{self, FetchOptions, FetchPosition, FetchedRecords, IsolationLevel};
+use chronik_client::{
+    Aborted, Client, ClientError, EARLIEST, IfMissing, LATEST, Target, Topic, list_offset, now_ms,
+};
+use chronik_model::batch::{BatchView, RecordView, batches, each_record};
+use chronik_model::compression::{DecompressLimits, Decompressor};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_table::{Origin, Position, Progress, TableError, TableResult};
+
+/// After so long, leaders and partitions are asked for again.
+const METADATA_TIME: Duration = Duration::from_secs(1);
+/// The broker has accepted the batch, and only one record of it is in memory at a time.
+const LIMITS: (DecompressLimits, usize) = (
+    DecompressLimits {
+        max_bytes: usize::MAX,
+        max_ratio: usize::MAX,
+    },
+    128 << 20,
+);
+
+/// Reads one topic, which it knows by its id.
+#[derive(Debug)]
+pub struct Source<'a> {
+    client: &'a mut Client,
+    origin: Origin,
+    topic: Topic,
+    metadata_at: Instant,
+    /// By partition, as last seen.
+    stable_ends: BTreeMap<i32, i64>,
+    polls: usize,
+    scratch: Decompressor,
+}
+
+/// Who gets the records.
+pub(crate) trait Consumer {
+    /// The records that follow were fetched just now.
+    fn fetched(&mut self);
+
+    /// Whether it wants no more for now.
+    fn is_full(&self) -> bool;
+
+    /// After an error the record comes again.
+    fn take(
+        &mut self,
+        client: &mut Client,
+        partition: i32,
+        record: &RecordView<'_>,
+    ) -> TableResult<()>;
+}
+
+impl<'a> Source<'a> {
+    /// Finds the topic that has this name now.
+    ///
+    /// # Errors
+    /// Here and below: the cluster does not answer, or refuses.
+    pub fn open(client: &'a mut Client, name: &TopicName) -> TableResult<Self> {
+        client.forget_topic(name);
+        let topic = client.topic(name, IfMissing::Fail).map_err(failed)?;
+        let cluster = client
+            .ask_any(&calls::metadata(Some(&[]), IfMissing::Fail))
+            .map_err(failed)?;
+        Ok(Self {
+            origin: Origin {
+                cluster_id: cluster.cluster_id,
+                topic: name.to_string(),
+                topic_id: topic.id.to_string(),
+            },
+            client,
+            topic,
+            metadata_at: Instant::now(),
+            stable_ends: BTreeMap::new(),
+            polls: 0,
+            scratch: Decompressor::new(),
+        })
+    }
+
+    /// Which topic that is.
+    #[must_use]
+    pub const fn origin(&self) -> &Origin {
+        &self.origin
+    }
+
+    /// The log start of each partition.
+    pub fn starts(&mut self) -> TableResult<BTreeMap<i32, Position>> {
+        self.for_each_partition(|it, index| it.offset(index, EARLIEST))
+    }
+
+    /// The positions of `progress`, each moved back to where the log begins to differ from what was read.
+    pub fn surviving(&mut self, progress: &Progress) -> TableResult<BTreeMap<i32, Position>> {
+        self.for_each_partition(|it, index| {
+            let Position { offset, epoch } = progress.position(index.0);
+            let epoch_end = epoch.map(|epoch| it.epoch_end(index, epoch)).transpose()?;
+            Ok(offset
+                .min(it.offset(index, LATEST)?)
+                .min(epoch_end.flatten().unwrap_or(offset)))
+        })
+    }
+
+    /// Asks each leader once, gives `consumer` the records behind `progress`, and moves that over them.
+    ///
+    /// Returns why a partition has to wait, if one does. The others go on meanwhile.
+    pub(crate) fn poll(
+        &mut self,
+        progress: &mut Progress,
+        most_bytes: usize,
+        consumer: &mut dyn Consumer,
+    ) -> TableResult<Option<TableError>> {
+        let mut trouble = None;
+        let mut note = |outcome: TableResult<()>| match outcome {
+            Err(error @ (TableError::Cluster(_) | TableError::BadBatch { .. })) => {
+                trouble = Some(error);
+                Ok(())
+            }
+            other => other,
+        };
+        note(self.refresh())?;
+        let most_bytes = i32::try_from(most_bytes).unwrap_or(i32::MAX);
+        for (leader, positions) in self.positions(progress, most_bytes) {
+            let answers = self.fetch(leader, &positions, most_bytes);
+            let answers = answers.or_else(|error| note(Err(error)).map(|()| Vec::new()))?;
+            consumer.fetched();
+            for (index, answer) in answers {
+                match note(self.read(index, answer, progress, consumer)) {
+                    // Each further partition would wait for the registry too.
+                    Err(error @ (TableError::Registry(_) | TableError::NoJsonSchema)) => {
+                        return Ok(Some(error));
+                    }
+                    other => other?,
+                }
+            }
+        }
+        Ok(trouble)
+    }
+
+    /// The stable offsets behind `progress`, as last seen.
+    pub(crate) fn lag(&self, progress: &Progress) -> u64 {
+        let lags = self
+            .stable_ends
+            .iter()
+            .map(|(index, end)| end.saturating_sub(progress.position(*index).offset));
+        lags.filter_map(|it| u64::try_from(it).ok()).sum()
+    }
+
+    fn refresh(&mut self) -> TableResult<()> {
+        if self.metadata_at.elapsed() < METADATA_TIME {
+            return Ok(());
+        }
+        self.client.forget_topic(&self.topic.name);
+        let topic = self
+            .client
+            .topic(&self.topic.name, IfMissing::Fail)
+            .map_err(failed)?;
+        if topic.id != self.topic.id {
+            return Err(TableError::OtherTopic);
+        }
+        (self.topic, self.metadata_at) = (topic, Instant::now());
+        Ok(())
+    }
+
+    /// By leader. The first partition of a request may fill the whole answer, so they take turns.
+    fn positions(
+        &mut self,
+        progress: &Progress,
+        most_bytes: i32,
+    ) -> BTreeMap<Option<NodeId>, Vec<FetchPosition>> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for it in &self.topic.partitions {
+            let offset = Offset(progress.position(it.index.0).offset);
+            let position =
+                FetchPosition::new((self.topic.name.clone(), it.index), offset, most_bytes);
+            all.entry(it.leader).or_default().push(FetchPosition {
+                id: self.topic.id,
+                ..position
+            });
+        }
+        self.polls += 1;
+        for positions in all.values_mut() {
+            let first = self.polls % positions.len();
+            positions.rotate_left(first);
+        }
+        all
+    }
+
+    fn fetch(
+        &mut self,
+        leader: Option<NodeId>,
+        positions: &[FetchPosition],
+        most_bytes: i32,
+    ) -> TableResult<Vec<(PartitionIndex, Answer)>> {
+        let first = positions[0].key.1;
+        let leader = leader.ok_or_else(|| refused(first, ErrorCode::LeaderNotAvailable.code()))?;
+        let options = FetchOptions {
+            isolation: IsolationLevel::ReadCommitted,
+            ..FetchOptions::up_to(most_bytes)
+        };
+        let mut answer = self
+            .client
+            .call(Target::Broker(leader), &calls::fetch(options, positions))
+            .map_err(failed)?;
+        if answer.error_code != ErrorCode::None.code() {
+            return Err(refused(first, answer.error_code));
+        }
+        Ok(positions
+            .iter()
+            .filter_map(|it| Some((it.key.1, answer.partitions.remove(&it.key)?)))
+            .collect())
+    }
+
+    fn read(
+        &mut self,
+        index: PartitionIndex,
+        answer: Answer,
+        progress: &mut Progress,
+        consumer: &mut dyn Consumer,
+    ) -> TableResult<()> {
+        let FetchedRecords {
+            records,
+            mut aborted,
+            last_stable,
+            ..
+        } = match answer {
+            Ok(fetched) => fetched,
+            Err(code) if code == ErrorCode::OffsetOutOfRange.code() => {
+                return self.out_of_range(index, progress);
+            }
+            Err(code) => return Err(refused(index, code)),
+        };
+        self.stable_ends.insert(index.0, last_stable.0);
+        let position = progress.partitions.entry(index.0).or_default();
+        for (number, batch) in batches(&records).enumerate() {
+            let batch = batch.map_err(|why| bad_batch(index, position.offset + 1, why))?;
+            let header = batch.header();
+            let epoch = Some(header.leader_epoch().0).filter(|it| *it >= 0);
+            if number == 0 {
+                self.check_continues(index, *position, epoch)?;
+            }
+            let is_skipped = Aborted::covers(&mut aborted, header) || header.is_control();
+            if !is_skipped && !self.read_batch(index, (&batch, epoch), position, consumer)? {
+                break;
+            }
+            *position = Position {
+                offset: position.offset.max(header.next_offset().0),
+                epoch,
+            };
+        }
+        Ok(())
+    }
+
+    /// Returns whether the consumer has taken all of it.
+    fn read_batch(
+        &mut self,
+        index: PartitionIndex,
+        (batch, epoch): (&BatchView<'_>, Option<i32>),
+        position: &mut Position,
+        consumer: &mut dyn Consumer,
+    ) -> TableResult<bool> {
+        let mut take = |record: &RecordView<'_>| {
+            if consumer.is_full() {
+                return Ok(false);
+            }
+            if record.offset.0 >= position.offset {
+                consumer.take(self.client, index.0, record)?;
+                *position = Position {
+                    offset: record.offset.0 + 1,
+                    epoch,
+                };
+            }
+            Ok(true)
+        };
+        let bad = |why| bad_batch(index, batch.header().next_offset().0, why);
+        batch.check_crc().map_err(bad)?;
+        // Compaction leaves empty batches, which name a codec and have nothing to decompress.
+        let mut goes_on = Ok(true);
+        if batch.header().record_count() > 0 {
+            let read = each_record(batch, &mut self.scratch, LIMITS, |_, record| {
+                goes_on = take(record);
+                matches!(goes_on, Ok(true))
+            });
+            goes_on = goes_on.and_then(|it| read.map(|()| it).map_err(bad));
+        }
+        goes_on
+    }
+
+    /// A log that was truncated and has grown again goes on in another leader epoch. Then the old one ends too early (KIP-320).
+    fn check_continues(
+        &mut self,
+        index: PartitionIndex,
+        position: Position,
+        next_epoch: Option<i32>,
+    ) -> TableResult<()> {
+        let Some((last, next)) = position.epoch.zip(next_epoch).filter(|it| it.0 != it.1) else {
+            return Ok(());
+        };
+        match next < last
+            || self
+                .epoch_end(index, last)?
+                .is_some_and(|end| end < position.offset)
+        {
+            true => Err(TableError::Truncated(index.0)),
+            false => Ok(()),
+        }
+    }
+
+    fn out_of_range(&mut self, index: PartitionIndex, progress: &mut Progress) -> TableResult<()> {
+        let start = self.offset(index, EARLIEST)?;
+        if start <= progress.position(index.0).offset {
+            return Err(TableError::Truncated(index.0));
+        }
+        progress.skip_to(index.0, start, now_ms());
+        Ok(())
+    }
+
+    /// Where a leader epoch ends in the log, if its leader can tell.
+    fn epoch_end(&mut self, index: PartitionIndex, epoch: i32) -> TableResult<Option<i64>> {
+        let key = (self.topic.name.clone(), index);
+        let leader = Target::Broker(self.client.leader(&key.0, index).map_err(failed)?);
+        let call = calls::epoch_ends(&[(key.clone(), LeaderEpoch::NONE, LeaderEpoch(epoch))]);
+        let answer = self
+            .client
+            .call(leader, &call)
+            .map_err(failed)?
+            .remove(&key);
+        let answer = answer.unwrap_or_else(|| Err(ErrorCode::UnknownTopicOrPartition.code()));
+        let (_, end) = answer.map_err(|code| refused(index, code))?;
+        Ok(Some(end.0).filter(|it| *it >= 0))
+    }
+
+    fn offset(&mut self, index: PartitionIndex, mark: i64) -> TableResult<i64> {
+        Ok(list_offset(self.client, &self.topic.name, index, mark)
+            .map_err(failed)?
+            .0)
+    }
+
+    fn for_each_partition(
+        &mut self,
+        offset: impl Fn(&mut Self, PartitionIndex) -> TableResult<i64>,
+    ) -> TableResult<BTreeMap<i32, Position>> {
+        let indexes = Vec::from_iter(self.topic.partitions.iter().map(|it| it.index));
+        indexes
+            .into_iter()
+            .map(|index| Ok((index.0, Position::at(offset(self, index)?))))
+            .collect()
+    }
+}
+
+/// The batches of one partition, or its error code.
+type Answer = Result<FetchedRecords, i16>;
+
+fn failed(error: ClientError) -> TableError {
+    TableError::Cluster(error.to_string())
+}
+
+fn refused(index: PartitionIndex, code: i16) -> TableError {
+    failed(ClientError::refused(
+        format!("read partition {}", index.0),
+        code,
+        None,
+    ))
+}
+
+fn bad_batch(index: PartitionIndex, next_offset: i64, why: impl ToString) -> TableError {
+    TableError::BadBatch {
+        partition: index.0,
+        next_offset,
+        why: why.to_string(),
+    }
+}

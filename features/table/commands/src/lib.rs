@@ -1,0 +1,53 @@
+//! The commands `table` and `sql`. All but `table status` work with any Kafka.
+
+mod args;
+mod export;
+mod manage;
+mod sql;
+mod status;
+
+use std::io::{self, Write};
+use std::process::ExitCode;
+
+use chronik_cli::{GlobalArgs, Prompt};
+use chronik_client::{Client, ClientResult};
+
+use args::TableCommand;
+pub use args::TablesCommand;
+
+/// Runs a command, and returns the status with which the process ends.
+#[must_use]
+pub fn run(command: &TablesCommand, globals: &GlobalArgs) -> ExitCode {
+    chronik_cli::run_with(&mut io::stdout(), &mut io::stderr(), &|out| {
+        execute(command, globals, out)
+    })
+}
+
+fn execute(command: &TablesCommand, globals: &GlobalArgs, out: &mut dyn Write) -> ClientResult<()> {
+    let client = &mut Client::for_brokers(globals.brokers.clone(), globals.request_timeout())
+        .with_login(globals.login.load()?);
+    let command = match command {
+        TablesCommand::Sql(args) => return sql::run(args, client, globals),
+        TablesCommand::Table(command) => command,
+    };
+    let prompt = Prompt::new(globals.output, out);
+    let output = match command {
+        TableCommand::Status { topic } => status::run(topic.as_ref(), client),
+        TableCommand::Export {
+            topic,
+            to,
+            selection,
+        } => export::run(topic, to, selection, client, globals),
+        TableCommand::Run(args) => manage::run(args, client, globals),
+        TableCommand::Continue {
+            table,
+            from,
+            confirmation,
+        } => manage::resume(table, *from, *confirmation, client, prompt),
+        TableCommand::Drop {
+            table,
+            confirmation,
+        } => manage::remove(table, *confirmation, client, prompt),
+    };
+    output?.write(globals.output, out)
+}

@@ -1,0 +1,291 @@
+//! `table run`, `continue` and `drop`. They work on the table itself, with the caller's keys for its bucket.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use chronik_cli::report::count;
+use chronik_cli::{Confirmation, GlobalArgs, Output, Prompt, tell};
+use chronik_client::calls::{self, ConfigResource};
+use chronik_client::{
+    Client, ClientError, ClientResult, IfMissing, Target, described, now_ms, plain,
+};
+use chronik_model::config::TopicTable;
+use chronik_runtime::java::read_properties;
+use chronik_status::TableStatus;
+use chronik_table::{Change, Progress, Storage, Table, TableError};
+use chronik_table_client::{Host, Source, Warehouse, Writer};
+use serde::Serialize;
+
+use crate::args::{Resume, RunArgs, TableArgs};
+use crate::export::PROGRESS_EVERY;
+use crate::status::{TableRow, lines};
+
+described! {
+    /// Where `table continue` has one partition read next.
+    #[derive(Debug, Serialize)]
+    pub struct Moved {
+        /// Its index.
+        pub partition: i32,
+        /// The offset that the table had.
+        pub old_offset: i64,
+        /// The one that it gets.
+        pub new_offset: i64,
+    }
+}
+
+described! {
+    /// What `table drop` deletes.
+    #[derive(Debug, Serialize)]
+    pub struct Dropped {
+        /// The table's folder.
+        pub location: String,
+        /// The files in it.
+        pub files: u64,
+    }
+}
+
+/// The host of `table run`.
+struct Terminal {
+    status: TableStatus,
+    told_at: Instant,
+    /// The offsets that it told of then.
+    told_offsets: Vec<i64>,
+    /// When the writer last had no trouble.
+    well_at: Instant,
+    /// With `--once`: when it began, in ms since 1970, and how long trouble may last.
+    once: Option<(i64, Duration)>,
+}
+
+pub(crate) fn run(
+    args: &RunArgs,
+    client: &mut Client,
+    globals: &GlobalArgs,
+) -> ClientResult<Output> {
+    let (warehouse, topic) = (&args.table.warehouse(client)?, args.table.topic.clone());
+    client.topic(&topic, IfMissing::Fail)?;
+    let settings = TopicTable {
+        is_enabled: true,
+        format: args.values.format_of(client, &topic)?,
+        lag_ms: args.lag.as_millis().try_into().unwrap_or(u64::MAX),
+        is_upsert: args.upsert,
+    };
+    let mut terminal = Terminal {
+        status: TableStatus::default(),
+        told_at: Instant::now(),
+        told_offsets: Vec::new(),
+        well_at: Instant::now(),
+        once: args.once.then(|| (now_ms(), globals.request_timeout())),
+    };
+    Writer {
+        warehouse,
+        registry: args.values.registry.open(globals)?,
+        topic,
+        settings,
+    }
+    .run(client, &mut terminal);
+    let failure = terminal
+        .status
+        .trouble
+        .as_ref()
+        .map(|it| ClientError::cannot("write the table", &it.reason));
+    let rows = [TableRow::new(terminal.status, None, now_ms())];
+    Ok(Output::new(&rows[0], lines(&rows, true)).failing(failure))
+}
+
+/// `table continue`. It is a commit like any other, so it also ends the writer of an earlier cluster.
+pub(crate) fn resume(
+    args: &TableArgs,
+    from: Resume,
+    confirmation: Confirmation,
+    client: &mut Client,
+    prompt: Option<Prompt<'_>>,
+) -> ClientResult<Output> {
+    let (warehouse, topic) = (args.warehouse(client)?, args.topic.as_str());
+    let failed =
+        |why: TableError| ClientError::cannot(format!("continue the table of {topic}"), why);
+    let catalog = warehouse.catalog(topic);
+    let mut table = Table::open(&warehouse, &*catalog)
+        .map_err(failed)?
+        .ok_or_else(|| missing(&warehouse, topic))?;
+    let old = table.progress().clone();
+    old.check_name(topic).map_err(failed)?;
+    let mut source = Source::open(client, &args.topic).map_err(failed)?;
+    let partitions = match from {
+        Resume::Start if old.origin == *source.origin() => {
+            return Err(ClientError::Usage("the table has records of this very topic, so --from start would double them: use --from table".to_owned()));
+        }
+        Resume::Start => source.starts(),
+        Resume::Table => source.surviving(&old),
+    };
+    let new = Progress {
+        origin: source.origin().clone(),
+        partitions: partitions.map_err(failed)?,
+        ..old.clone()
+    };
+    let moved = |&partition| Moved {
+        partition,
+        old_offset: old.position(partition).offset,
+        new_offset: new.position(partition).offset,
+    };
+    let rows = Vec::from_iter(new.partitions.keys().map(moved));
+    let plan = chronik_cli::Table::new(&rows).fields(&["partition", "old_offset", "new_offset"]);
+    confirmation.run(
+        prompt,
+        plan.into(),
+        "The table keeps its rows, and gets this topic's records from the new offsets on.",
+        || {
+            table
+                .commit(&Change {
+                    progress: Some(&new),
+                    ..Change::default()
+                })
+                .map_err(failed)
+        },
+    )
+}
+
+/// `table drop`. It also takes a table that is damaged, and what an interrupted run has left.
+pub(crate) fn remove(
+    args: &TableArgs,
+    confirmation: Confirmation,
+    client: &mut Client,
+    prompt: Option<Prompt<'_>>,
+) -> ClientResult<Output> {
+    let (warehouse, topic) = (args.warehouse(client)?, args.topic.as_str());
+    let failed = |why: TableError| ClientError::cannot(format!("drop the table of {topic}"), why);
+    let (catalog, location) = (warehouse.catalog(topic), warehouse.location(topic));
+    // A writer may begin a new table in this folder at once. So only the files that are there now are deleted.
+    let paths = warehouse.list(&location).map_err(failed)?;
+    let owner = catalog.load().and_then(|it| {
+        it.map(|it| Progress::of(&it.metadata)?.check_name(topic))
+            .transpose()
+    });
+    match owner {
+        Ok(None) if paths.is_empty() => return Err(missing(&warehouse, topic)),
+        Ok(None) if paths.iter().any(|it| it.ends_with(".metadata.json")) => {
+            return Err(ClientError::Usage(format!(
+                "{location} has a table of another catalog: name that catalog with --table-config"
+            )));
+        }
+        Ok(_) | Err(TableError::Unusable(_)) => {}
+        Err(error) => return Err(failed(error)),
+    }
+    let line = format!("{} has {}.", plain(&location), count(paths.len(), "file"));
+    let plan = Output::new(
+        Dropped {
+            location: location.clone(),
+            files: paths.len() as u64,
+        },
+        vec![line],
+    );
+    confirmation.run(
+        prompt,
+        plan,
+        "Rows whose records the topic no longer has are lost for good.",
+        || {
+            catalog.remove().map_err(failed)?;
+            // The numbered versions went with the entry, and a new table has the same names.
+            let (mut paths, mut told_at) = (
+                Vec::from_iter(paths.iter().filter(|it| !it.starts_with("metadata/v"))),
+                Instant::now(),
+            );
+            paths.sort_by_key(|it| !it.starts_with("metadata/"));
+            for (done, path) in paths.iter().enumerate() {
+                warehouse
+                    .remove(&format!("{location}/{path}"))
+                    .map_err(failed)?;
+                if told_at.elapsed() >= PROGRESS_EVERY {
+                    tell(&format!("deleted {done} of {} files", paths.len()));
+                    told_at = Instant::now();
+                }
+            }
+            Ok(())
+        },
+    )
+}
+
+impl Host for Terminal {
+    fn rest(&mut self, status: &TableStatus, pause: Duration) -> bool {
+        let before = std::mem::replace(&mut self.status, status.clone());
+        let ends = match (&status.trouble, self.once) {
+            (Some(trouble), once) => {
+                trouble.is_stopped || once.is_some_and(|it| self.well_at.elapsed() >= it.1)
+            }
+            (None, once) => {
+                once.is_some_and(|it| status.complete_at_ms >= it.0 && status.lag_offsets == 0)
+            }
+        };
+        if ends {
+            return false;
+        }
+        match &status.trouble {
+            Some(trouble) if before.trouble.is_none() => {
+                tell(&format!("waiting: {}", trouble.reason))
+            }
+            Some(_) => {}
+            None => self.well_at = Instant::now(),
+        }
+        if self.told_offsets != status.offsets && self.told_at.elapsed() >= PROGRESS_EVERY {
+            tell(&format!(
+                "{} has {} rows, and lacks {} offsets",
+                status.location, status.rows, status.lag_offsets
+            ));
+            (self.told_at, self.told_offsets) = (Instant::now(), status.offsets.clone());
+        }
+        std::thread::sleep(pause);
+        true
+    }
+}
+
+impl TableArgs {
+    fn warehouse(&self, client: &mut Client) -> ClientResult<Warehouse> {
+        let mut settings = match (&self.table_config, &self.url) {
+            (Some(path), _) => settings_in(path).map_err(|why| {
+                ClientError::Usage(format!("--table-config {}: {why}", path.display()))
+            })?,
+            (None, Some(_)) => BTreeMap::new(),
+            (None, None) => settings_of_cluster(client)?,
+        };
+        settings.extend(self.url.clone().map(|it| (Warehouse::URL.to_owned(), it)));
+        if !settings.contains_key(Warehouse::URL) {
+            return Err(ClientError::Usage(
+                "say where the tables are, with --url".to_owned(),
+            ));
+        }
+        Warehouse::open(&settings, &std::env::temp_dir()).map_err(ClientError::Usage)
+    }
+}
+
+fn settings_in(path: &Path) -> Result<BTreeMap<String, String>, String> {
+    let bytes = std::fs::read(path).map_err(|it| it.to_string())?;
+    let properties =
+        read_properties(&bytes).map_err(|it| format!("line {} is no property", it.0))?;
+    Ok(properties
+        .into_iter()
+        .map(|it| (it.key, it.value))
+        .collect())
+}
+
+/// Those of one node, without its secrets.
+fn settings_of_cluster(client: &mut Client) -> ClientResult<BTreeMap<String, String>> {
+    let Some(&node) = client.nodes()?.first() else {
+        return Ok(BTreeMap::new());
+    };
+    let answer = client.call(
+        Target::Broker(node),
+        &calls::describe_configs(&[ConfigResource::Broker(node)], &[]),
+    )?;
+    let settings = answer.into_values().flatten().flat_map(|it| it.inherited);
+    Ok(settings
+        .filter(|it| it.0.starts_with("chronik.table."))
+        .collect())
+}
+
+fn missing(warehouse: &Warehouse, topic: &str) -> ClientError {
+    ClientError::cannot(
+        format!("find the table of {topic}"),
+        format!("there is none at {}", warehouse.location(topic)),
+    )
+    .advising(". Say where the tables are with --url or --table-config")
+}

@@ -1,0 +1,174 @@
+//! Who says which metadata of a table is current, and swaps it atomically.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use serde::{Deserialize, Serialize};
+
+use crate::iceberg::{Metadata, NewTable, Update};
+use crate::{Storage, TableError, TableResult};
+
+/// The entry of one table in a catalog. After an error, a change may have happened or may still happen.
+pub trait Catalog: Debug {
+    /// `None` if there is no such table.
+    fn load(&self) -> TableResult<Option<Version>>;
+
+    /// A table that is there stays as it is.
+    fn create(&self, table: &NewTable) -> TableResult<()>;
+
+    /// Makes the update if the table is still `base`. `None` if somebody else has changed it, before or since.
+    fn commit(&self, base: &Version, update: &Update) -> TableResult<Option<Version>>;
+
+    /// Shows the current version to all readers, in case its writer was interrupted before that.
+    fn confirm(&self, _current: &Version) -> TableResult<()> {
+        Ok(())
+    }
+
+    /// Removes the table, and leaves its data and manifests.
+    fn remove(&self) -> TableResult<()>;
+}
+
+/// One state of a table, as a REST catalog answers with it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Version {
+    /// The file that has the metadata.
+    pub metadata_location: String,
+    /// Its content.
+    pub metadata: Metadata,
+}
+
+/// A table that is its own catalog: the highest `metadata/vN.metadata.json` is current, and who creates the next has committed.
+#[derive(Debug)]
+pub struct FolderCatalog<'a> {
+    storage: &'a dyn Storage,
+    location: String,
+}
+
+/// The name of a topic's table. Engines take a dot for the end of a namespace.
+#[must_use]
+pub fn table_name(topic: &str) -> String {
+    topic.replace('.', "_")
+}
+
+impl<'a> FolderCatalog<'a> {
+    /// For the table in this folder.
+    pub const fn new(storage: &'a dyn Storage, location: String) -> Self {
+        Self { storage, location }
+    }
+
+    fn file(&self, number: u64) -> String {
+        format!("{}/metadata/v{number}.metadata.json", self.location)
+    }
+
+    /// Readers without a catalog find the current version by it. Writers never do.
+    fn hint(&self) -> String {
+        format!("{}/metadata/version-hint.text", self.location)
+    }
+
+    fn versions(&self) -> TableResult<BTreeSet<u64>> {
+        let names = self.storage.list(&format!("{}/metadata", self.location))?;
+        if names.iter().any(|it| it.ends_with(".gz.metadata.json")) {
+            // Two writers could both create version N, under different names.
+            return Err(TableError::unusable(
+                &self.location,
+                "another engine compresses its metadata",
+            ));
+        }
+        Ok(names.iter().filter_map(|it| number_of(it)).collect())
+    }
+
+    /// Whether `metadata` has become the current version with this number.
+    fn publish(&self, number: u64, metadata: &Metadata) -> TableResult<bool> {
+        let json = serde_json::to_vec(metadata).expect("its keys are strings");
+        if !self.storage.put_new(&self.file(number), &json)? {
+            return Ok(false);
+        }
+        // The name is also free if a pause has outlasted that version, or the whole table.
+        let versions = self.versions()?;
+        if number > 1 && !versions.contains(&(number - 1)) {
+            self.storage.remove(&self.file(number))?;
+            return Ok(false);
+        }
+        if versions.last() != Some(&number) {
+            return Ok(false);
+        }
+        self.storage
+            .put(&self.hint(), number.to_string().as_bytes())?;
+        for old in versions.range(..number.saturating_sub(Metadata::KEPT_VERSIONS as u64)) {
+            self.storage.remove(&self.file(*old))?;
+        }
+        Ok(true)
+    }
+}
+
+impl Catalog for FolderCatalog<'_> {
+    fn load(&self) -> TableResult<Option<Version>> {
+        let Some(file) = self.versions()?.last().map(|it| self.file(*it)) else {
+            return Ok(None);
+        };
+        let bytes = self.storage.get(&file)?.ok_or(TableError::Outdated(
+            "the table has changed while it was read",
+        ))?;
+        let metadata =
+            serde_json::from_slice(&bytes).map_err(|why| TableError::unusable(&file, why))?;
+        Ok(Some(Version {
+            metadata_location: file,
+            metadata,
+        }))
+    }
+
+    fn create(&self, table: &NewTable) -> TableResult<()> {
+        let random = u128::from(self.storage.random()) << 64 | u128::from(self.storage.random());
+        self.publish(
+            1,
+            &table.metadata(&self.location, random.to_be_bytes(), self.storage.now_ms()),
+        )
+        .map(drop)
+    }
+
+    fn commit(&self, base: &Version, update: &Update) -> TableResult<Option<Version>> {
+        let number = number_of(&base.metadata_location)
+            .expect("it was loaded from here")
+            .saturating_add(1);
+        let metadata = update.apply(&base.metadata, &base.metadata_location);
+        let is_current = self.publish(number, &metadata)?;
+        Ok(is_current.then(|| Version {
+            metadata_location: self.file(number),
+            metadata,
+        }))
+    }
+
+    fn confirm(&self, current: &Version) -> TableResult<()> {
+        let number = number_of(&current.metadata_location)
+            .expect("it was loaded from here")
+            .to_string();
+        match self.storage.get(&self.hint())? {
+            Some(hint) if hint == number.as_bytes() => Ok(()),
+            _ => self.storage.put(&self.hint(), number.as_bytes()),
+        }
+    }
+
+    fn remove(&self) -> TableResult<()> {
+        let folder = format!("{}/metadata", self.location);
+        let mut names = self.storage.list(&folder)?;
+        // The oldest goes first, so that no earlier version becomes current.
+        names.sort_by_key(|it| number_of(it));
+        for name in &names {
+            self.storage.remove(&format!("{folder}/{name}"))?;
+        }
+        // A writer may have committed meanwhile. One that finds no table begins again at version 1.
+        match self.versions()?.first() {
+            Some(2..) => self.remove(),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn number_of(location: &str) -> Option<u64> {
+    crate::storage::base_name(location)
+        .strip_prefix('v')?
+        .strip_suffix(".metadata.json")?
+        .parse()
+        .ok()
+}

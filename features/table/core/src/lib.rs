@@ -1,0 +1,31 @@
+//! Topics as Apache Iceberg tables: which columns a schema gives, how records fill them, and when files may be committed.
+//!
+//! A [`Shredder`] turns records into [`Rows`], which the caller writes as Parquet. A [`Table`] commits those files together with
+//! the [`Progress`] that they stand for. It reaches files and catalogs only through [`Storage`] and [`Catalog`].
+//!
+//! **Invariant**: a table has the records below its offsets, each once. Offsets and files change in one commit, and only if
+//! the table still has the offsets at which the files began. No lease, lock or clock has a part in that.
+
+mod catalog;
+mod columns;
+mod error;
+pub mod iceberg;
+mod keys;
+mod progress;
+mod rows;
+mod storage;
+mod table;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+
+pub use catalog::{Catalog, FolderCatalog, Version, table_name};
+pub use error::{TableError, TableResult};
+pub use keys::Keys;
+pub use progress::{Origin, Position, Progress};
+pub use rows::{
+    Column, Content, Reading, Rows, Shredded, Shredder, Values, day_of, from_twos_complement,
+};
+pub use storage::{FileName, Storage};
+pub use table::{Change, Table, Totals};
+pub use upkeep::{Cleanup, Merge, TARGET_FILE_BYTES};

@@ -1,0 +1,219 @@
+//! Rows in memory, column by column, in the physical types of Parquet.
+
+use chronik_schema::{Leaf, Unit, integer};
+
+use crate::iceberg::{Field, Primitive, Type};
+
+const DAY_MICROS: i64 = 86_400_000_000;
+
+/// The rows of one row group.
+#[derive(Debug)]
+pub struct Rows {
+    columns: Vec<Column>,
+    /// For each column, how many entries and values the whole rows have.
+    whole: Vec<(usize, usize)>,
+    bytes: usize,
+}
+
+/// The entries of one primitive field.
+#[derive(Debug)]
+pub struct Column {
+    /// The definition level of each entry.
+    pub definitions: Vec<i16>,
+    /// The repetition level of each entry.
+    pub repetitions: Vec<i16>,
+    /// Of the entries that are not null.
+    pub values: Values,
+}
+
+/// The values of a column.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "they have the names of Parquet")]
+pub enum Values {
+    Boolean(Vec<bool>),
+    Int32(Vec<i32>),
+    Int64(Vec<i64>),
+    Float(Vec<f32>),
+    Double(Vec<f64>),
+    /// All values in a row, and where each ends.
+    Bytes(Vec<u8>, Vec<usize>),
+}
+
+impl Rows {
+    /// None yet, with these columns.
+    #[must_use]
+    pub fn new(fields: &[Field]) -> Self {
+        let mut columns = Vec::new();
+        add_columns(fields, &mut columns);
+        Self {
+            whole: vec![(0, 0); columns.len()],
+            columns,
+            bytes: 0,
+        }
+    }
+
+    /// The memory that they take; 0 without a row.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// In the order of their fields, depth first.
+    #[must_use]
+    pub fn into_columns(self) -> Vec<Column> {
+        self.columns
+    }
+
+    /// Adds what `write` adds, or nothing if it fails.
+    pub(super) fn push_row<E>(
+        &mut self,
+        write: impl FnOnce(&mut [Column]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let written = write(&mut self.columns);
+        self.bytes = size_of_val(&self.columns[..]) + size_of_val(&self.whole[..]);
+        for (column, whole) in self.columns.iter_mut().zip(&mut self.whole) {
+            if written.is_err() {
+                column.definitions.truncate(whole.0);
+                column.repetitions.truncate(whole.0);
+                column.values.truncate(whole.1);
+            }
+            let (values, bytes) = column.values.size();
+            *whole = (column.definitions.len(), values);
+            self.bytes += bytes + 2 * size(&column.definitions).1;
+        }
+        written
+    }
+}
+
+impl Values {
+    /// None yet, in the physical type that Iceberg has for a column of this type.
+    #[must_use]
+    pub const fn of(primitive: Primitive) -> Self {
+        use Primitive as P;
+        match primitive {
+            P::Boolean => Self::Boolean(Vec::new()),
+            P::Int | P::Date | P::Decimal(..=9, _) => Self::Int32(Vec::new()),
+            P::Long | P::Time | P::Timestamp | P::Timestamptz | P::Decimal(10..=18, _) => {
+                Self::Int64(Vec::new())
+            }
+            P::Float => Self::Float(Vec::new()),
+            P::Double => Self::Double(Vec::new()),
+            P::String | P::Binary | P::Uuid | P::Fixed(_) | P::Decimal(..) => {
+                Self::Bytes(Vec::new(), Vec::new())
+            }
+        }
+    }
+
+    /// Adds a value to a column of this type. `None` if the type does not hold it.
+    #[inline]
+    pub(super) fn push(&mut self, primitive: Primitive, leaf: Leaf<'_>) -> Option<()> {
+        match (self, leaf) {
+            (Self::Boolean(all), Leaf::Bool(it)) => all.push(it),
+            (Self::Float(all), Leaf::Float(it)) => all.push(it),
+            (Self::Double(all), Leaf::Float(it)) => all.push(it.into()),
+            (Self::Double(all), Leaf::Double(it)) => all.push(it),
+            (Self::Double(all), Leaf::Number(it)) => all.push(it.parse().ok()?),
+            (Self::Int32(all), _) => all.push(whole_number(primitive, leaf)?.try_into().ok()?),
+            (Self::Int64(all), _) => all.push(whole_number(primitive, leaf)?.try_into().ok()?),
+            (Self::Bytes(all, ends), _) => {
+                match (primitive, leaf) {
+                    (Primitive::Binary, Leaf::Bytes(it)) => all.extend_from_slice(it),
+                    (Primitive::String, Leaf::Text(it)) => all.extend_from_slice(it.as_bytes()),
+                    // A Protobuf enum may have a number that its schema does not name.
+                    (Primitive::String, Leaf::Int(it)) => all.extend(it.to_string().bytes()),
+                    _ => {
+                        let bytes = whole_number(primitive, leaf)?.to_be_bytes();
+                        all.extend_from_slice(
+                            &bytes[bytes.len() - usize::from(primitive.fixed_bytes()?)..],
+                        );
+                    }
+                }
+                ends.push(all.len());
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    /// How many there are, and their memory in bytes.
+    const fn size(&self) -> (usize, usize) {
+        match self {
+            Self::Boolean(all) => size(all),
+            Self::Int32(all) => size(all),
+            Self::Int64(all) => size(all),
+            Self::Float(all) => size(all),
+            Self::Double(all) => size(all),
+            Self::Bytes(all, ends) => (ends.len(), all.capacity() + size(ends).1),
+        }
+    }
+
+    fn truncate(&mut self, count: usize) {
+        match self {
+            Self::Boolean(all) => all.truncate(count),
+            Self::Int32(all) => all.truncate(count),
+            Self::Int64(all) => all.truncate(count),
+            Self::Float(all) => all.truncate(count),
+            Self::Double(all) => all.truncate(count),
+            Self::Bytes(all, ends) => {
+                ends.truncate(count);
+                all.truncate(ends.last().copied().unwrap_or(0));
+            }
+        }
+    }
+}
+
+fn add_columns(fields: &[Field], columns: &mut Vec<Column>) {
+    for field in fields {
+        if let Type::Primitive(primitive) = field.kind {
+            columns.push(Column {
+                definitions: Vec::new(),
+                repetitions: Vec::new(),
+                values: Values::of(primitive),
+            });
+        }
+        add_columns(field.kind.children(), columns);
+    }
+}
+
+const fn size<T>(all: &Vec<T>) -> (usize, usize) {
+    (all.len(), all.capacity() * size_of::<T>())
+}
+
+/// The number that stands for a value in a column of this type.
+#[inline]
+fn whole_number(primitive: Primitive, leaf: Leaf<'_>) -> Option<i128> {
+    use Primitive as P;
+    match (primitive, leaf) {
+        (P::Int | P::Long, Leaf::Int(it)) => Some(it.into()),
+        (P::Long | P::Decimal(..), Leaf::Unsigned(it)) => Some(it.into()),
+        (P::Long, Leaf::Number(it)) => integer(it),
+        (P::Date, Leaf::Date(it)) => Some(it.into()),
+        (P::Time, Leaf::Time(it, unit)) => {
+            Some(micros(it.into(), unit)).filter(|it| (0..DAY_MICROS.into()).contains(it))
+        }
+        (P::Timestamp, Leaf::LocalTimestamp(it, unit)) => Some(micros(it.into(), unit)),
+        (P::Timestamptz, Leaf::Timestamp(it, unit)) => Some(micros(it, unit)),
+        (P::Decimal(precision, _), Leaf::Decimal { unscaled, .. }) => {
+            from_twos_complement(unscaled)
+                .filter(|it| it.unsigned_abs() < 10_u128.pow(precision.into()))
+        }
+        _ => None,
+    }
+}
+
+/// The number with these bytes, the highest first. `None` if it needs more than 128 bits.
+#[must_use]
+pub fn from_twos_complement(bytes: &[u8]) -> Option<i128> {
+    let sign = -i128::from(bytes.first().is_some_and(|it| *it >= 0x80));
+    bytes.iter().try_fold(sign, |high, low| {
+        Some(high.checked_mul(256)? | i128::from(*low))
+    })
+}
+
+const fn micros(count: i128, unit: Unit) -> i128 {
+    match unit {
+        Unit::Millis => count.saturating_mul(1_000),
+        Unit::Micros => count,
+        Unit::Nanos => count.div_euclid(1_000),
+    }
+}

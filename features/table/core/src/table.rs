@@ -1,0 +1,358 @@
+//! A table as one writer knows it, and the rule by which that writer commits.
+//!
+//! Any number of writers may work on a table, and each may be paused, killed, or left without an answer. So before each attempt
+//! a writer reads the table again, and finds one of three things:
+//!
+//! | The table | The writer |
+//! | --- | --- |
+//! | has the snapshot of an earlier attempt | is done |
+//! | has the offsets and columns that the work began at | commits on top of it, if nobody changes it meanwhile |
+//! | is anything else | throws its work away, and begins again from the table |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_model::mutant;
+use serde_json::json;
+
+use crate::columns::Columns;
+use crate::iceberg::{
+    DataFile, FileContent, Manifests, Metadata, NewSnapshot, NewTable, Update, sum,
+};
+use crate::{Catalog, FileName, Progress, Shredder, Storage, TableError, TableResult, Version};
+
+/// Of one commit. Then the writer begins again.
+const MAX_ATTEMPTS: usize = 5;
+/// The property with [`State::cleaned_before_ms`].
+const CLEANED_BEFORE: &str = "chronik.cleaned-before-ms";
+
+/// A table as it was opened, or as this writer's last commit left it. After an error it must be opened again.
+#[derive(Debug)]
+pub struct Table<'a> {
+    pub(crate) storage: &'a dyn Storage,
+    catalog: &'a dyn Catalog,
+    state: State,
+    pub(crate) manifests: Manifests,
+}
+
+/// What one commit does.
+#[derive(Debug, Default)]
+pub struct Change<'a> {
+    /// They are stored already, at locations from [`Table::new_data_location`].
+    pub added: Vec<DataFile>,
+    /// The locations of the files whose rows those replace.
+    pub removed: BTreeSet<String>,
+    /// What the table has with them, if that is more.
+    pub progress: Option<&'a Progress>,
+    /// What has made their rows, and knows their columns.
+    pub shredder: Option<&'a Shredder>,
+    /// From now on, no file that was written before this time may be added. See [`Table::clean_up`].
+    pub cleaned_before_ms: i64,
+}
+
+/// The size of a table.
+#[derive(Debug, Clone, Copy)]
+pub struct Totals {
+    /// Without those that position deletes name.
+    pub rows: u64,
+    /// Data files and delete files.
+    pub files: u64,
+    /// Of those files.
+    pub bytes: u64,
+}
+
+/// A version, with what Chronik keeps in it.
+#[derive(Debug)]
+struct State {
+    version: Version,
+    progress: Progress,
+    columns: Columns,
+    /// Files from before this time that no snapshot names may have been deleted.
+    cleaned_before_ms: i64,
+}
+
+impl<'a> Table<'a> {
+    /// Creates a table without rows, unless there is one.
+    ///
+    /// # Errors
+    /// Those of the catalog.
+    pub fn create(catalog: &dyn Catalog, progress: &Progress) -> TableResult<()> {
+        let shredder = Shredder::default();
+        catalog.create(&NewTable {
+            fields: shredder.fields().to_vec(),
+            last_column_id: shredder.columns().last_id,
+            // A position delete applies within one partition, so upserts would write a file for each day that they touch.
+            day_column: (!progress.upsert).then(|| shredder.timestamp_column()),
+            properties: [(Progress::PROPERTY.to_owned(), json!(progress).to_string())].into(),
+        })
+    }
+
+    /// Reads the table. `None` if there is none.
+    ///
+    /// # Errors
+    /// It can not be read, or is not one that Chronik can write.
+    pub fn open(storage: &'a dyn Storage, catalog: &'a dyn Catalog) -> TableResult<Option<Self>> {
+        let Some(state) = catalog.load()?.map(State::of).transpose()? else {
+            return Ok(None);
+        };
+        let manifests = state.manifests(storage, &Manifests::default())?;
+        Ok(Some(Self {
+            storage,
+            catalog,
+            state,
+            manifests,
+        }))
+    }
+
+    /// Its metadata.
+    #[must_use]
+    pub const fn metadata(&self) -> &Metadata {
+        &self.state.version.metadata
+    }
+
+    /// How much of which topic it has.
+    #[must_use]
+    pub const fn progress(&self) -> &Progress {
+        &self.state.progress
+    }
+
+    /// Its data files and delete files, without their metrics.
+    pub fn files(&self) -> impl Iterator<Item = &DataFile> + Clone {
+        self.manifests.files()
+    }
+
+    /// Its size.
+    #[must_use]
+    pub fn totals(&self) -> Totals {
+        let rows = |content| {
+            sum(self
+                .files()
+                .filter(|it| it.content == content)
+                .map(|it| it.record_count))
+        };
+        Totals {
+            rows: rows(FileContent::DATA).saturating_sub(rows(FileContent::POSITION_DELETES)),
+            files: self.files().count() as u64,
+            bytes: sum(self.files().map(|it| it.file_size_in_bytes)),
+        }
+    }
+
+    /// What makes further rows for it.
+    ///
+    /// # Errors
+    /// Another engine has changed the table so that they would be wrong.
+    pub fn shredder(&self) -> TableResult<Shredder> {
+        let unusable = |why: &str| TableError::unusable(self.metadata().location(), why);
+        let upsert = self.progress().upsert;
+        let shredder =
+            Shredder::new(self.state.columns.clone(), upsert).map_err(|why| unusable(&why))?;
+        if self.metadata().day_column() != (!upsert).then(|| shredder.timestamp_column()) {
+            return Err(unusable(
+                "its first partition spec is not the one that it was created with",
+            ));
+        }
+        let has_equality_deletes = self
+            .files()
+            .any(|it| !it.is_data() && it.content != FileContent::POSITION_DELETES);
+        if upsert
+            && (has_equality_deletes || self.manifests.files_of_other_specs().next().is_some())
+        {
+            return Err(unusable(
+                "another engine has added partitions or equality deletes to this upsert table",
+            ));
+        }
+        Ok(shredder)
+    }
+
+    /// Where to store a new Parquet file. See [`FileName`].
+    #[must_use]
+    pub fn new_data_location(&self, layout: u64, checksum: u32) -> String {
+        let name = FileName {
+            layout,
+            checksum,
+            ..self.state.new_name(self.storage)
+        };
+        format!("{}/data/{name}.parquet", self.metadata().location())
+    }
+
+    /// For a writer that has nothing to commit.
+    ///
+    /// # Errors
+    /// [`TableError::Outdated`] if somebody else has changed the table.
+    pub fn check_unchanged(&self) -> TableResult<()> {
+        let current = self.load()?;
+        current.check_follows(self.progress(), &self.state.columns)?;
+        current.check_snapshot(self.metadata().current_snapshot_id())?;
+        self.catalog.confirm(&current.version)
+    }
+
+    /// Makes the change once, or not at all.
+    ///
+    /// # Errors
+    /// The caller can not go on from what it holds. The table's offsets tell whether the change was made.
+    pub fn commit(&mut self, change: &Change<'_>) -> TableResult<()> {
+        let id = (self.storage.random() >> 1).cast_signed();
+        let mut failure = TableError::Outdated("others commit to the table too often");
+        for _ in 0..MAX_ATTEMPTS {
+            let current = self.load()?;
+            if current.version.metadata.snapshot(id).is_some() {
+                self.catalog.confirm(&current.version)?;
+                return self.adopt(current, change, id);
+            }
+            self.check_applies(change, &current)?;
+            let update = self.prepare(change, &current, id)?;
+            match self.catalog.commit(&current.version, &update) {
+                Ok(Some(next)) => return self.adopt(State::of(next)?, change, id),
+                Ok(None) => {}
+                Err(unknown) => failure = unknown,
+            }
+        }
+        Err(failure)
+    }
+
+    fn load(&self) -> TableResult<State> {
+        let same = self
+            .catalog
+            .load()?
+            .filter(|it| it.metadata.uuid() == self.metadata().uuid());
+        State::of(same.ok_or(TableError::Outdated("the table was dropped or lost"))?)
+    }
+
+    /// Whether a change that was made for this table is right for `current` too.
+    fn check_applies(&self, change: &Change<'_>, current: &State) -> TableResult<()> {
+        if !mutant!(TableCommitIgnoresOffsets) {
+            current.check_follows(self.progress(), &self.state.columns)?;
+        }
+        // Appended rows are right whatever another engine did to the files. A merge or a position delete is not.
+        if self.progress().upsert || !change.removed.is_empty() {
+            current.check_snapshot(self.metadata().current_snapshot_id())?;
+        }
+        let mut names = change
+            .added
+            .iter()
+            .filter_map(|it| FileName::of(&it.file_path));
+        if names.any(|it| it.written_ms < current.cleaned_before_ms)
+            && !mutant!(TableCommitIgnoresCleanup)
+        {
+            return Err(TableError::Outdated(
+                "a cleanup may have deleted the new files",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Stores the manifests of one attempt.
+    fn prepare(&mut self, change: &Change<'_>, current: &State, id: i64) -> TableResult<Update> {
+        let (storage, base) = (self.storage, &current.version.metadata);
+        let columns = change.shredder.map_or(&current.columns, Shredder::columns);
+        let schema = base.schema_with(&columns.fields);
+        let new = NewSnapshot {
+            storage,
+            base,
+            id,
+            schema: &schema,
+            added: &change.added,
+            removed: &change.removed,
+            // In a folder of their own, so that the listing of the versions stays short.
+            new_location: &|| {
+                format!(
+                    "{}/manifests/{}.avro",
+                    base.location(),
+                    current.new_name(storage)
+                )
+            },
+        };
+        let (snapshot, manifests) = new.write(&current.manifests(storage, &self.manifests)?)?;
+        self.manifests = manifests;
+        let properties = [
+            (
+                Progress::PROPERTY,
+                json!(change.progress.unwrap_or(&current.progress)),
+            ),
+            (Columns::PROPERTY, json!(columns.sources)),
+            (
+                CLEANED_BEFORE,
+                json!(change.cleaned_before_ms.max(current.cleaned_before_ms)),
+            ),
+        ];
+        let properties =
+            BTreeMap::from(properties.map(|(key, it)| (key.to_owned(), it.to_string())));
+        Ok(Update {
+            snapshot,
+            schema,
+            last_column_id: columns.last_id,
+            properties,
+        })
+    }
+
+    /// Goes on from a state that has the change as the snapshot `id`, unless others have gone further already.
+    fn adopt(&mut self, state: State, change: &Change<'_>, id: i64) -> TableResult<()> {
+        let columns = change
+            .shredder
+            .map_or(&self.state.columns, Shredder::columns);
+        state.check_follows(change.progress.unwrap_or(&self.state.progress), columns)?;
+        state.check_snapshot(Some(id))?;
+        self.manifests = state.manifests(self.storage, &self.manifests)?;
+        self.state = state;
+        Ok(())
+    }
+}
+
+impl State {
+    fn of(version: Version) -> TableResult<Self> {
+        Ok(Self {
+            progress: Progress::of(&version.metadata)?,
+            columns: Columns::of(&version.metadata)?,
+            cleaned_before_ms: version.metadata.property(CLEANED_BEFORE)?.unwrap_or(0),
+            version,
+        })
+    }
+
+    fn manifests(&self, storage: &dyn Storage, known: &Manifests) -> TableResult<Manifests> {
+        let metadata = &self.version.metadata;
+        match metadata
+            .current_snapshot_id()
+            .map(|id| metadata.snapshot(id))
+        {
+            Some(Some(snapshot)) => known.load(storage, snapshot),
+            Some(None) => Err(TableError::unusable(
+                &self.version.metadata_location,
+                "it lacks its current snapshot",
+            )),
+            None => Ok(Manifests::default()),
+        }
+    }
+
+    fn new_name(&self, storage: &dyn Storage) -> FileName {
+        // A writer whose clock is behind that of the last cleanup must still be able to commit.
+        let written_ms = storage.now_ms().max(self.cleaned_before_ms);
+        FileName {
+            written_ms,
+            layout: 0,
+            checksum: 0,
+            random: storage.random(),
+        }
+    }
+
+    fn check_follows(&self, progress: &Progress, columns: &Columns) -> TableResult<()> {
+        if self.progress != *progress {
+            return Err(TableError::Outdated(
+                "another writer has moved the table's offsets",
+            ));
+        }
+        if self.columns != *columns {
+            return Err(TableError::Outdated(
+                "another engine has changed the table's columns",
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_snapshot(&self, id: Option<i64>) -> TableResult<()> {
+        match self.version.metadata.current_snapshot_id() == id {
+            true => Ok(()),
+            false => Err(TableError::Outdated(
+                "somebody else has changed the table's files",
+            )),
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! What keeps a table quick to read and cheap to store: merging small files, and deleting those that nothing names.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::iceberg::DataFile;
+use crate::storage::base_name;
+use crate::{Change, FileName, Keys, Table, TableResult, day_of};
+
+/// A file of this size is committed, and a merge reads no more.
+pub const TARGET_FILE_BYTES: u64 = 128 << 20;
+/// Larger files are not merged with others.
+const SMALL_FILE_BYTES: u64 = TARGET_FILE_BYTES / 4;
+/// So many files of about the same number of rows are merged. A row is thus written again once for each factor of this.
+const FAN_IN: usize = 8;
+const MAX_MERGED_FILES: usize = 64;
+/// A past day that has got no file for so long is merged whole.
+const SETTLED_MS: i64 = 3_600_000;
+/// A file of an upsert table is written again when one row in so many is deleted.
+const DELETED_SHARE: u64 = 3;
+/// The most files that one call deletes, as records wait meanwhile.
+const MAX_DELETED_FILES: usize = 50;
+
+/// Files whose rows go into one file. An upsert table also replaces all its delete files by one.
+#[derive(Debug)]
+pub struct Merge {
+    /// Of one day and one layout, the oldest first. There are none if only delete files are merged.
+    pub files: Vec<DataFile>,
+}
+
+/// One writer's part in the cleanup of a table.
+#[derive(Debug, Default)]
+pub struct Cleanup {
+    /// Nothing is to do before this time.
+    due_ms: i64,
+    /// The paths of files that no snapshot names, and that none ever will.
+    doomed: Vec<String>,
+}
+
+/// The file `unused.json`: what no snapshot named at one time. If it is lost, files only stay longer.
+#[derive(Debug, Serialize, Deserialize)]
+struct Unused {
+    listed_ms: i64,
+    paths: BTreeSet<String>,
+}
+
+impl Table<'_> {
+    /// The merge that is due, if any. `keys` are those of an upsert table.
+    #[must_use]
+    pub fn next_merge(&self, keys: Option<&Keys>) -> Option<Merge> {
+        // Rows that another engine has deleted would come back, as only an upsert writer reads delete files.
+        if self
+            .manifests
+            .files_of_other_specs()
+            .any(|it| !it.is_data())
+        {
+            return None;
+        }
+        let deletes = self.files().filter(|it| !it.is_data());
+        let barred_days = BTreeSet::from_iter(
+            deletes
+                .clone()
+                .filter(|_| keys.is_none())
+                .map(DataFile::day),
+        );
+
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for file in self
+            .files()
+            .filter(|it| it.is_data() && !barred_days.contains(&it.day()))
+        {
+            let Some(name) = FileName::of(&file.file_path) else {
+                continue;
+            };
+            let deleted = keys.map_or(0, |it| it.deleted_in(&file.file_path).count() as u64);
+            if deleted * DELETED_SHARE >= file.record_count {
+                return Some(Merge {
+                    files: vec![file.clone()],
+                });
+            }
+            if file.file_size_in_bytes < SMALL_FILE_BYTES {
+                groups
+                    .entry((file.day(), name.layout))
+                    .or_default()
+                    .push((name.written_ms, file));
+            }
+        }
+        let now_ms = self.storage.now_ms();
+        let of_data = groups
+            .into_values()
+            .find_map(|group| Merge::among(group, now_ms));
+        of_data.or_else(|| {
+            (keys.is_some() && deletes.count() >= FAN_IN).then(|| Merge { files: Vec::new() })
+        })
+    }
+
+    /// Deletes some of the files that no snapshot has named for `delay_ms`, and returns whether more are left.
+    ///
+    /// The delay is for readers. Writers do not depend on it: a paused one may hold such a file and mean to commit it, so a
+    /// commit first bars all files of that age from the table.
+    ///
+    /// # Errors
+    /// Those of [`Self::commit`], and a snapshot can not be read.
+    pub fn clean_up(&mut self, cleanup: &mut Cleanup, delay_ms: i64) -> TableResult<bool> {
+        let is_due = cleanup.doomed.is_empty() && cleanup.due_ms <= self.storage.now_ms();
+        if is_due && self.metadata().allows_cleanup() {
+            *cleanup = self.plan_cleanup(delay_ms)?;
+        }
+        let kept = cleanup.doomed.len().saturating_sub(MAX_DELETED_FILES);
+        for path in cleanup.doomed.split_off(kept) {
+            self.storage
+                .remove(&format!("{}/{path}", self.metadata().location()))?;
+        }
+        Ok(kept > 0)
+    }
+
+    fn plan_cleanup(&mut self, delay_ms: i64) -> TableResult<Cleanup> {
+        let (list, now_ms) = (
+            format!("{}/unused.json", self.metadata().location()),
+            self.storage.now_ms(),
+        );
+        let earlier = self
+            .storage
+            .get(&list)?
+            .and_then(|it| serde_json::from_slice::<Unused>(&it).ok());
+        let earlier = earlier.filter(|it| it.listed_ms <= now_ms);
+        let due_ms = earlier
+            .as_ref()
+            .map_or(now_ms, |it| it.listed_ms.saturating_add(delay_ms));
+        if now_ms < due_ms {
+            return Ok(Cleanup {
+                due_ms,
+                doomed: Vec::new(),
+            });
+        }
+        let mut doomed = BTreeSet::new();
+        if let Some(Unused { listed_ms, paths }) = earlier.filter(|it| !it.paths.is_empty()) {
+            self.commit(&Change {
+                cleaned_before_ms: listed_ms,
+                ..Change::default()
+            })?;
+            doomed = paths;
+        }
+        // The doomed files are listed again, in case this writer ends before they are gone.
+        let unused = Unused {
+            listed_ms: now_ms,
+            paths: self.unused_paths(now_ms)?,
+        };
+        self.storage
+            .put(&list, &serde_json::to_vec(&unused).expect("it has no map"))?;
+        let doomed = doomed
+            .intersection(&unused.paths)
+            .filter(|_| self.metadata().allows_cleanup());
+        Ok(Cleanup {
+            due_ms: now_ms.saturating_add(delay_ms),
+            doomed: doomed.cloned().collect(),
+        })
+    }
+
+    /// Our files from before `now_ms` that no snapshot names, and what a crash has left half written in a directory.
+    fn unused_paths(&self, now_ms: i64) -> TableResult<BTreeSet<String>> {
+        let mut paths = self.storage.list(self.metadata().location())?;
+        paths.retain(|it| {
+            FileName::of(it).map_or_else(
+                || it.contains(".json.part-") || it.contains(".text.part-"),
+                |it| it.written_ms < now_ms,
+            )
+        });
+        let mut unused = BTreeMap::from_iter(paths.iter().map(|it| (base_name(it), it)));
+        let mut manifests = self.manifests.clone();
+        for snapshot in self.metadata().snapshots().iter().rev() {
+            manifests = manifests.load(self.storage, snapshot)?;
+            for location in manifests.locations() {
+                unused.remove(base_name(location));
+            }
+        }
+        Ok(unused.into_values().cloned().collect())
+    }
+}
+
+impl Merge {
+    /// `group` has the small files of one day and layout, each with the time when it was written.
+    fn among(mut group: Vec<(i64, &DataFile)>, now_ms: i64) -> Option<Self> {
+        group.sort_by_key(|it| it.0);
+        let (newest_ms, newest) = *group.last()?;
+        let is_past = newest.day().is_some() && newest.day() < day_of(now_ms);
+        let is_settled = is_past && newest_ms < now_ms - SETTLED_MS;
+        let mut by_size = BTreeMap::<u32, Vec<&DataFile>>::new();
+        for (_, file) in group {
+            let size = if is_settled {
+                0
+            } else {
+                file.record_count.max(1).ilog(FAN_IN as u64)
+            };
+            by_size.entry(size).or_default().push(file);
+        }
+        let alike = by_size
+            .into_values()
+            .find(|it| it.len() >= if is_settled { 2 } else { FAN_IN })?;
+        let mut bytes = 0;
+        let files = alike.into_iter().take(MAX_MERGED_FILES).take_while(|it| {
+            bytes += it.file_size_in_bytes;
+            bytes <= TARGET_FILE_BYTES
+        });
+        Some(Self {
+            files: files.cloned().collect(),
+        })
+    }
+}
