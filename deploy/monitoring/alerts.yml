@@ -172,6 +172,14 @@ groups:
           description: Add consumers, or delete the group if it is not used any more.
 
       # A cluster without mirrors has none of their series, and counts as 0.
+      - alert: ChronikTableNotWritten
+        expr: (max by (job, topic) (chronik_table_state{state=~"stopped|waiting"}) or on () vector(0)) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The table of {{ $labels.topic }} is not being written"
+          description: Retention does not wait for it. Run "chronik table status", which says why and what to do.
+
       - alert: ChronikMirrorStopped
         expr: (sum by (job, mirror, topic) (chronik_mirror_partitions{state=~"stopped|diverged"}) or on () vector(0)) > 0
         for: 1m

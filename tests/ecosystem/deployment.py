@@ -55,6 +55,7 @@ class Deployment:
         own: dict[str, str] = {}
         if is_secure:
             ca, protocol = Authority(folder), {"security.protocol": "SASL_SSL"}
+            self.authority = ca
             for node in cluster.nodes:
                 node.properties |= SECURE | ca.broker_properties(ca.server(f"/CN=node-{node.node_id}"))
             self.client |= APP.java() | ca.java() | protocol

@@ -89,6 +89,13 @@ def test_the_rest_port_answers_what_the_page_shows(terminal: Terminal) -> None:
     terminal.follow(DOCS / "use/rest.md")
 
 
+def test_a_topic_becomes_a_table(terminal: Terminal) -> None:
+    pytest.importorskip("duckdb_cli", reason="run: tests/run --long manual")
+    terminal.run("export CHRONIK_TABLE_URL=lake")
+    start_broker(terminal, "--catalog-port 8181")
+    terminal.follow(DOCS / "use/tables.md")
+
+
 def test_a_topic_is_tiered_returned_recovered_and_attached(terminal: Terminal) -> None:
     def new_cluster(variable: str) -> None:
         terminal.run("kill -9 $! && wait; rm -rf chronik-data; unset CHRONIK_REMOTE_URL")

@@ -15,7 +15,7 @@ URL = "s3://bucket/cluster"
 
 
 class Request(NamedTuple):
-    """`operation` is PUT, GET, LIST or DELETE. `name` lacks the bucket, and `user` is the id of the key."""
+    """`operation` is PUT, GET, HEAD, LIST or DELETE. `name` lacks the bucket, and `user` is the id of the key."""
 
     operation: str
     name: str
@@ -131,7 +131,7 @@ class Handler(QuietHandler):
         for header in (*answer.headers, ("Content-Length", str(len(answer.body)))):
             self.send_header(*header)
         self.end_headers()
-        for start, end in self.pieces(len(answer.body)):
+        for start, end in self.pieces(0 if self.command == "HEAD" else len(answer.body)):
             self.wfile.write(answer.body[start:end])
 
     def pieces(self, length: int) -> Iterator[tuple[int, int]]:
@@ -142,14 +142,14 @@ class Handler(QuietHandler):
             self.server.has_ended.wait(0.1)
         yield start, length
 
-    do_GET = do_PUT = do_DELETE = answer
+    do_GET = do_HEAD = do_PUT = do_DELETE = answer
 
     def serve(self, request: Request) -> Answer:
         objects = self.server.objects
         with self.server.lock:
             if request.operation == "LIST":
                 return self.listing(request.name)
-            if request.operation == "GET":
+            if request.operation in ("GET", "HEAD"):
                 return self.part(objects[request.name]) if request.name in objects else error(404, "NoSuchKey")
             if request.operation == "DELETE":
                 objects.pop(request.name, None)
@@ -160,6 +160,8 @@ class Handler(QuietHandler):
             return Answer(200, headers=(("ETag", '"1"'),))
 
     def part(self, content: bytes) -> Answer:
+        if "Range" not in self.headers:
+            return Answer(200, content, (("ETag", '"1"'),))
         first, last = map(int, self.headers["Range"].removeprefix("bytes=").split("-"))
         if first >= len(content):
             return error(416, "InvalidRange")

@@ -73,8 +73,10 @@ NEEDS: dict[str, Work] = {
     "floor": tools.dist_servers,
     "hostile": lambda shell: tools.dev_programs(shell, "chronik-hostile"),
     "kubernetes": tools.kubernetes,
+    "manual": tools.duckdb,
     "remote": tools.stores,
     "schemas": tools.schema_peers,
+    "table": tools.table_readers,
     "upgrade": tools.released_servers,
 }
 

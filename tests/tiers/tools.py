@@ -11,6 +11,7 @@ from tiers.commands import REPOSITORY, TARGET, Failed, Shell, Word
 
 VENV = TARGET / "venv"
 PYTHON = VENV / "bin/python"
+PIP_INSTALL = (PYTHON, "-m", "pip", "install", "--quiet", "--disable-pip-version-check")
 REQUIREMENTS = REPOSITORY / "tests/requirements.txt"
 CONSOLE = REPOSITORY / "features/console/web"
 # What pytest ends with when it has selected no test.
@@ -32,7 +33,7 @@ def venv(shell: Shell) -> None:
     if stamp.exists() and filecmp.cmp(REQUIREMENTS, stamp, shallow=False):
         return
     shell.run("python3", "-m", "venv", VENV)
-    shell.run(PYTHON, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r", REQUIREMENTS)
+    shell.run(*PIP_INSTALL, "-r", REQUIREMENTS)
     shutil.copy(REQUIREMENTS, stamp)
 
 
@@ -41,11 +42,26 @@ def kafka_jars(shell: Shell) -> None:
     _jars(shell, "kafka-tools", TARGET / "kafka-tools")
 
 
-def ecosystem(shell: Shell) -> None:
-    """Flink, Spark, Debezium and Spring, each in a folder of its own."""
-    for profile in ("flink-1", "flink-2", "spark", "debezium", "spring"):
+def ecosystem(shell: Shell, *profiles: str) -> None:
+    """Flink, Spark, Debezium and Spring, or only these profiles of their pom.xml, each in a folder of its own."""
+    for profile in profiles or ("flink-1", "flink-2", "spark", "debezium", "spring"):
         folder = TARGET / "ecosystem" / profile
         _jars(shell, "ecosystem", folder, f"-P{profile}", f"-DoutputDirectory={folder}")
+
+
+def duckdb(shell: Shell) -> None:
+    """DuckDB with its command line and extensions, and the other Python packages of the tests of tables."""
+    shell.run(*PIP_INSTALL, "--constraint", REQUIREMENTS, "-r", REPOSITORY / "tests/table/requirements.txt")
+
+
+def table_readers(shell: Shell) -> None:
+    """DuckDB, Spark with Iceberg, Debezium, and packages with public schema files."""
+    ecosystem(shell, "iceberg", "debezium")
+    duckdb(shell)
+    listed, folder = REPOSITORY / "tests/table/public-schemas.txt", TARGET / "public-schemas"
+    if not ((folder / listed.name).exists() and filecmp.cmp(listed, folder / listed.name, shallow=False)):
+        shell.run(*PIP_INSTALL, "--no-deps", "--no-compile", "--upgrade", "--target", folder, "-r", listed)
+        shutil.copy(listed, folder)
 
 
 def schema_peers(shell: Shell) -> None:
@@ -54,7 +70,7 @@ def schema_peers(shell: Shell) -> None:
         shell.run("mvn", "--quiet", "--batch-mode", "-f", "tests/schemas/java/pom.xml", "package")
     shell.run("cargo", "build", "--locked", "--example=schema_driver")
     protoc = ("--constraint", REQUIREMENTS, "-r", REPOSITORY / "tests/schemas/requirements.txt")
-    shell.run(PYTHON, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *protoc)
+    shell.run(*PIP_INSTALL, *protoc)
     for language in ("go", "node"):
         shell.run(f"tests/schemas/serializers_{language}/run", "--build")
 

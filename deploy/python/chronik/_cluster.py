@@ -43,10 +43,11 @@ class Node:
     listeners: Mapping[str, str]
     # The URL of the console and of /metrics.
     http: str | None
-    # The URLs of the ports that the settings `search.listener`, `registry.listener` and `rest.listener` open.
+    # The URLs of the ports that settings such as `search.listener` open.
     search: str | None = None
     registry: str | None = None
     rest: str | None = None
+    catalog: str | None = None
 
 
 class Cluster:

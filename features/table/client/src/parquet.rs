@@ -11,12 +11,13 @@ use bytes::Bytes;
 use chronik_objects::Spooled;
 use chronik_table::iceberg::{Field, Metrics};
 use chronik_table::{Column, Values};
-use parquet::basic::{Compression, ZstdLevel};
+use parquet::basic::{Compression, Type as Physical, ZstdLevel};
 use parquet::column::writer::ColumnWriter;
 use parquet::data_type::ByteArray;
 use parquet::errors::Result;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::types::SchemaDescriptor;
 
 pub(crate) use self::read::{FileReader, merge};
 pub(crate) use self::schema::FileSchema;
@@ -88,12 +89,19 @@ impl FileWriter {
     }
 
     fn with_bounds(schema: &FileSchema, spool: &Path, bound_bytes: Option<usize>) -> Result<Self> {
-        let properties = WriterProperties::builder()
+        let mut properties = WriterProperties::builder()
             .set_compression(Compression::ZSTD(ZstdLevel::default()))
             .set_dictionary_page_size_limit(DICTIONARY_BYTES)
             .set_statistics_enabled(EnabledStatistics::Chunk)
             .set_statistics_truncate_length(bound_bytes)
             .set_offset_index_disabled(true);
+        // Bounds leave NaN out. DuckDB and Spark hold it to be greater than all numbers, and would skip its rows by them.
+        for column in SchemaDescriptor::new(Arc::clone(&schema.0)).columns() {
+            if matches!(column.physical_type(), Physical::FLOAT | Physical::DOUBLE) {
+                properties = properties
+                    .set_column_statistics_enabled(column.path().clone(), EnabledStatistics::None);
+            }
+        }
         SerializedFileWriter::new(
             Spooled::new(spool)?,
             Arc::clone(&schema.0),

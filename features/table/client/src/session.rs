@@ -33,7 +33,8 @@ pub(crate) struct Session<'a> {
     lag: Duration,
     /// When the last commit began, or else this session.
     committed_at: Instant,
-    has_committed: bool,
+    /// Whether a commit has left nothing to read.
+    has_caught_up: bool,
     /// When an idle writer looks at the table again.
     look_at: Instant,
     needs_upkeep: bool,
@@ -97,7 +98,7 @@ impl<'a> Session<'a> {
             },
             lag: Duration::from_millis(settings.lag_ms),
             committed_at: Instant::now(),
-            has_committed: false,
+            has_caught_up: false,
             look_at: Instant::now(),
             needs_upkeep: false,
             cleanup: Cleanup::default(),
@@ -115,14 +116,15 @@ impl<'a> Session<'a> {
         if let Some(keys) = &self.target.keys {
             self.target.share.hold_keys(keys)?;
         }
-        let is_at_end = self.source.lag(&self.progress) == 0;
+        let is_at_end = self.source.is_at_end(&self.progress);
         if is_at_end && trouble.is_none() {
             self.progress.complete_at_ms = began_ms;
         }
         let has_more = !is_at_end && self.progress.partitions != before;
 
         if !self.is_settled() && self.is_due(has_more) {
-            (self.committed_at, self.has_committed) = (Instant::now(), true);
+            self.committed_at = Instant::now();
+            self.has_caught_up |= !has_more;
             self.target.commit(&mut self.progress)?;
             self.looked();
         } else if self.is_settled() && self.look_at <= Instant::now() {
@@ -157,9 +159,9 @@ impl<'a> Session<'a> {
         self.progress.partitions == self.target.table.progress().partitions
     }
 
-    /// The first commit does not wait, as its records may have waited for an earlier writer.
+    /// A new writer commits as soon as it has caught up, as its records have waited already.
     fn is_due(&self, has_more: bool) -> bool {
-        let interval = match (has_more, self.has_committed) {
+        let interval = match (has_more, self.has_caught_up) {
             (true, _) => self.lag.max(MIN_INTERVAL),
             (false, true) => self.lag,
             (false, false) => Duration::ZERO,

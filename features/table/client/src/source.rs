@@ -33,6 +33,8 @@ pub struct Source<'a> {
     /// By partition, as last seen.
     stable_ends: BTreeMap<i32, i64>,
     polls: usize,
+    /// The partitions whose ends the last poll has learned. A leader leaves them out for a client above its quota.
+    answered: usize,
     scratch: Decompressor,
 }
 
@@ -75,6 +77,7 @@ impl<'a> Source<'a> {
             metadata_at: Instant::now(),
             stable_ends: BTreeMap::new(),
             polls: 0,
+            answered: 0,
             scratch: Decompressor::new(),
         })
     }
@@ -119,6 +122,7 @@ impl<'a> Source<'a> {
             other => other,
         };
         note(self.refresh())?;
+        self.answered = 0;
         let most_bytes = i32::try_from(most_bytes).unwrap_or(i32::MAX);
         for (leader, positions) in self.positions(progress, most_bytes) {
             let answers = self.fetch(leader, &positions, most_bytes);
@@ -144,6 +148,11 @@ impl<'a> Source<'a> {
             .iter()
             .map(|(index, end)| end.saturating_sub(progress.position(*index).offset));
         lags.filter_map(|it| u64::try_from(it).ok()).sum()
+    }
+
+    /// Whether the last poll has shown that the topic had nothing behind `progress`.
+    pub(crate) fn is_at_end(&self, progress: &Progress) -> bool {
+        self.answered == self.topic.partitions.len() && self.lag(progress) == 0
     }
 
     fn refresh(&mut self) -> TableResult<()> {
@@ -231,6 +240,7 @@ impl<'a> Source<'a> {
             Err(code) => return Err(refused(index, code)),
         };
         self.stable_ends.insert(index.0, last_stable.0);
+        self.answered += 1;
         let position = progress.partitions.entry(index.0).or_default();
         for (number, batch) in batches(&records).enumerate() {
             let batch = batch.map_err(|why| bad_batch(index, position.offset + 1, why))?;

@@ -70,7 +70,7 @@ pub fn status_of(table: &Table<'_>) -> TableStatus {
 }
 
 impl Writer<'_> {
-    /// The status of a writer that has not seen its table yet, and perhaps never will for this reason.
+    /// The status of a writer that has not seen its table, with the error that keeps it from starting.
     #[must_use]
     pub fn first_status(topic: &TopicName, error: Option<&TableError>) -> TableStatus {
         TableStatus {

@@ -78,6 +78,19 @@ impl<'a> FolderCatalog<'a> {
         Ok(names.iter().filter_map(|it| number_of(it)).collect())
     }
 
+    fn version(&self, number: u64) -> TableResult<Option<Version>> {
+        let metadata_location = self.file(number);
+        let Some(bytes) = self.storage.get(&metadata_location)? else {
+            return Ok(None);
+        };
+        let metadata = serde_json::from_slice(&bytes)
+            .map_err(|why| TableError::unusable(&metadata_location, why))?;
+        Ok(Some(Version {
+            metadata_location,
+            metadata,
+        }))
+    }
+
     /// Whether `metadata` has become the current version with this number.
     fn publish(&self, number: u64, metadata: &Metadata) -> TableResult<bool> {
         let json = serde_json::to_vec(metadata).expect("its keys are strings");
@@ -85,11 +98,12 @@ impl<'a> FolderCatalog<'a> {
             return Ok(false);
         }
         // The name is also free if a pause has outlasted that version, or the whole table.
-        let versions = self.versions()?;
-        if number > 1 && !versions.contains(&(number - 1)) {
+        let is_same_table = |it: Version| it.metadata.uuid() == metadata.uuid();
+        if number > 1 && !self.version(number - 1)?.is_some_and(is_same_table) {
             self.storage.remove(&self.file(number))?;
             return Ok(false);
         }
+        let versions = self.versions()?;
         if versions.last() != Some(&number) {
             return Ok(false);
         }
@@ -104,18 +118,11 @@ impl<'a> FolderCatalog<'a> {
 
 impl Catalog for FolderCatalog<'_> {
     fn load(&self) -> TableResult<Option<Version>> {
-        let Some(file) = self.versions()?.last().map(|it| self.file(*it)) else {
-            return Ok(None);
-        };
-        let bytes = self.storage.get(&file)?.ok_or(TableError::Outdated(
-            "the table has changed while it was read",
-        ))?;
-        let metadata =
-            serde_json::from_slice(&bytes).map_err(|why| TableError::unusable(&file, why))?;
-        Ok(Some(Version {
-            metadata_location: file,
-            metadata,
-        }))
+        let changed = TableError::Outdated("the table has changed while it was read");
+        self.versions()?
+            .last()
+            .map(|it| self.version(*it)?.ok_or(changed))
+            .transpose()
     }
 
     fn create(&self, table: &NewTable) -> TableResult<()> {

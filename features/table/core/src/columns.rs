@@ -277,7 +277,8 @@ fn primitive(value: &ValueType) -> Option<Primitive> {
         ValueType::Text | ValueType::Any => Primitive::String,
         ValueType::Bytes => Primitive::Binary,
         ValueType::Date => Primitive::Date,
-        ValueType::Time => Primitive::Time,
+        // Spark reads no table that has a column of the type `time`.
+        ValueType::Time => Primitive::Long,
         ValueType::Timestamp => Primitive::Timestamptz,
         ValueType::LocalTimestamp => Primitive::Timestamp,
         ValueType::List(_)

@@ -2,6 +2,9 @@
 
 use std::fmt::{self, Debug, Display};
 
+use chronik_model::checksum::crc32c;
+
+use crate::iceberg::Metadata;
 use crate::{TableError, TableResult};
 
 /// Files by their locations, which are whole URIs. After an error, a write may have happened or may still happen.
@@ -39,6 +42,8 @@ pub trait Storage: Debug {
 pub struct FileName {
     /// When it was stored, in ms since 1970. Listings do not tell.
     pub written_ms: i64,
+    /// The CRC-32C of its table's UUID. Tables of two catalogs can share a folder, and must not clean up for each other.
+    pub table: u32,
     /// Data files with the same number have the same columns.
     pub layout: u64,
     /// The CRC-32C of a Parquet file.
@@ -48,6 +53,11 @@ pub struct FileName {
 }
 
 impl FileName {
+    /// See [`Self::table`].
+    pub(crate) fn table_of(metadata: &Metadata) -> u32 {
+        crc32c(metadata.uuid().as_bytes())
+    }
+
     /// `None` for a file of another engine.
     #[must_use]
     pub fn of(location: &str) -> Option<Self> {
@@ -56,6 +66,7 @@ impl FileName {
             .split(['-', '.']);
         Some(Self {
             written_ms: parts.next()?.parse().ok()?,
+            table: u32::from_str_radix(parts.next()?, 16).ok()?,
             layout: u64::from_str_radix(parts.next()?, 16).ok()?,
             checksum: u32::from_str_radix(parts.next()?, 16).ok()?,
             random: u64::from_str_radix(parts.next()?, 16).ok()?,
@@ -67,11 +78,15 @@ impl Display for FileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             written_ms,
+            table,
             layout,
             checksum,
             random,
         } = self;
-        write!(f, "chronik-{written_ms}-{layout:x}-{checksum:x}-{random:x}")
+        write!(
+            f,
+            "chronik-{written_ms}-{table:x}-{layout:x}-{checksum:x}-{random:x}"
+        )
     }
 }
 

@@ -327,6 +327,7 @@ impl State {
         let written_ms = storage.now_ms().max(self.cleaned_before_ms);
         FileName {
             written_ms,
+            table: FileName::table_of(&self.version.metadata),
             layout: 0,
             checksum: 0,
             random: storage.random(),

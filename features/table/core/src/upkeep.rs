@@ -161,11 +161,10 @@ impl Table<'_> {
     /// Our files from before `now_ms` that no snapshot names, and what a crash has left half written in a directory.
     fn unused_paths(&self, now_ms: i64) -> TableResult<BTreeSet<String>> {
         let mut paths = self.storage.list(self.metadata().location())?;
-        paths.retain(|it| {
-            FileName::of(it).map_or_else(
-                || it.contains(".json.part-") || it.contains(".text.part-"),
-                |it| it.written_ms < now_ms,
-            )
+        let table = FileName::table_of(self.metadata());
+        paths.retain(|path| match FileName::of(path) {
+            Some(name) => name.table == table && name.written_ms < now_ms,
+            None => path.contains(".json.part-") || path.contains(".text.part-"),
         });
         let mut unused = BTreeMap::from_iter(paths.iter().map(|it| (base_name(it), it)));
         let mut manifests = self.manifests.clone();

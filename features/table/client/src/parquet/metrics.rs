@@ -14,13 +14,11 @@ const MAX_COLUMNS: usize = 100;
 const MAX_BOUND_BYTES: usize = 2048;
 
 /// All bounds of one column are of one kind.
-#[derive(PartialEq, PartialOrd)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Bound<'a> {
     Boolean(bool),
     Int(i32),
     Long(i64),
-    Float(f32),
-    Double(f64),
     Decimal(i128),
     Bytes(&'a [u8]),
 }
@@ -56,31 +54,21 @@ pub(super) fn of(groups: &[RowGroupMetaData]) -> Metrics {
             id,
             chunks.clone().map(nulls).sum(),
         );
-        put(
-            &mut metrics.nan_value_counts,
-            id,
-            chunks
-                .clone()
-                .map(|it| it.statistics()?.nan_count_opt())
-                .sum(),
-        );
 
         let all: Option<Vec<_>> = chunks
             .filter(|it| nulls(it) != values(it))
             .map(bounds)
             .collect();
         let (lower, upper): (Vec<_>, Vec<_>) = all.into_iter().flatten().unzip();
-        let lower = lower.into_iter().reduce(|a, b| if b < a { b } else { a });
-        let upper = upper.into_iter().reduce(|a, b| if b > a { b } else { a });
         put(
             &mut metrics.lower_bounds,
             id,
-            lower.map(|it| it.to_binary(-0.0)),
+            lower.iter().min().map(Bound::to_binary),
         );
         put(
             &mut metrics.upper_bounds,
             id,
-            upper.map(|it| it.to_binary(0.0)),
+            upper.iter().max().map(Bound::to_binary),
         );
     }
     metrics
@@ -94,10 +82,7 @@ fn put<T>(figures: &mut Option<Vec<Pair<T>>>, key: i32, value: Option<T>) {
 
 fn bounds(chunk: &ColumnChunkMetaData) -> Option<(Bound<'_>, Bound<'_>)> {
     let is_decimal = chunk.column_descr().converted_type() == ConvertedType::DECIMAL;
-    let statistics = chunk.statistics()?;
-    // Some engines hold NaN to be greater than all numbers, and yet go by the upper bound.
-    let lacks_nan = statistics.nan_count_opt() == Some(0);
-    match statistics {
+    match chunk.statistics()? {
         Statistics::Int32(it) if is_decimal => both(it, |it| Some(Bound::Decimal((*it).into()))),
         Statistics::Int64(it) if is_decimal => both(it, |it| Some(Bound::Decimal((*it).into()))),
         Statistics::FixedLenByteArray(it) if is_decimal => {
@@ -106,12 +91,13 @@ fn bounds(chunk: &ColumnChunkMetaData) -> Option<(Bound<'_>, Bound<'_>)> {
         Statistics::Boolean(it) => both(it, |it| Some(Bound::Boolean(*it))),
         Statistics::Int32(it) => both(it, |it| Some(Bound::Int(*it))),
         Statistics::Int64(it) => both(it, |it| Some(Bound::Long(*it))),
-        Statistics::Float(it) => both(it, |it| lacks_nan.then_some(Bound::Float(*it))),
-        Statistics::Double(it) => both(it, |it| lacks_nan.then_some(Bound::Double(*it))),
         Statistics::ByteArray(it) => both(it, |it| {
             (it.len() <= MAX_BOUND_BYTES).then(|| Bound::Bytes(it.data()))
         }),
-        Statistics::FixedLenByteArray(_) | Statistics::Int96(_) => None,
+        Statistics::FixedLenByteArray(_)
+        | Statistics::Float(_)
+        | Statistics::Double(_)
+        | Statistics::Int96(_) => None,
     }
 }
 
@@ -123,16 +109,12 @@ fn both<'a, T>(
 }
 
 impl Bound<'_> {
-    /// As appendix D of the specification has it. There -0 is less than 0, so a zero becomes the `outer_zero`.
-    fn to_binary(&self, outer_zero: f32) -> Binary {
+    /// As appendix D of the specification has it.
+    fn to_binary(&self) -> Binary {
         match *self {
             Self::Boolean(it) => Binary::of([u8::from(it)]),
             Self::Int(it) => Binary::of(it.to_le_bytes()),
             Self::Long(it) => Binary::of(it.to_le_bytes()),
-            Self::Float(0.0) => Binary::of(outer_zero.to_le_bytes()),
-            Self::Float(it) => Binary::of(it.to_le_bytes()),
-            Self::Double(0.0) => Binary::of(f64::from(outer_zero).to_le_bytes()),
-            Self::Double(it) => Binary::of(it.to_le_bytes()),
             Self::Decimal(it) => {
                 let spare_bits = it.leading_zeros().max(it.leading_ones()) - 1;
                 Binary::of(&it.to_be_bytes()[spare_bits as usize / 8..])

@@ -4,8 +4,6 @@ use chronik_schema::{Leaf, Unit, integer};
 
 use crate::iceberg::{Field, Primitive, Type};
 
-const DAY_MICROS: i64 = 86_400_000_000;
-
 /// The rows of one row group.
 #[derive(Debug)]
 pub struct Rows {
@@ -188,9 +186,7 @@ fn whole_number(primitive: Primitive, leaf: Leaf<'_>) -> Option<i128> {
         (P::Long | P::Decimal(..), Leaf::Unsigned(it)) => Some(it.into()),
         (P::Long, Leaf::Number(it)) => integer(it),
         (P::Date, Leaf::Date(it)) => Some(it.into()),
-        (P::Time, Leaf::Time(it, unit)) => {
-            Some(micros(it.into(), unit)).filter(|it| (0..DAY_MICROS.into()).contains(it))
-        }
+        (P::Long, Leaf::Time(it, unit)) => Some(micros(it.into(), unit)),
         (P::Timestamp, Leaf::LocalTimestamp(it, unit)) => Some(micros(it.into(), unit)),
         (P::Timestamptz, Leaf::Timestamp(it, unit)) => Some(micros(it, unit)),
         (P::Decimal(precision, _), Leaf::Decimal { unscaled, .. }) => {

@@ -1,0 +1,1 @@
+"""Topics as Iceberg tables, read by pyiceberg, DuckDB and Spark."""
