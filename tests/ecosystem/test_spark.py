@@ -10,7 +10,10 @@ from ecosystem.deployment import Deployment, jars
 pytestmark = pytest.mark.chronik_only
 
 # What `spark-submit` would pass.
-OPENS = [f"--add-opens=java.base/{it}=ALL-UNNAMED" for it in ("sun.nio.ch", "java.nio", "java.lang.invoke")]
+OPENS = [
+    f"--add-opens=java.base/{it}=ALL-UNNAMED"
+    for it in ("sun.nio.ch", "java.nio", "java.lang.invoke", "sun.util.calendar")
+]
 
 
 def test_a_range_is_exact_and_a_stream_misses_nothing(deployment: Deployment, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -69,8 +69,8 @@ def test_sql_answers_about_the_topics_that_it_names(lake: Lake, tmp_path: Path) 
     query = """-- from status
         SELECT max(n) AS n, status FROM (SELECT 'from status') x, "shop.orders" JOIN names ON value = status
         GROUP BY value, status"""
-    done = sql("-o", "json", "--", query)
-    assert json.loads(done.stdout) == [{"n": 2**40, "status": "new"}], done.stderr
+    done = sql("-o", "json", query)
+    assert json.loads(done.stdout or "[]") == [{"n": 2**40, "status": "new"}], done.stderr
     assert done.stderr == "Names: 1 row from the offsets [0] 0..1\nshop.orders: 2 rows from the offsets [0] 0..2\n"
     assert json.loads(sql('SELECT n FROM "shop.orders"', "--where", "n:<5", "-o", "json").stdout) == [{"n": 1}]
     for done, status, words in (

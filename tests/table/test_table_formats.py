@@ -100,15 +100,25 @@ def check(lake: Lake, duckdb: DuckDb, topic: str, cases: list[tuple[bytes, Any]]
     lake.create(topic)
     lake.commit(topic, [payload for payload, _ in cases])
     set_config(lake.bootstrap, topic, {"chronik.table.enable": None})
-    for reader in (duckdb, lake):
-        for row, (payload, value) in zip(reader.rows(topic), cases, strict=True):
-            cells, said = without_kafka(row), f"{reader} with seed {SEED}: {about}\n{row}\n{value}"
-            if value is REFUSED:
-                assert row["_kafka"]["value"] == payload and all(it is None for it in cells.values()), said
-            else:
-                is_single = list(cells) == ["value"] and not (isinstance(value, dict) and list(value) == ["value"])
-                is_equal = equals(cells["value"], value) if is_single else equals(cells, value or {})
-                assert row["_kafka"]["error"] is None and is_equal, said
+    rows = duckdb.rows(topic)
+    for row, (payload, value) in zip(rows, cases, strict=True):
+        cells, said = without_kafka(row), f"seed {SEED}: {about}\n{row}\n{value}"
+        if value is REFUSED:
+            assert row["_kafka"]["value"] == payload and all(it is None for it in cells.values()), said
+        else:
+            is_single = list(cells) == ["value"] and not (isinstance(value, dict) and list(value) == ["value"])
+            is_equal = equals(cells["value"], value) if is_single else equals(cells, value or {})
+            assert row["_kafka"]["error"] is None and is_equal, said
+    assert comparable(lake.rows(topic)) == comparable(rows), about
+
+
+def comparable(cell: Any) -> Any:
+    """pyiceberg 0.12 drops the nulls of a list or map of structs when it rebuilds one, and gives it as empty."""
+    if isinstance(cell, dict):
+        return {key: comparable(it) for key, it in cell.items()}
+    if isinstance(cell, list | tuple):
+        return [comparable(it) for it in cell] or None
+    return repr(cell) if isinstance(cell, float) else cell
 
 
 def avro_cases_of(
@@ -200,7 +210,7 @@ def check_protobuf(lake: Lake, root: Path, names: list[str], scratch: Path) -> i
                 duckdb,
                 topic_of(file.name),
                 [(prefix + it, parsed(kind, it)) for it in payloads],
-                body["schema"][-3_000:],
+                root / file.name,
             )
             checked += 1
     return checked
@@ -276,8 +286,8 @@ def test_public_json_schemas(lake: Lake) -> None:
         public("check_jsonschema/builtin_schemas/vendor/*.json", "ocpp/v201/schemas/*Request.json")
     ):
         text = path.read_text("utf-8-sig")
-        # Other documents would have to be fetched.
-        if re.search(r'"\$ref":\s*"[^#]', text):
+        # Other documents would have to be fetched, and the registry takes 1 MiB.
+        if re.search(r'"\$ref":\s*"[^#]', text) or len(text) > 900_000:
             continue
         schema = json.loads(text)
         validator = jsonschema.validators.validator_for(schema)(schema)

@@ -63,6 +63,7 @@ pub enum TableCommand {
 #[derive(Debug, Clone, Args)]
 pub struct SqlArgs {
     /// A query in DuckDB's SQL, with topics as its tables. Write a name like "shop.orders" in double quotes.
+    #[arg(allow_hyphen_values = true)]
     pub query: String,
     #[command(flatten)]
     pub selection: Selection,
