@@ -91,7 +91,7 @@ def test_the_rest_port_answers_what_the_page_shows(terminal: Terminal) -> None:
 
 def test_a_topic_becomes_a_table(terminal: Terminal) -> None:
     pytest.importorskip("duckdb_cli", reason="run: tests/run --long manual")
-    terminal.run("export CHRONIK_TABLE_URL=lake")
+    terminal.run("export CHRONIK_TABLE_URL=$PWD/lake")
     start_broker(terminal, "--catalog-port 8181")
     terminal.follow(DOCS / "use/tables.md")
 

@@ -83,7 +83,9 @@ class Lake:
 
     def status(self, topic: str) -> Row:
         """Empty while no node writes the table."""
-        return json.loads(command(self.bootstrap, "table", "status", topic, "-o", "json").stdout or "[{}]")[0]
+        done = command(self.bootstrap, "table", "status", topic, "-o", "json")
+        assert done.stdout or "no node that answers writes it" in done.stderr, done.stderr
+        return json.loads(done.stdout or "[{}]")[0]
 
     def settle(self, topic: str) -> Row:
         """The status, once the writer has seen that the table lacks nothing of what the topic has now."""
@@ -95,9 +97,9 @@ class Lake:
         has_it = lambda it: it.get("state") == state and words in it["reason"]
         return watch(f"the table of {topic} to be {state}", lambda: self.status(topic), has_it)
 
-    def follow(self, status: Row, verb: str) -> None:
+    def follow(self, status: Row, verb: str, *more: object) -> None:
         """Runs the command `table VERB` as the advice spells it."""
-        self.run(*re.findall(rf"`chronik (table {verb} .*?)`", status["advice"])[0].split())
+        self.run(*re.findall(rf"`chronik (table {verb} .*?)`", status["advice"])[0].split(), *more)
 
     def findings(self) -> list[Row]:
         """What `doctor` says of tables."""

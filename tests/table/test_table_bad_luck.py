@@ -18,7 +18,7 @@ from support.commands import said_by
 from support.deadline import watch
 from support.harness import HOST
 from support.web import QuietHandler, serving_http
-from table.lakes import ON_S3, TABLE, UPSERT, Lake, consumed, latest, numbered, raw, record
+from table.lakes import ON_S3, TABLE, UPSERT, Lake, consumed, latest, now_ms, numbered, raw, record
 
 pytestmark = pytest.mark.chronik_only
 
@@ -51,8 +51,9 @@ def test_a_new_table_has_tiered_records_and_a_recovered_cluster_goes_on(new_lake
     new = new_lake(with_bucket(tmp_path / "bucket"))
     new.run("remote", "recover", tmp_path / "bucket")
     set_config(new.bootstrap, "t", TABLE)
+    diverged = ("--diverged-at", now_ms())
     new.write("t", numbered(1_010, 90))
-    new.follow(new.wait_trouble("t", "stopped", "from the cluster"), "continue")
+    new.follow(new.wait_trouble("t", "stopped", "from the cluster"), "continue", *diverged)
     assert_values(new, range(1_100))
 
 
@@ -88,10 +89,11 @@ def test_a_mirror_leaves_the_table_alone_until_it_is_told_to_take_over(new_lake:
     source.broker.stop()
     before = files_of(source)
     mirror.run("failover", "--accept-data-loss", "--skip", skip)
+    diverged = ("--diverged-at", now_ms())
     target.write("t", numbered(120, 80, keys=1))
     status = target.wait_trouble("t", "stopped", "from the cluster")
     assert files_of(source) == before and "drop" not in status["advice"]
-    target.follow(status, "continue")
+    target.follow(status, "continue", *diverged)
     assert_values(target, range(200))
     source.broker.start()
     source.wait_trouble("t", "stopped", "from the cluster")
@@ -102,9 +104,10 @@ def test_a_drill_and_a_restore_leave_the_table_alone(
 ) -> None:
     lake, other = new_lake(), new_lake()
     lake.create("t")
-    lake.broker.restart()
     lake.commit("t", numbered(0, 100))
     lake.run("backup", "create", tmp_path / "backup")
+    # Both clusters go on in the same leader epoch.
+    lake.broker.restart()
     lake.commit("t", numbered(100, 20))
     before = files_of(lake)
     monkeypatch.setenv("CHRONIK_TABLE_URL", lake.broker.properties["chronik.table.url"])
@@ -112,8 +115,11 @@ def test_a_drill_and_a_restore_leave_the_table_alone(
     other.run("backup", "restore", tmp_path / "backup")
     status = other.wait_trouble("t", "stopped", "from the cluster")
     assert files_of(lake) == before
+    diverged = ("--diverged-at", now_ms())
     other.write("t", numbered(120, 80))
-    other.follow(status, "continue")
+    assert "--diverged-at" in said_by(other.bootstrap, "table", "continue", "t", "--from=table", status=2)
+    assert "--of-cluster" in said_by(other.bootstrap, "table", "drop", "t", status=2)
+    other.follow(status, "continue", *diverged)
     assert_values(other, range(200))
 
 
@@ -228,11 +234,12 @@ def test_a_store_without_conditional_writes_is_refused(store: FakeS3, new_lake: 
     assert not store.names("kafka/")
 
 
-def test_records_wait_for_a_registry_that_is_away(new_lake: NewLake) -> None:
+@pytest.mark.parametrize("refusal", [500, 403])
+def test_records_wait_for_a_registry_that_is_away(new_lake: NewLake, refusal: int) -> None:
     version = {"subject": "t-value", "version": 1, "id": 1, "schema": json.dumps(record(n="int"))}
 
     class Registry(QuietHandler):
-        status = 500
+        status = refusal
 
         def do_GET(self) -> None:
             self.reply(
@@ -243,7 +250,7 @@ def test_records_wait_for_a_registry_that_is_away(new_lake: NewLake) -> None:
     with serving_http(ThreadingHTTPServer((HOST, 0), Registry)) as registry:
         lake = new_lake({"registry.url": f"http://{HOST}:{registry.server_port}"})
         for topic, value in (("t", b"\0\0\0\0\1\x0e"), ("plain", b"text")):
-            lake.create(topic)
+            lake.create(topic, {"chronik.schema.decode": "true" if topic == "t" else "auto"})
             lake.write(topic, [value])
         assert lake.wait_trouble("t", "waiting", "schema registry")["rows"] == 0
         lake.assert_exact("plain")
@@ -264,3 +271,38 @@ def test_the_next_leader_goes_on_and_finds_new_partitions(cluster: Cluster, tmp_
     writer.kill9()
     assert lake.commit("t", numbered(200, 100, keys=100))["node"] != writer.node_id
     lake.assert_exact("t", 5)
+
+
+def test_a_whole_copy_of_the_topic_needs_no_time(new_lake: NewLake, tmp_path: Path) -> None:
+    lake, other = new_lake(), new_lake()
+    lake.create("t", partitions=2)
+    lake.commit("t", numbered(0, 10, keys=1))
+    lake.run("backup", "create", tmp_path / "backup")
+    other.run("backup", "restore", tmp_path / "backup")
+    other.write("t", numbered(10, 10))
+    other.follow(other.wait_trouble("t", "stopped", "from the cluster"), "continue")
+    assert_values(other, range(20))
+
+
+def test_a_copied_folder_and_a_foreign_one_do_no_harm(new_lake: NewLake, tmp_path: Path) -> None:
+    lake, staging = new_lake(), new_lake({"chronik.table.namespace": "staging"})
+    lake.create("t")
+    lake.commit("t", ["a"])
+    before = files_of(lake)
+    shutil.copytree(lake.folder("t"), tmp_path / "lake/staging/t")
+    staging.create("t")
+    staging.follow(staging.wait_trouble("t", "stopped", "copied or moved"), "drop", "--url", tmp_path / "lake")
+    assert staging.settle("t")["rows"] == 0 and files_of(lake) == before
+    (lake.folder("theirs") / "metadata").mkdir(parents=True)
+    (lake.folder("theirs") / "metadata/v1.gz.metadata.json").touch()
+    assert "no file of Chronik" in said_by(lake.bootstrap, "table", "drop", "theirs", status=2)
+
+
+def test_a_damaged_data_file_keeps_only_its_own_merge_back(lake: Lake) -> None:
+    lake.create("t")
+    lake.commit("t", ["first"])
+    (path,) = lake.folder("t").glob("data/*")
+    path.write_bytes(flipped(path.read_bytes()))
+    statuses = [lake.commit("t", ["next"]) for _ in range(15)]
+    assert (statuses[-1]["rows"], statuses[-1]["files"]) == (16, 9)
+    assert [path.name in it["message"] for it in lake.findings()] == [True]

@@ -180,3 +180,19 @@ def test_each_filter_equals_a_full_scan(lake: Lake, spark: Spark) -> None:
         assert len(table.scan(it).to_arrow()) == scanned["n"], it
     assert len(table.scan("x IS NAN").to_arrow()) == 8
     assert len(list(table.scan("n = 127").plan_files())) == 4, "bounds spare a reader the other files"
+
+
+def test_small_records_of_odd_schemas_stay_small(lake: Lake) -> None:
+    allow_any_change(lake)
+    lake.create("t")
+    names = record(
+        first=["null", record("R", **{"n" * 200_000: "int"})], **{f"f{it}": ["null", "R"] for it in range(200)}
+    )
+    digits = lake.register("t", record(digits={"type": "array", "items": decimal(1_200, 1_200)}))
+    unrelated = lake.register("other", record(unrelated="int"))
+    lake.commit(
+        "t", [lake.register("t", names) + bytes(201), digits + b"\x80\x80\x02" + b"\2\1" * 2**14 + b"\0", unrelated]
+    )
+    errors, types = [it["_kafka"]["error"] for it in lake.rows("t")], types_of(lake, "t")
+    assert errors[0] is None and "too much text" in errors[1] and "ends early" in errors[2]
+    assert types["first"] == "string" and "unrelated" not in types

@@ -286,8 +286,8 @@ def test_public_json_schemas(lake: Lake) -> None:
         public("check_jsonschema/builtin_schemas/vendor/*.json", "ocpp/v201/schemas/*Request.json")
     ):
         text = path.read_text("utf-8-sig")
-        # Other documents would have to be fetched, and the registry takes 1 MiB.
-        if re.search(r'"\$ref":\s*"[^#]', text) or len(text) > 900_000:
+        # Other documents would have to be fetched, Python lacks the classes of Unicode, and the registry takes 1 MiB.
+        if re.search(r'"\$ref":\s*"[^#]|\\p\{', text) or len(text) > 900_000:
             continue
         schema = json.loads(text)
         validator = jsonschema.validators.validator_for(schema)(schema)

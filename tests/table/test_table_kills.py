@@ -73,11 +73,11 @@ def test_the_rows_equal_what_a_consumer_of_committed_records_gets(
     def rival(topic: str) -> subprocess.Popen[bytes]:
         words = ("run", topic, "--url", ON_S3["chronik.table.url"], "--lag", "1s", *["--upsert"] * bool(TOPICS[topic]))
         return subprocess.Popen(
-            command_line(cluster.bootstrap, "table", *words), stderr=subprocess.DEVNULL, preexec_fn=die_with_parent
+            command_line(cluster.bootstrap, "table", *words), stderr=subprocess.PIPE, preexec_fn=die_with_parent
         )
 
     lake, *_ = map(Lake, cluster.nodes)
-    cluster.start(ON_S3 | {"chronik.table.delete.delay.ms": "30000"})
+    cluster.start(ON_S3 | {"chronik.table.delete.delay.ms": "90000"})
     for topic, mode in TOPICS.items():
         cluster.create_topic(topic, 3, TABLE | mode | {"chronik.table.lag.ms": "500"})
     store.fault = unreliable
@@ -100,7 +100,10 @@ def test_the_rows_equal_what_a_consumer_of_committed_records_gets(
             cluster.wait_in_sync(topic)
             if second:
                 second.kill()
-                second.wait()
+                said = second.communicate()[1]
+                # It gives up only if the fault meets its first requests.
+                assert second.returncode == -signal.SIGKILL or (second.returncode == 1 and b"table" not in said), said
+                seen["rivals that lost"] += b"another writer" in said or b"somebody else" in said
     transactional(cluster.bootstrap, "kills")
     store.fault = sound
 
@@ -112,5 +115,5 @@ def test_the_rows_equal_what_a_consumer_of_committed_records_gets(
         assert_all_read(lake, spark, topic, expected, store)
         seen[f"rows of {topic}"] = len(expected)
     print(dict(seen))
-    assert seen["conflicts"] and seen["lost answers"] and seen["rows of records"] > FAULTS
+    assert seen["rivals that lost"] and seen["lost answers"] and seen["rows of records"] > FAULTS
     assert not any("is stopped" in node.stderr() for node in cluster.nodes)

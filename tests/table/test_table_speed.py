@@ -155,4 +155,4 @@ def test_the_latency_of_produce(lake: Lake) -> None:
         p99s[has_table].append(round(statistics.quantiles(waits, n=100)[-1] * 1e3, 2))
     without, beside = (statistics.median(it) for it in p99s.values())
     print(f"\np99 of produce: {without:.2f} ms without a table {p99s[False]}, {beside:.2f} ms with one {p99s[True]}")
-    assert beside <= 1.1 * max(p99s[False]) or not IS_FULL
+    assert beside <= 1.1 * without or not IS_FULL

@@ -109,6 +109,13 @@ def test_spark_changes_the_table_between_our_commits(lake: Lake, spark: Spark, m
     assert (loaded.properties["theirs"], loaded.schema().find_field("note").doc) == ("kept", "theirs")
     assert len(loaded.snapshots()) == 4 and spark.sql(f"SELECT 1 FROM {table} VERSION AS OF 'first' LIMIT 1")
 
+    spark.sql(f"ALTER TABLE {table} CREATE BRANCH audit WITH SNAPSHOT RETENTION 2 SNAPSHOTS")
+    for age_ms, is_right in ((0, lambda it: it == 6), (DAY_MS, lambda it: it >= 9)):
+        spark.sql(f"ALTER TABLE {table} SET TBLPROPERTIES ('history.expire.max-snapshot-age-ms'='{age_ms}')")
+        for _ in range(3):
+            lake.commit("t", numbered(0, 1))
+        assert is_right(len(lake.table("t").snapshots()))
+
     spark.sql(f"ALTER TABLE {table} RENAME COLUMN value TO body")
     lake.commit("t", [{"key": "k", "value": "renamed"}])
     assert lake.values("t")[-1] == {"body": b"renamed", "note": None}

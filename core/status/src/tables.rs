@@ -22,6 +22,8 @@ pub struct TableStatus {
     pub location: String,
     /// Why the writer does not go on.
     pub trouble: Option<TableTrouble>,
+    /// Why a merge or a cleanup has failed lately. The writer goes on.
+    pub upkeep_failure: Option<String>,
     /// For each partition, the first offset that the table lacks.
     pub offsets: Vec<i64>,
     /// Stable offsets beyond those.
@@ -82,6 +84,8 @@ impl TableStatus {
                 false => Finding::warning(CHECK, message, it.advice.clone()),
             }
         }));
+        findings.extend(self.upkeep_failure.as_ref().map(|why| Finding::warning(CHECK, format!("{table} has files that can not be merged or cleaned up: {why}"),
+"If a file is damaged, restore it, or remove it from the table with another engine. New rows are still written.")));
         let lag_ms = self.lag_ms(now_ms);
         if self
             .retention_ms

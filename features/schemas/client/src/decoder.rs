@@ -150,7 +150,17 @@ impl Decoder {
         part: Part,
         id: SchemaId,
     ) -> ClientResult<Result<Known, String>> {
-        Ok(self.look_up(client, part, id)?.0)
+        Ok(self.look_up(client, part, id, false)?.0)
+    }
+
+    /// The same, but it is an outer error if the caller may not read the schema.
+    pub fn fetch_permitted(
+        &self,
+        client: &mut Client,
+        part: Part,
+        id: SchemaId,
+    ) -> ClientResult<Result<Known, String>> {
+        Ok(self.look_up(client, part, id, true)?.0)
     }
 
     /// To have no registry is no failure, unless the topic asks for decoding.
@@ -191,7 +201,7 @@ impl Decoder {
         id: SchemaId,
     ) -> ClientResult<&Result<Known, String>> {
         if self.schemas.get(&(part, id)).is_none_or(Kept::is_stale) {
-            let found = self.look_up(client, part, id)?;
+            let found = self.look_up(client, part, id, false)?;
             if self.schemas.len() >= MAX_SCHEMAS || self.text_bytes > MAX_TEXT_BYTES {
                 (self.schemas, self.text_bytes) = Default::default();
             }
@@ -206,6 +216,7 @@ impl Decoder {
         client: &mut Client,
         part: Part,
         id: SchemaId,
+        needs_permission: bool,
     ) -> ClientResult<Kept<Result<Known, String>>> {
         let mut session = self.registry.through(client);
         let found = session.definition(id, &part.subject(&self.topic));
@@ -219,7 +230,7 @@ impl Decoder {
                 Kept(parsed.map_err(unusable), None)
             }
             Ok(None) => Kept::miss(Err(format!("the registry has no schema {id}"))),
-            Err(refusal) if session.last_status() == Some(403) => {
+            Err(refusal) if session.last_status() == Some(403) && !needs_permission => {
                 Kept::miss(Err(refusal.to_string()))
             }
             Err(error) => return Err(error),

@@ -16,6 +16,8 @@ use crate::warehouse::spooling;
 const MAX_OPEN_FILES: usize = 4;
 /// Unless somebody sets another limit.
 const ROW_BYTES: usize = 32 << 20;
+/// A wide table gets so much for each column at least, or each row would be a row group.
+const MIN_COLUMN_BYTES: usize = 2 << 10;
 
 type Day = Option<i32>;
 /// Takes each file that is finished.
@@ -100,7 +102,7 @@ impl Converter {
         files.row_bytes -= rows.bytes();
         let shredded = shredder.shred(partition, record, &content, rows);
         files.row_bytes += rows.bytes();
-        if files.row_bytes >= files.most_row_bytes {
+        if files.row_bytes >= files.most_row_bytes.max(rows.width() * MIN_COLUMN_BYTES) {
             files.spill(sink)?;
         }
         Ok(shredded)

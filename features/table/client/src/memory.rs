@@ -2,6 +2,7 @@
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard};
 
 use chronik_table::{Keys, TableError, TableResult};
 
@@ -11,14 +12,18 @@ const MIN_ROW_BYTES: usize = 256 << 10;
 #[derive(Debug)]
 pub(crate) struct Memory {
     bytes: usize,
+    /// Those that have rows.
     writers: AtomicUsize,
     keys: AtomicUsize,
+    /// One is held during a merge. Nobody waits for them.
+    merges: [Mutex<()>; 2],
 }
 
 /// The part of one writer, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Share<'a> {
     memory: &'a Memory,
+    has_rows: bool,
     keys: usize,
 }
 
@@ -28,13 +33,19 @@ impl Memory {
             bytes,
             writers: AtomicUsize::new(0),
             keys: AtomicUsize::new(0),
+            merges: [const { Mutex::new(()) }; 2],
         }
     }
 
+    /// `None` while other writers merge, as all would when a day has ended.
+    pub(crate) fn place_for_merge(&self) -> Option<MutexGuard<'_, ()>> {
+        self.merges.iter().find_map(|it| it.try_lock().ok())
+    }
+
     pub(crate) fn share(&self) -> Share<'_> {
-        self.writers.fetch_add(1, Relaxed);
         Share {
             memory: self,
+            has_rows: false,
             keys: 0,
         }
     }
@@ -43,25 +54,31 @@ impl Memory {
 impl Share<'_> {
     /// For rows that wait for their row group. Fetching and encoding them takes as much again.
     pub(crate) fn row_bytes(&self) -> usize {
-        (self.memory.bytes / 4 / self.memory.writers.load(Relaxed)).max(MIN_ROW_BYTES)
+        let writers = self.memory.writers.load(Relaxed) + usize::from(!self.has_rows);
+        (self.memory.bytes / 4 / writers).max(MIN_ROW_BYTES)
     }
 
-    /// Notes how many keys the writer has now. It fails if they have grown beyond what the others leave.
-    pub(crate) fn hold_keys(&mut self, keys: &Keys) -> TableResult<()> {
-        let before = std::mem::replace(&mut self.keys, keys.count());
-        let of_others = self.memory.keys.fetch_sub(before, Relaxed) - before;
-        self.memory.keys.fetch_add(self.keys, Relaxed);
-        let room = (self.memory.bytes / 2 / Keys::BYTES_PER_KEY).saturating_sub(of_others);
-        match self.keys > room.max(before) {
-            true => Err(TableError::TooManyKeys(room)),
-            false => Ok(()),
-        }
+    /// Notes whether the writer has rows that are not committed. An idle one leaves its part to the others.
+    pub(crate) fn hold_rows(&mut self, has_rows: bool) {
+        let had_rows = std::mem::replace(&mut self.has_rows, has_rows);
+        self.memory.writers.fetch_add(has_rows.into(), Relaxed);
+        self.memory.writers.fetch_sub(had_rows.into(), Relaxed);
+    }
+
+    /// Notes how many keys the writer has now. It fails, and takes nothing, if the others leave no room for them.
+    pub(crate) fn hold_keys(&mut self, keys: usize) -> TableResult<()> {
+        let most = self.memory.bytes / 2 / Keys::BYTES_PER_KEY;
+        let with_these = |all: usize| (all - self.keys).checked_add(keys).filter(|it| *it <= most);
+        let taken = self.memory.keys.fetch_update(Relaxed, Relaxed, with_these);
+        taken.map_err(|all| TableError::TooManyKeys(most - (all - self.keys)))?;
+        self.keys = keys;
+        Ok(())
     }
 }
 
 impl Drop for Share<'_> {
     fn drop(&mut self) {
-        self.memory.writers.fetch_sub(1, Relaxed);
+        self.hold_rows(false);
         self.memory.keys.fetch_sub(self.keys, Relaxed);
     }
 }

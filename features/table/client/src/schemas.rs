@@ -11,7 +11,7 @@ use chronik_model::batch::RecordView;
 use chronik_model::config::TableFormat;
 use chronik_registry_client::{Decode, Decoder, Part, Registry};
 use chronik_schema::framing::Body;
-use chronik_schema::{Format, Framed, Leaf, SchemaId, ValueType};
+use chronik_schema::{Format, Framed, Ignore, Leaf, SchemaId, ValueType};
 use chronik_search::{Known, Naming};
 use chronik_table::{Content, Reading, Shredder, TableError, TableResult};
 
@@ -173,7 +173,7 @@ impl Schemas {
             }
             let known = self
                 .decoder
-                .fetch(client, Part::Value, id)
+                .fetch_permitted(client, Part::Value, id)
                 .map_err(silent)?;
             self.known.insert(
                 id,
@@ -212,6 +212,17 @@ impl Learned {
         let root = schema
             .root_of(&body.message, body.payload)
             .map_err(|it| it.to_string())?;
+        if !self.readings.contains_key(&root) {
+            // Columns stay for good, so bytes that only happen to name a schema must not bring any.
+            schema
+                .walk(
+                    &body.message,
+                    body.payload,
+                    &mut schema.budget(body.payload),
+                    &mut Ignore,
+                )
+                .map_err(|it| it.to_string())?;
+        }
         let reading = self
             .readings
             .entry(root)

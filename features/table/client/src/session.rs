@@ -1,5 +1,6 @@
 //! A writer's work from opening a table to the first failure: read, commit when it is due, and keep the table in shape.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use chronik_client::{Client, now_ms};
@@ -24,6 +25,8 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two fetches at the end of the topic. The pause makes them few and large.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
+/// After so long, a merge that has failed is tried again.
+const SPARED_TIME: Duration = Duration::from_secs(3_600);
 
 pub(crate) struct Session<'a> {
     source: Source<'a>,
@@ -39,6 +42,10 @@ pub(crate) struct Session<'a> {
     look_at: Instant,
     needs_upkeep: bool,
     cleanup: Cleanup,
+    /// When and why upkeep has last failed without harm to new rows.
+    upkeep_failure: Option<(Instant, String)>,
+    /// The files of the merges that have failed.
+    spared: BTreeSet<String>,
 }
 
 /// The table, and what its next commit adds.
@@ -102,6 +109,8 @@ impl<'a> Session<'a> {
             look_at: Instant::now(),
             needs_upkeep: false,
             cleanup: Cleanup::default(),
+            upkeep_failure: None,
+            spared: BTreeSet::new(),
         })
     }
 
@@ -114,7 +123,7 @@ impl<'a> Session<'a> {
             .poll(&mut self.progress, fetch_bytes, &mut self.target)?;
         status.lag_offsets = self.source.lag(self.target.table.progress());
         if let Some(keys) = &self.target.keys {
-            self.target.share.hold_keys(keys)?;
+            self.target.share.hold_keys(keys.count())?;
         }
         let is_at_end = self.source.is_at_end(&self.progress);
         if is_at_end && trouble.is_none() {
@@ -132,10 +141,15 @@ impl<'a> Session<'a> {
             self.looked();
         }
         let is_settled = self.is_settled();
+        self.target.share.hold_rows(!is_settled);
         if is_settled && self.needs_upkeep {
             self.needs_upkeep = self.upkeep()?;
             *status = TableStatus {
                 trouble: status.trouble.take(),
+                upkeep_failure: self
+                    .upkeep_failure
+                    .as_ref()
+                    .map(|it| format!("{:.500}", it.1)),
                 ..status_of(&self.target.table)
             };
         }
@@ -175,15 +189,66 @@ impl<'a> Session<'a> {
         (self.look_at, self.needs_upkeep) = (Instant::now() + self.lag.max(MIN_INTERVAL), true);
     }
 
-    /// Merges and cleans up for about a quarter of the time between two commits. Returns whether work may be left.
+    /// Merges and cleans up, each for about an eighth of the time between two commits. Returns whether work may be left.
     fn upkeep(&mut self) -> TableResult<bool> {
-        let (began, delay_ms) = (Instant::now(), self.target.warehouse.delete_delay_ms());
-        loop {
-            let has_merged = self.target.merge()?;
-            let has_more = self.target.table.clean_up(&mut self.cleanup, delay_ms)? || has_merged;
-            if !has_more || began.elapsed() >= self.lag.max(MIN_INTERVAL) / 4 {
-                return Ok(has_more);
+        if self
+            .upkeep_failure
+            .take_if(|it| it.0.elapsed() >= SPARED_TIME)
+            .is_some()
+        {
+            self.spared.clear();
+        }
+        let time = self.lag.max(MIN_INTERVAL) / 8;
+        let mut has_more = false;
+        for step in [Self::merge as fn(&mut Self) -> _, Self::clean_up] {
+            let began = Instant::now();
+            let mut goes_on = step(self)?;
+            while goes_on && began.elapsed() < time {
+                goes_on = step(self)?;
             }
+            has_more |= goes_on;
+        }
+        Ok(has_more)
+    }
+
+    /// Returns whether it has tried one.
+    fn merge(&mut self) -> TableResult<bool> {
+        let Target {
+            warehouse,
+            table,
+            keys,
+            converter,
+            ..
+        } = &mut self.target;
+        let merge = table.next_merge(keys.as_ref(), &self.spared);
+        let Some((merge, _place)) =
+            merge.and_then(|it| Some((it, warehouse.memory().place_for_merge()?)))
+        else {
+            return Ok(false);
+        };
+        let stored = Stored { warehouse, table };
+        match stored.merge(&merge, keys.as_mut(), converter.shredder().key_column()) {
+            Ok(change) => table.commit(&change)?,
+            // Some keys may have moved.
+            Err(error) if keys.is_some() => return Err(error),
+            Err(error) => {
+                self.spared
+                    .extend(merge.files.into_iter().map(|it| it.file_path));
+                self.upkeep_failure = Some((Instant::now(), error.to_string()));
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns whether it has more to do.
+    fn clean_up(&mut self) -> TableResult<bool> {
+        let delay_ms = self.target.warehouse.delete_delay_ms();
+        match self.target.table.clean_up(&mut self.cleanup, delay_ms) {
+            Err(TableError::Unusable(why)) => {
+                self.upkeep_failure = Some((Instant::now(), why));
+                Ok(false)
+            }
+            outcome => outcome,
         }
     }
 }
@@ -219,23 +284,6 @@ impl Target<'_> {
             shredder: Some(self.converter.shredder()),
             ..Change::default()
         })
-    }
-
-    /// Returns whether a merge was due.
-    fn merge(&mut self) -> TableResult<bool> {
-        let Some(merge) = self.table.next_merge(self.keys.as_ref()) else {
-            return Ok(false);
-        };
-        let stored = Stored {
-            warehouse: self.warehouse,
-            table: &self.table,
-        };
-        let change = stored.merge(
-            &merge,
-            self.keys.as_mut(),
-            self.converter.shredder().key_column(),
-        )?;
-        self.table.commit(&change).map(|()| true)
     }
 }
 

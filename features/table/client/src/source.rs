@@ -14,10 +14,10 @@ use chronik_table::{Origin, Position, Progress, TableError, TableResult};
 
 /// After so long, leaders and partitions are asked for again.
 const METADATA_TIME: Duration = Duration::from_secs(1);
-/// The broker has accepted the batch, and only one record of it is in memory at a time.
+/// Of a batch and of a record, decompressed. Only one block of the codec and one record are in memory at a time.
 const LIMITS: (DecompressLimits, usize) = (
     DecompressLimits {
-        max_bytes: usize::MAX,
+        max_bytes: 1 << 30,
         max_ratio: usize::MAX,
     },
     128 << 20,
@@ -90,18 +90,47 @@ impl<'a> Source<'a> {
 
     /// The log start of each partition.
     pub fn starts(&mut self) -> TableResult<BTreeMap<i32, Position>> {
-        self.for_each_partition(|it, index| it.offset(index, EARLIEST))
+        let indexes = Vec::from_iter(self.topic.partitions.iter().map(|it| it.index));
+        let start =
+            |index: PartitionIndex| Ok((index.0, Position::at(self.offset(index, EARLIEST)?)));
+        indexes.into_iter().map(start).collect()
     }
 
     /// The positions of `progress`, each moved back to where the log begins to differ from what was read.
-    pub fn surviving(&mut self, progress: &Progress) -> TableResult<BTreeMap<i32, Position>> {
-        self.for_each_partition(|it, index| {
-            let Position { offset, epoch } = progress.position(index.0);
-            let epoch_end = epoch.map(|epoch| it.epoch_end(index, epoch)).transpose()?;
-            Ok(offset
-                .min(it.offset(index, LATEST)?)
-                .min(epoch_end.flatten().unwrap_or(offset)))
-        })
+    ///
+    /// Where neither a batch nor an epoch shows that, it is the first record from `diverged_ms` on. `None` if that time is needed
+    /// and not given.
+    pub fn surviving(
+        &mut self,
+        progress: &Progress,
+        diverged_ms: Option<i64>,
+    ) -> TableResult<Option<BTreeMap<i32, Position>>> {
+        let mut all = self.starts()?;
+        for (index, new) in &mut all {
+            let (index, old) = (PartitionIndex(*index), progress.position(*index));
+            if old.offset <= new.offset || self.has_batch_before(index, old)? {
+                *new = Position { epoch: None, ..old };
+                continue;
+            }
+            let epoch_end = old
+                .epoch
+                .map(|it| self.epoch_end(index, it))
+                .transpose()?
+                .flatten();
+            let by_time = diverged_ms
+                .map(|it| self.offset(index, it.max(0)))
+                .transpose()?;
+            if by_time.is_none() && (epoch_end.is_none() || progress.origin != self.origin) {
+                return Ok(None);
+            }
+            let ends = [
+                epoch_end,
+                by_time.filter(|it| *it >= 0),
+                Some(self.offset(index, LATEST)?),
+            ];
+            *new = Position::at(ends.into_iter().flatten().fold(old.offset, i64::min));
+        }
+        Ok(Some(all))
     }
 
     /// Asks each leader once, gives `consumer` the records behind `progress`, and moves that over them.
@@ -245,18 +274,15 @@ impl<'a> Source<'a> {
         for (number, batch) in batches(&records).enumerate() {
             let batch = batch.map_err(|why| bad_batch(index, position.offset + 1, why))?;
             let header = batch.header();
-            let epoch = Some(header.leader_epoch().0).filter(|it| *it >= 0);
+            let end = within(&batch, position.offset.max(header.next_offset().0));
             if number == 0 {
-                self.check_continues(index, *position, epoch)?;
+                self.check_continues(index, *position, end.epoch)?;
             }
             let is_skipped = Aborted::covers(&mut aborted, header) || header.is_control();
-            if !is_skipped && !self.read_batch(index, (&batch, epoch), position, consumer)? {
+            if !is_skipped && !self.read_batch(index, &batch, position, consumer)? {
                 break;
             }
-            *position = Position {
-                offset: position.offset.max(header.next_offset().0),
-                epoch,
-            };
+            *position = end;
         }
         Ok(())
     }
@@ -265,7 +291,7 @@ impl<'a> Source<'a> {
     fn read_batch(
         &mut self,
         index: PartitionIndex,
-        (batch, epoch): (&BatchView<'_>, Option<i32>),
+        batch: &BatchView<'_>,
         position: &mut Position,
         consumer: &mut dyn Consumer,
     ) -> TableResult<bool> {
@@ -275,10 +301,7 @@ impl<'a> Source<'a> {
             }
             if record.offset.0 >= position.offset {
                 consumer.take(self.client, index.0, record)?;
-                *position = Position {
-                    offset: record.offset.0 + 1,
-                    epoch,
-                };
+                *position = within(batch, record.offset.0 + 1);
             }
             Ok(true)
         };
@@ -346,20 +369,37 @@ impl<'a> Source<'a> {
             .0)
     }
 
-    fn for_each_partition(
-        &mut self,
-        offset: impl Fn(&mut Self, PartitionIndex) -> TableResult<i64>,
-    ) -> TableResult<BTreeMap<i32, Position>> {
-        let indexes = Vec::from_iter(self.topic.partitions.iter().map(|it| it.index));
-        indexes
-            .into_iter()
-            .map(|index| Ok((index.0, Position::at(offset(self, index)?))))
-            .collect()
+    /// Whether the log has the very batch that was read last.
+    fn has_batch_before(&mut self, index: PartitionIndex, position: Position) -> TableResult<bool> {
+        let leader = self
+            .client
+            .leader(&self.topic.name, index)
+            .map_err(failed)?;
+        let last = FetchPosition::new(
+            (self.topic.name.clone(), index),
+            Offset(position.offset - 1),
+            1,
+        );
+        let fetched = self
+            .fetch(Some(leader), &[last], 1)?
+            .pop()
+            .and_then(|it| it.1.ok());
+        let crc = fetched.and_then(|it| Some(batches(&it.records).next()?.ok()?.header().crc()));
+        Ok(crc.is_some() && crc == position.crc)
     }
 }
 
 /// The batches of one partition, or its error code.
 type Answer = Result<FetchedRecords, i16>;
+
+/// The position after the records of `batch` below `offset`.
+fn within(batch: &BatchView<'_>, offset: i64) -> Position {
+    Position {
+        offset,
+        epoch: Some(batch.header().leader_epoch().0).filter(|it| *it >= 0),
+        crc: Some(batch.header().crc()),
+    }
+}
 
 fn failed(error: ClientError) -> TableError {
     TableError::Cluster(error.to_string())

@@ -102,6 +102,13 @@ impl Stored<'_> {
 
     /// Reads where an upsert table has the row of each key.
     pub(crate) fn keys(self, key_column: i32, share: &mut Share<'_>) -> TableResult<Keys> {
+        // Before any download. Only the rows of rejected records can lack a key.
+        let keyed_rows = self
+            .table
+            .totals()
+            .rows
+            .saturating_sub(self.table.progress().rejected_records);
+        share.hold_keys(keyed_rows.try_into().unwrap_or(usize::MAX))?;
         let data = self.table.files().filter(|it| it.is_data());
         let mut deleted = BTreeMap::from_iter(
             data.clone()
@@ -135,7 +142,7 @@ impl Stored<'_> {
                 key_column,
                 &deleted[file.file_path.as_bytes()],
             )?;
-            share.hold_keys(&keys)?;
+            share.hold_keys(keys.count())?;
         }
         Ok(keys)
     }

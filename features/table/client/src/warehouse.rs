@@ -9,7 +9,9 @@ use bytes::Bytes;
 use chronik_client::system;
 use chronik_model::config::{process_key, validate};
 use chronik_objects::{Spooled, Store};
-use chronik_table::{Catalog, FolderCatalog, Storage, TableError, TableResult, table_name};
+use chronik_table::{
+    Catalog, FolderCatalog, Storage, TableError, TableResult, table_name, without_scheme,
+};
 
 use crate::memory::Memory;
 use crate::rest::RestCatalog;
@@ -267,12 +269,4 @@ fn uri(url: &str) -> Result<String, String> {
         }
         false => Ok(uri),
     }
-}
-
-/// Hadoop writes `file:/a` for `file:///a`, and `s3a://` for `s3://`.
-fn without_scheme(location: &str) -> &str {
-    location
-        .split_once(":/")
-        .map_or(location, |it| it.1)
-        .trim_start_matches('/')
 }

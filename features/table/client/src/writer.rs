@@ -17,7 +17,7 @@ use crate::{Source, Warehouse};
 /// The pause after a failure doubles between these.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LAST_PAUSE: Duration = Duration::from_secs(5);
-/// A stopped writer rests so many times as long as its last attempt took, which may have read a whole table.
+/// A writer that fails again and again rests so many times as long as it takes to read the keys of its table.
 const REST_FACTOR: u32 = 10;
 
 /// Writes the table of one topic.
@@ -44,6 +44,8 @@ struct Standing {
     status: TableStatus,
     /// Sessions that have failed since one last had all its rows in the table.
     failures: u32,
+    /// How long the last session took to read its keys.
+    opening: Duration,
 }
 
 /// What a table says of itself. It does not know its lag in offsets.
@@ -86,22 +88,24 @@ impl Writer<'_> {
         let mut standing = Standing {
             status: Self::first_status(&self.topic, None),
             failures: 0,
+            opening: Duration::ZERO,
         };
         loop {
-            let began = Instant::now();
             let Err(error) = self.session(client, host, &mut standing) else {
                 return;
             };
             let mut pause = FIRST_PAUSE
                 .saturating_mul(2_u32.saturating_pow(standing.failures))
                 .min(LAST_PAUSE);
-            if matches!(error, TableError::TooManyKeys(_) | TableError::Unusable(_))
-                && standing.failures > 0
-            {
-                pause = pause.max(began.elapsed() * REST_FACTOR);
+            if standing.failures > 0 {
+                pause = pause.max(std::mem::take(&mut standing.opening) * REST_FACTOR);
             }
+            // A log may have lost only records that were not committed yet, and another engine may just have deleted a file.
+            // So the operator is called when a new session fails too.
+            let mut trouble = trouble(&error, &self.topic);
+            trouble.is_stopped &= standing.failures > 0;
+            standing.status.trouble = Some(trouble);
             standing.failures = standing.failures.saturating_add(1);
-            standing.status.trouble = Some(trouble(&error, &self.topic));
             if !host.rest(&standing.status, pause) {
                 return;
             }
@@ -112,7 +116,11 @@ impl Writer<'_> {
         &self,
         client: &mut Client,
         host: &mut dyn Host,
-        Standing { status, failures }: &mut Standing,
+        Standing {
+            status,
+            failures,
+            opening,
+        }: &mut Standing,
     ) -> TableResult<()> {
         self.warehouse.probe()?;
         let catalog = self.warehouse.catalog(self.topic.as_str());
@@ -138,7 +146,12 @@ impl Writer<'_> {
             ..status_of(&table)
         };
 
-        let mut session = Session::open(self, source, table)?;
+        let (began, session) = (Instant::now(), Session::open(self, source, table));
+        // A store that is away has only let time pass.
+        if !matches!(session, Err(TableError::Storage(_))) {
+            *opening = began.elapsed();
+        }
+        let mut session = session?;
         loop {
             let step = session.step(status)?;
             // A failure is over only when a commit has worked.

@@ -42,22 +42,34 @@ pub enum TableCommand {
     /// Write the table of a topic in this process, in place of a node.
     Run(RunArgs),
     /// Let a stopped table keep its rows, and go on with the topic as it is now.
-    Continue {
-        #[command(flatten)]
-        table: TableArgs,
-        /// Where the topic is read next.
-        #[arg(long, value_enum)]
-        from: Resume,
-        #[command(flatten)]
-        confirmation: Confirmation,
-    },
+    Continue(ContinueArgs),
     /// Delete a table with its files. A writer that runs begins a new one.
-    Drop {
-        #[command(flatten)]
-        table: TableArgs,
-        #[command(flatten)]
-        confirmation: Confirmation,
-    },
+    Drop(DropArgs),
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct ContinueArgs {
+    #[command(flatten)]
+    pub table: TableArgs,
+    /// Where the topic is read next.
+    #[arg(long, value_enum)]
+    pub from: Resume,
+    /// If a copy of the topic lacks records of the table: a time after its last copied record, and before its first new one.
+    #[arg(long, value_name = "TIME", value_parser = parse_when)]
+    pub diverged_at: Option<RangeInclusive<i64>>,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct DropArgs {
+    #[command(flatten)]
+    pub table: TableArgs,
+    /// The id of the cluster that has written the table, if that is not the one at --brokers.
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    pub of_cluster: Option<String>,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -73,7 +85,7 @@ pub struct SqlArgs {
 pub struct RunArgs {
     #[command(flatten)]
     pub table: TableArgs,
-    /// Keep a row for each key, and not for each record.
+    /// Keep a row for each key, and not for each record [default: as the topic's chronik.table.mode says].
     #[arg(long)]
     pub upsert: bool,
     /// The time between two commits.

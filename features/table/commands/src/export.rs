@@ -1,5 +1,6 @@
 //! `table export`: the records that a search finds, as Parquet files with the columns of a table.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -8,7 +9,7 @@ use chronik_cli::{GlobalArgs, Output, tell};
 use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{Client, ClientError, ClientResult, IfMissing, described, now_ms, plain};
 use chronik_model::TopicName;
-use chronik_model::config::TableFormat;
+use chronik_model::config::{Layers, TopicConfig, TopicTable};
 use chronik_objects::{Settings, Store};
 use chronik_registry_client::Decode;
 use chronik_search::{Cursor, Operator, Order, Query, QueryError, Step, Syntax, Walk};
@@ -135,7 +136,7 @@ impl Export<'_> {
         let (query, values) = (self.query().map_err(usage)?, &self.selection.values);
         client.topic(topic, IfMissing::Fail)?;
         let registry = values.registry.open(self.globals)?;
-        let schemas = Schemas::new(&registry, topic, values.format_of(client, topic)?);
+        let schemas = Schemas::new(&registry, topic, values.settings_of(client, topic)?.format);
         let mut converter =
             Converter::new(schemas, Shredder::default(), false, &std::env::temp_dir());
 
@@ -260,22 +261,26 @@ impl Exported {
 }
 
 impl ValueArgs {
-    /// Who may not see the topic's settings gets the default.
-    pub(crate) fn format_of(
+    /// Those of the topic, with these arguments. Who may not see them gets the defaults.
+    pub(crate) fn settings_of(
         &self,
         client: &mut Client,
         topic: &TopicName,
-    ) -> ClientResult<TableFormat> {
-        const KEY: &str = "chronik.table.format";
-        if let Some(format) = self.format {
-            return Ok(format);
-        }
+    ) -> ClientResult<TopicTable> {
         let answer = client.ask_any(&calls::describe_configs(
             &[ConfigResource::Topic(topic.clone())],
-            &[KEY.to_owned()],
+            &[],
         ))?;
-        let set = answer.values().flatten().find_map(|it| it.own.get(KEY));
-        Ok(TableFormat::of(set.map_or("", |it| it.trim())))
+        let own = answer
+            .into_values()
+            .flatten()
+            .flat_map(|it| it.own)
+            .collect();
+        let table = TopicConfig::resolve(&own, &Layers::of_static(&BTreeMap::new())).table;
+        Ok(TopicTable {
+            format: self.format.unwrap_or(table.format),
+            ..table
+        })
     }
 }
 

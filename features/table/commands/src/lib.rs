@@ -39,15 +39,8 @@ fn execute(command: &TablesCommand, globals: &GlobalArgs, out: &mut dyn Write) -
             selection,
         } => export::run(topic, to, selection, client, globals),
         TableCommand::Run(args) => manage::run(args, client, globals),
-        TableCommand::Continue {
-            table,
-            from,
-            confirmation,
-        } => manage::resume(table, *from, *confirmation, client, prompt),
-        TableCommand::Drop {
-            table,
-            confirmation,
-        } => manage::remove(table, *confirmation, client, prompt),
+        TableCommand::Continue(args) => manage::resume(args, client, prompt),
+        TableCommand::Drop(args) => manage::remove(args, client, prompt),
     };
     output?.write(globals.output, out)
 }

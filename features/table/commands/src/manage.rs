@@ -5,19 +5,18 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use chronik_cli::report::count;
-use chronik_cli::{Confirmation, GlobalArgs, Output, Prompt, tell};
+use chronik_cli::{GlobalArgs, Output, Prompt, tell};
 use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{
     Client, ClientError, ClientResult, IfMissing, Target, described, now_ms, plain,
 };
-use chronik_model::config::TopicTable;
 use chronik_runtime::java::read_properties;
 use chronik_status::TableStatus;
-use chronik_table::{Change, Progress, Storage, Table, TableError};
+use chronik_table::{Change, FileName, Progress, Storage, Table, TableError, Version};
 use chronik_table_client::{Host, Source, Warehouse, Writer};
 use serde::Serialize;
 
-use crate::args::{Resume, RunArgs, TableArgs};
+use crate::args::{ContinueArgs, DropArgs, Resume, RunArgs, TableArgs};
 use crate::export::PROGRESS_EVERY;
 use crate::status::{TableRow, lines};
 
@@ -40,7 +39,7 @@ described! {
     pub struct Dropped {
         /// The table's folder.
         pub location: String,
-        /// The files in it.
+        /// Its files.
         pub files: u64,
     }
 }
@@ -64,12 +63,9 @@ pub(crate) fn run(
 ) -> ClientResult<Output> {
     let (warehouse, topic) = (&args.table.warehouse(client)?, args.table.topic.clone());
     client.topic(&topic, IfMissing::Fail)?;
-    let settings = TopicTable {
-        is_enabled: true,
-        format: args.values.format_of(client, &topic)?,
-        lag_ms: args.lag.as_millis().try_into().unwrap_or(u64::MAX),
-        is_upsert: args.upsert,
-    };
+    let mut settings = args.values.settings_of(client, &topic)?;
+    settings.lag_ms = args.lag.as_millis().try_into().unwrap_or(u64::MAX);
+    settings.is_upsert |= args.upsert;
     let mut terminal = Terminal {
         status: TableStatus::default(),
         told_at: Instant::now(),
@@ -95,13 +91,11 @@ pub(crate) fn run(
 
 /// `table continue`. It is a commit like any other, so it also ends the writer of an earlier cluster.
 pub(crate) fn resume(
-    args: &TableArgs,
-    from: Resume,
-    confirmation: Confirmation,
+    args: &ContinueArgs,
     client: &mut Client,
     prompt: Option<Prompt<'_>>,
 ) -> ClientResult<Output> {
-    let (warehouse, topic) = (args.warehouse(client)?, args.topic.as_str());
+    let (warehouse, topic) = (args.table.warehouse(client)?, args.table.topic.as_str());
     let failed =
         |why: TableError| ClientError::cannot(format!("continue the table of {topic}"), why);
     let catalog = warehouse.catalog(topic);
@@ -110,17 +104,20 @@ pub(crate) fn resume(
         .ok_or_else(|| missing(&warehouse, topic))?;
     let old = table.progress().clone();
     old.check_name(topic).map_err(failed)?;
-    let mut source = Source::open(client, &args.topic).map_err(failed)?;
-    let partitions = match from {
+    let mut source = Source::open(client, &args.table.topic).map_err(failed)?;
+    let partitions = match args.from {
         Resume::Start if old.origin == *source.origin() => {
             return Err(ClientError::Usage("the table has records of this very topic, so --from start would double them: use --from table".to_owned()));
         }
-        Resume::Start => source.starts(),
-        Resume::Table => source.surviving(&old),
+        Resume::Start => source.starts().map(Some),
+        Resume::Table => source.surviving(&old, args.diverged_at.as_ref().map(|it| *it.start())),
+    };
+    let Some(partitions) = partitions.map_err(failed)? else {
+        return Err(ClientError::Usage("the topic lacks the table's last records, and new ones may have their offsets: say when the new ones begin, with --diverged-at TIME".to_owned()));
     };
     let new = Progress {
         origin: source.origin().clone(),
-        partitions: partitions.map_err(failed)?,
+        partitions,
         ..old.clone()
     };
     let moved = |&partition| Moved {
@@ -130,7 +127,7 @@ pub(crate) fn resume(
     };
     let rows = Vec::from_iter(new.partitions.keys().map(moved));
     let plan = chronik_cli::Table::new(&rows).fields(&["partition", "old_offset", "new_offset"]);
-    confirmation.run(
+    args.confirmation.run(
         prompt,
         plan.into(),
         "The table keeps its rows, and gets this topic's records from the new offsets on.",
@@ -147,31 +144,20 @@ pub(crate) fn resume(
 
 /// `table drop`. It also takes a table that is damaged, and what an interrupted run has left.
 pub(crate) fn remove(
-    args: &TableArgs,
-    confirmation: Confirmation,
+    args: &DropArgs,
     client: &mut Client,
     prompt: Option<Prompt<'_>>,
 ) -> ClientResult<Output> {
-    let (warehouse, topic) = (args.warehouse(client)?, args.topic.as_str());
+    let (warehouse, topic) = (args.table.warehouse(client)?, args.table.topic.as_str());
     let failed = |why: TableError| ClientError::cannot(format!("drop the table of {topic}"), why);
     let (catalog, location) = (warehouse.catalog(topic), warehouse.location(topic));
     // A writer may begin a new table in this folder at once. So only the files that are there now are deleted.
-    let paths = warehouse.list(&location).map_err(failed)?;
-    let owner = catalog.load().and_then(|it| {
-        it.map(|it| Progress::of(&it.metadata)?.check_name(topic))
-            .transpose()
-    });
-    match owner {
-        Ok(None) if paths.is_empty() => return Err(missing(&warehouse, topic)),
-        Ok(None) if paths.iter().any(|it| it.ends_with(".metadata.json")) => {
-            return Err(ClientError::Usage(format!(
-                "{location} has a table of another catalog: name that catalog with --table-config"
-            )));
-        }
-        Ok(_) | Err(TableError::Unusable(_)) => {}
-        Err(error) => return Err(failed(error)),
-    }
-    let line = format!("{} has {}.", plain(&location), count(paths.len(), "file"));
+    let paths = files_to_drop(args, &warehouse, client)?;
+    let line = format!(
+        "The table in {} has {}.",
+        plain(&location),
+        count(paths.len(), "file")
+    );
     let plan = Output::new(
         Dropped {
             location: location.clone(),
@@ -179,7 +165,7 @@ pub(crate) fn remove(
         },
         vec![line],
     );
-    confirmation.run(
+    args.confirmation.run(
         prompt,
         plan,
         "Rows whose records the topic no longer has are lost for good.",
@@ -203,6 +189,58 @@ pub(crate) fn remove(
             Ok(())
         },
     )
+}
+
+/// The paths of the table's files. It refuses what may be somebody else's.
+fn files_to_drop(
+    args: &DropArgs,
+    warehouse: &Warehouse,
+    client: &mut Client,
+) -> ClientResult<Vec<String>> {
+    let topic = args.table.topic.as_str();
+    let location = warehouse.location(topic);
+    let failed = |why: TableError| ClientError::cannot(format!("drop the table of {topic}"), why);
+    let mut paths = warehouse.list(&location).map_err(failed)?;
+    let refuse = |why: &str| Err(ClientError::Usage(format!("{location} {why}")));
+    match warehouse.catalog(topic).load() {
+        Ok(Some(Version { metadata, .. })) => {
+            let progress = Progress::of(&metadata).map_err(failed)?;
+            progress.check_name(topic).map_err(failed)?;
+            let owner = progress.origin.cluster_id;
+            if args.of_cluster.as_ref() != Some(&owner)
+                && client
+                    .ask_any(&calls::metadata(Some(&[]), IfMissing::Fail))?
+                    .cluster_id
+                    != owner
+            {
+                return refuse(&format!(
+                    "is the table of another cluster: if you mean it, add --of-cluster {}",
+                    plain(&owner)
+                ));
+            }
+            if !metadata.allows_cleanup() {
+                return refuse("has gc.enabled=false, so other tables may need its files");
+            }
+            // A table that was renamed in its catalog stays in this folder.
+            let is_own = |path: &String| {
+                FileName::of(path).map(|it| it.table == FileName::table_of(&metadata))
+            };
+            if paths.iter().any(|it| is_own(it) == Some(false)) {
+                paths.retain(|it| is_own(it) == Some(true));
+            }
+        }
+        Ok(None) if paths.is_empty() => return Err(missing(warehouse, topic)),
+        Ok(None) if paths.iter().any(|it| it.ends_with(".metadata.json")) => {
+            return refuse("has a table of another catalog: name that catalog with --table-config");
+        }
+        Ok(None) | Err(TableError::Unusable(_))
+            if paths.iter().any(|it| FileName::of(it).is_some()) => {}
+        Ok(None) | Err(TableError::Unusable(_)) => {
+            return refuse("has no file of Chronik: delete it yourself, if you mean it");
+        }
+        Err(error) => return Err(failed(error)),
+    }
+    Ok(paths)
 }
 
 impl Host for Terminal {
@@ -240,12 +278,11 @@ impl Host for Terminal {
 
 impl TableArgs {
     fn warehouse(&self, client: &mut Client) -> ClientResult<Warehouse> {
-        let mut settings = match (&self.table_config, &self.url) {
-            (Some(path), _) => settings_in(path).map_err(|why| {
+        let mut settings = match &self.table_config {
+            Some(path) => settings_in(path).map_err(|why| {
                 ClientError::Usage(format!("--table-config {}: {why}", path.display()))
             })?,
-            (None, Some(_)) => BTreeMap::new(),
-            (None, None) => settings_of_cluster(client)?,
+            None => settings_of_cluster(client)?,
         };
         settings.extend(self.url.clone().map(|it| (Warehouse::URL.to_owned(), it)));
         if !settings.contains_key(Warehouse::URL) {
@@ -277,8 +314,12 @@ fn settings_of_cluster(client: &mut Client) -> ClientResult<BTreeMap<String, Str
         &calls::describe_configs(&[ConfigResource::Broker(node)], &[]),
     )?;
     let settings = answer.into_values().flatten().flat_map(|it| it.inherited);
+    // A relative path means another directory here.
+    let is_relative = |it: &(String, String)| {
+        it.0 == Warehouse::URL && !it.1.starts_with('/') && !it.1.contains("://")
+    };
     Ok(settings
-        .filter(|it| it.0.starts_with("chronik.table."))
+        .filter(|it| it.0.starts_with("chronik.table.") && !is_relative(it))
         .collect())
 }
 

@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use serde::{Deserialize, Serialize};
 
 use crate::iceberg::{Metadata, NewTable, Update};
-use crate::{Storage, TableError, TableResult};
+use crate::{Storage, TableError, TableResult, without_scheme};
 
 /// The entry of one table in a catalog. After an error, a change may have happened or may still happen.
 pub trait Catalog: Debug {
@@ -83,8 +83,15 @@ impl<'a> FolderCatalog<'a> {
         let Some(bytes) = self.storage.get(&metadata_location)? else {
             return Ok(None);
         };
-        let metadata = serde_json::from_slice(&bytes)
+        let metadata: Metadata = serde_json::from_slice(&bytes)
             .map_err(|why| TableError::unusable(&metadata_location, why))?;
+        if without_scheme(metadata.location()) != without_scheme(&self.location) {
+            // Its cleanup would delete the files of the original.
+            return Err(TableError::unusable(
+                &self.location,
+                format!("it was copied or moved from {}", metadata.location()),
+            ));
+        }
         Ok(Some(Version {
             metadata_location,
             metadata,
@@ -159,6 +166,7 @@ impl Catalog for FolderCatalog<'_> {
     fn remove(&self) -> TableResult<()> {
         let folder = format!("{}/metadata", self.location);
         let mut names = self.storage.list(&folder)?;
+        names.retain(|it| it.starts_with('v'));
         // The oldest goes first, so that no earlier version becomes current.
         names.sort_by_key(|it| number_of(it));
         for name in &names {

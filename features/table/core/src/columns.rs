@@ -27,6 +27,8 @@ const RESERVED: [&str; 8] = [
 ];
 /// The most fields of a table, nested ones included.
 const MAX_FIELDS: i32 = 10_000;
+/// Of all their names.
+const MAX_NAME_BYTES: usize = 1 << 20;
 
 /// The schema of a table, and where its columns come from.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -88,6 +90,16 @@ impl Columns {
             return Err(format!(
                 "the table would have more than {MAX_FIELDS} fields"
             ));
+        }
+        if next
+            .sources
+            .values()
+            .flatten()
+            .map(String::len)
+            .sum::<usize>()
+            > MAX_NAME_BYTES
+        {
+            return Err("the names of the table's fields would be too long".to_owned());
         }
         *self = Self { fields, ..next };
         Ok(members)

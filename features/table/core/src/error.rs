@@ -107,8 +107,8 @@ impl TableError {
             Self::OtherTopic => format!("Add the new records with {resume} start`, or with `--from table` if the topic was restored. Or {rebuild}."),
             Self::Truncated(_) => format!("Keep their rows and go on with {resume} table`, or {rebuild}."),
             Self::OtherMode(mode) => format!("Return to the mode {mode}, or {rebuild}."),
-            Self::TooManyKeys(_) => format!("Raise chronik.table.memory.bytes and restart, or move the writer to another machine with `chronik table run {topic}`."),
-            Self::BadBatch { .. } => format!("Delete the records up to there with `chronik topic delete-records {topic}`."),
+            Self::TooManyKeys(_) => format!("Raise chronik.table.memory.bytes and restart. Or set chronik.table.enable=false, and run `chronik table run {topic} --table-config FILE` elsewhere, with more in that file."),
+            Self::BadBatch { .. } => format!("Delete the records up to there with `chronik topic delete-records {topic}`. That needs delete in cleanup.policy."),
         }
     }
 }

@@ -13,6 +13,7 @@ mod schema;
 mod snapshot;
 
 pub use manifest::{Binary, DataFile, FileContent, Metrics, Pair};
+pub(crate) use metadata::Snapshot;
 pub use metadata::{Metadata, NewTable, Update};
 pub use schema::{Field, Primitive, Type};
 pub(crate) use snapshot::{Manifests, NewSnapshot, sum};

@@ -26,6 +26,6 @@ pub use progress::{Origin, Position, Progress};
 pub use rows::{
     Column, Content, Reading, Rows, Shredded, Shredder, Values, day_of, from_twos_complement,
 };
-pub use storage::{FileName, Storage};
+pub use storage::{FileName, Storage, without_scheme};
 pub use table::{Change, Table, Totals};
 pub use upkeep::{Cleanup, Merge, TARGET_FILE_BYTES};

@@ -51,6 +51,8 @@ pub struct Position {
     pub offset: i64,
     /// The leader epoch of the batch before it, if that was read. It shows whether the log was truncated since.
     pub epoch: Option<i32>,
+    /// The checksum of that batch. It shows whether a copy of the topic has it, as epochs of two clusters prove nothing.
+    pub crc: Option<u32>,
 }
 
 /// Offsets that were deleted before they were read.
@@ -172,6 +174,7 @@ impl Position {
         Self {
             offset,
             epoch: None,
+            crc: None,
         }
     }
 }

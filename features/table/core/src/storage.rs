@@ -54,7 +54,8 @@ pub struct FileName {
 
 impl FileName {
     /// See [`Self::table`].
-    pub(crate) fn table_of(metadata: &Metadata) -> u32 {
+    #[must_use]
+    pub fn table_of(metadata: &Metadata) -> u32 {
         crc32c(metadata.uuid().as_bytes())
     }
 
@@ -88,6 +89,15 @@ impl Display for FileName {
             "chronik-{written_ms}-{table:x}-{layout:x}-{checksum:x}-{random:x}"
         )
     }
+}
+
+/// A location as it is compared. Hadoop writes `file:/a` for `file:///a`, and `s3a://` for `s3://`.
+#[must_use]
+pub fn without_scheme(location: &str) -> &str {
+    location
+        .split_once(":/")
+        .map_or(location, |it| it.1)
+        .trim_start_matches('/')
 }
 
 /// What follows the last slash. Engines spell the rest in different ways.

@@ -209,6 +209,11 @@ impl<'a> Table<'a> {
         Err(failure)
     }
 
+    /// See [`Change::cleaned_before_ms`].
+    pub(crate) const fn cleaned_before_ms(&self) -> i64 {
+        self.state.cleaned_before_ms
+    }
+
     fn load(&self) -> TableResult<State> {
         let same = self
             .catalog

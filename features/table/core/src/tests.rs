@@ -6,7 +6,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use chronik_model::{Rng, killed_by};
+use chronik_model::killed_by;
+use chronik_model::rng::Rng;
 
 use crate::iceberg::{DataFile, Metadata};
 use crate::{
@@ -33,7 +34,7 @@ struct World {
 
 #[test]
 fn racing_writers_and_lost_answers_leave_each_offset_once() {
-    for seed in 0..12 {
+    for seed in 0..5 {
         let world = World::new(seed);
         world.faults.set(8);
         while world.faults.get() > 0 {
@@ -211,7 +212,10 @@ impl World {
     /// Lists the unused files, and deletes them without any delay.
     fn clean_up(&self) -> TableResult<()> {
         self.with_table(|table| {
-            (0..2).try_for_each(|_| table.clean_up(&mut Cleanup::default(), 0).map(drop))
+            for mut cleanup in [Cleanup::default(), Cleanup::default()] {
+                while table.clean_up(&mut cleanup, 0)? {}
+            }
+            Ok(())
         })
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::iceberg::DataFile;
+use crate::iceberg::{DataFile, Manifests, Snapshot};
 use crate::storage::base_name;
 use crate::{Change, FileName, Keys, Table, TableResult, day_of};
 
@@ -19,8 +19,7 @@ const MAX_MERGED_FILES: usize = 64;
 const SETTLED_MS: i64 = 3_600_000;
 /// A file of an upsert table is written again when one row in so many is deleted.
 const DELETED_SHARE: u64 = 3;
-/// The most files that one call deletes, as records wait meanwhile.
-const MAX_DELETED_FILES: usize = 50;
+const UNUSED: &str = "unused.json";
 
 /// Files whose rows go into one file. An upsert table also replaces all its delete files by one.
 #[derive(Debug)]
@@ -34,8 +33,23 @@ pub struct Merge {
 pub struct Cleanup {
     /// Nothing is to do before this time.
     due_ms: i64,
+    scan: Option<Scan>,
     /// The paths of files that no snapshot names, and that none ever will.
     doomed: Vec<String>,
+}
+
+/// The search for unused files. It takes one snapshot at a time, as records wait meanwhile.
+#[derive(Debug)]
+struct Scan {
+    began_ms: i64,
+    /// The paths that were unused at the last scan, and are barred from the table.
+    barred: BTreeSet<String>,
+    /// By base name, the paths that no snapshot has named so far.
+    unused: BTreeMap<String, String>,
+    /// Those left to read. Later ones can have a barred file only from one of these.
+    snapshots: Vec<Snapshot>,
+    /// Of the last one that was read.
+    manifests: Manifests,
 }
 
 /// The file `unused.json`: what no snapshot named at one time. If it is lost, files only stay longer.
@@ -46,9 +60,9 @@ struct Unused {
 }
 
 impl Table<'_> {
-    /// The merge that is due, if any. `keys` are those of an upsert table.
+    /// The merge that is due, if any. `keys` are those of an upsert table. It takes no file whose location is `spared`.
     #[must_use]
-    pub fn next_merge(&self, keys: Option<&Keys>) -> Option<Merge> {
+    pub fn next_merge(&self, keys: Option<&Keys>, spared: &BTreeSet<String>) -> Option<Merge> {
         // Rows that another engine has deleted would come back, as only an upsert writer reads delete files.
         if self
             .manifests
@@ -79,7 +93,7 @@ impl Table<'_> {
                     files: vec![file.clone()],
                 });
             }
-            if file.file_size_in_bytes < SMALL_FILE_BYTES {
+            if file.file_size_in_bytes < SMALL_FILE_BYTES && !spared.contains(&file.file_path) {
                 groups
                     .entry((file.day(), name.layout))
                     .or_default()
@@ -95,7 +109,7 @@ impl Table<'_> {
         })
     }
 
-    /// Deletes some of the files that no snapshot has named for `delay_ms`, and returns whether more are left.
+    /// Takes a short step towards deleting the files that no snapshot has named for `delay_ms`. Returns whether more are due.
     ///
     /// The delay is for readers. Writers do not depend on it: a paused one may hold such a file and mean to commit it, so a
     /// commit first bars all files of that age from the table.
@@ -103,78 +117,87 @@ impl Table<'_> {
     /// # Errors
     /// Those of [`Self::commit`], and a snapshot can not be read.
     pub fn clean_up(&mut self, cleanup: &mut Cleanup, delay_ms: i64) -> TableResult<bool> {
-        let is_due = cleanup.doomed.is_empty() && cleanup.due_ms <= self.storage.now_ms();
-        if is_due && self.metadata().allows_cleanup() {
-            *cleanup = self.plan_cleanup(delay_ms)?;
+        if !self.metadata().allows_cleanup() {
+            return Ok(false);
         }
-        let kept = cleanup.doomed.len().saturating_sub(MAX_DELETED_FILES);
-        for path in cleanup.doomed.split_off(kept) {
-            self.storage
-                .remove(&format!("{}/{path}", self.metadata().location()))?;
+        if let Some(mut scan) = cleanup.scan.take() {
+            match scan.snapshots.pop() {
+                Some(snapshot) => cleanup.scan = Some(self.scan_snapshot(scan, &snapshot)?),
+                None => cleanup.doomed = self.end_scan(scan)?,
+            }
+        } else if let Some(path) = cleanup.doomed.pop() {
+            self.storage.remove(&self.location_of(&path))?;
+        } else if cleanup.due_ms <= self.storage.now_ms() {
+            self.begin_scan(cleanup, delay_ms)?;
         }
-        Ok(kept > 0)
+        Ok(cleanup.scan.is_some() || !cleanup.doomed.is_empty())
     }
 
-    fn plan_cleanup(&mut self, delay_ms: i64) -> TableResult<Cleanup> {
-        let (list, now_ms) = (
-            format!("{}/unused.json", self.metadata().location()),
-            self.storage.now_ms(),
-        );
-        let earlier = self
+    /// Begins one, unless the last is too recent.
+    fn begin_scan(&mut self, cleanup: &mut Cleanup, delay_ms: i64) -> TableResult<()> {
+        let now_ms = self.storage.now_ms();
+        cleanup.due_ms = now_ms.saturating_add(delay_ms);
+        let last = self
             .storage
-            .get(&list)?
+            .get(&self.location_of(UNUSED))?
             .and_then(|it| serde_json::from_slice::<Unused>(&it).ok());
-        let earlier = earlier.filter(|it| it.listed_ms <= now_ms);
-        let due_ms = earlier
-            .as_ref()
-            .map_or(now_ms, |it| it.listed_ms.saturating_add(delay_ms));
-        if now_ms < due_ms {
-            return Ok(Cleanup {
-                due_ms,
-                doomed: Vec::new(),
-            });
+        let mut barred = BTreeSet::new();
+        if let Some(Unused { listed_ms, paths }) = last.filter(|it| it.listed_ms <= now_ms) {
+            if now_ms < listed_ms.saturating_add(delay_ms) {
+                cleanup.due_ms = listed_ms.saturating_add(delay_ms);
+                return Ok(());
+            }
+            if !paths.is_empty() && self.cleaned_before_ms() < listed_ms {
+                self.commit(&Change {
+                    cleaned_before_ms: listed_ms,
+                    ..Change::default()
+                })?;
+            }
+            barred = paths;
         }
-        let mut doomed = BTreeSet::new();
-        if let Some(Unused { listed_ms, paths }) = earlier.filter(|it| !it.paths.is_empty()) {
-            self.commit(&Change {
-                cleaned_before_ms: listed_ms,
-                ..Change::default()
-            })?;
-            doomed = paths;
-        }
-        // The doomed files are listed again, in case this writer ends before they are gone.
-        let unused = Unused {
-            listed_ms: now_ms,
-            paths: self.unused_paths(now_ms)?,
-        };
-        self.storage
-            .put(&list, &serde_json::to_vec(&unused).expect("it has no map"))?;
-        let doomed = doomed
-            .intersection(&unused.paths)
-            .filter(|_| self.metadata().allows_cleanup());
-        Ok(Cleanup {
-            due_ms: now_ms.saturating_add(delay_ms),
-            doomed: doomed.cloned().collect(),
-        })
-    }
-
-    /// Our files from before `now_ms` that no snapshot names, and what a crash has left half written in a directory.
-    fn unused_paths(&self, now_ms: i64) -> TableResult<BTreeSet<String>> {
-        let mut paths = self.storage.list(self.metadata().location())?;
         let table = FileName::table_of(self.metadata());
+        let mut paths = self.storage.list(self.metadata().location())?;
         paths.retain(|path| match FileName::of(path) {
             Some(name) => name.table == table && name.written_ms < now_ms,
+            // What a crash has left half written in a directory.
             None => path.contains(".json.part-") || path.contains(".text.part-"),
         });
-        let mut unused = BTreeMap::from_iter(paths.iter().map(|it| (base_name(it), it)));
-        let mut manifests = self.manifests.clone();
-        for snapshot in self.metadata().snapshots().iter().rev() {
-            manifests = manifests.load(self.storage, snapshot)?;
-            for location in manifests.locations() {
-                unused.remove(base_name(location));
-            }
+        cleanup.scan = Some(Scan {
+            began_ms: now_ms,
+            barred,
+            unused: paths
+                .into_iter()
+                .map(|it| (base_name(&it).to_owned(), it))
+                .collect(),
+            snapshots: self.metadata().snapshots().to_vec(),
+            manifests: self.manifests.clone(),
+        });
+        Ok(())
+    }
+
+    fn scan_snapshot(&self, mut scan: Scan, snapshot: &Snapshot) -> TableResult<Scan> {
+        scan.manifests = scan.manifests.load(self.storage, snapshot)?;
+        for location in scan.manifests.locations() {
+            scan.unused.remove(base_name(location));
         }
-        Ok(unused.into_values().cloned().collect())
+        Ok(scan)
+    }
+
+    /// Returns the paths to delete. They are listed again, in case this writer ends before they are gone.
+    fn end_scan(&self, scan: Scan) -> TableResult<Vec<String>> {
+        let unused = Unused {
+            listed_ms: scan.began_ms,
+            paths: scan.unused.into_values().collect(),
+        };
+        self.storage.put(
+            &self.location_of(UNUSED),
+            &serde_json::to_vec(&unused).expect("it has no map"),
+        )?;
+        Ok(scan.barred.intersection(&unused.paths).cloned().collect())
+    }
+
+    fn location_of(&self, path: &str) -> String {
+        format!("{}/{path}", self.metadata().location())
     }
 }
 

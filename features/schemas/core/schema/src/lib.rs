@@ -33,4 +33,4 @@ pub use schema::{Format, Import, MAX_IMPORTED_BYTES, MAX_SCHEMA_BYTES, Picker, R
 pub use tags::{EntityType, SchemaEntity, SchemaTags};
 pub use time::Unit;
 pub use value_type::{Member, ValueType};
-pub use walk::{Budget, Leaf, MAX_DEPTH, Visitor};
+pub use walk::{Budget, Ignore, Leaf, MAX_DEPTH, Visitor};

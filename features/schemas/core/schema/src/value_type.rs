@@ -4,6 +4,8 @@
 const MAX_LEVELS: usize = 12;
 /// The most types in a tree. A few named types that each use the next twice would give millions.
 const MAX_TYPES: usize = 2_000;
+/// So many bytes of names count as one more type, because each use of a record has a copy of them.
+const NAME_BYTES_PER_TYPE: usize = 128;
 
 /// What a walk hands out at one place. Any value may also be null or absent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,6 +116,15 @@ impl Expansion {
             .rev()
             .find_map(within)
             .unwrap_or(ValueType::Any)
+    }
+
+    /// As how many parts a member with these names counts.
+    pub(crate) fn weight<'a>(names: impl IntoIterator<Item = &'a String>) -> usize {
+        1 + names
+            .into_iter()
+            .map(|it| it.len() + size_of::<String>())
+            .sum::<usize>()
+            / NAME_BYTES_PER_TYPE
     }
 
     /// Expands a type with so many `parts`, one level down. `id` is that of a type which may contain itself.

@@ -105,7 +105,8 @@ pub struct Budget {
 }
 
 /// The visitor of validation.
-pub(crate) struct Ignore;
+#[derive(Debug)]
+pub struct Ignore;
 
 impl Visitor for Ignore {}
 

@@ -15,8 +15,9 @@ use parquet::schema::types::SchemaDescriptor;
 
 use super::{FileSchema, FileWriter, ParquetFile, if_any};
 
-/// The rows of a column that are in memory at once.
+/// The rows of a column that are in memory at once, and about how many bytes they may have.
 const BATCH_ROWS: usize = 1024;
+const BATCH_BYTES: i64 = 1 << 20;
 /// A merge joins row groups up to this size before compression.
 const GROUP_BYTES: i64 = 64 << 20;
 
@@ -144,10 +145,13 @@ impl FileReader {
         let mut reader = reader
             .ok_or_else(|| ParquetError::General("a column has an unexpected type".to_owned()))?;
         let defined = self.schema().column(column).max_def_level();
+        let about = self.0.metadata().row_group(group);
+        let row_bytes = about.column(column).uncompressed_size() / about.num_rows().max(1);
+        let rows = usize::try_from(BATCH_BYTES / row_bytes.max(1))?.clamp(1, BATCH_ROWS);
         loop {
             let (mut definitions, mut repetitions, mut values) = Default::default();
             match reader.read_records(
-                BATCH_ROWS,
+                rows,
                 Some(&mut definitions),
                 Some(&mut repetitions),
                 &mut values,

@@ -15,7 +15,10 @@ pub(super) const SPEC_ID: i32 = 0;
 pub(super) const DAY_FIELD_ID: i32 = 1000;
 pub(super) const DAY_FIELD: &str = "_kafka_day";
 const FORMAT_VERSION: u8 = 2;
-const KEPT_SNAPSHOTS: usize = 100;
+/// Keys of a branch, and after `history.expire.` of a table.
+const MIN_SNAPSHOTS: &str = "min-snapshots-to-keep";
+const MAX_AGE: &str = "max-snapshot-age-ms";
+const KEPT_SNAPSHOTS: i64 = 100;
 
 /// The content of a metadata file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -172,7 +175,8 @@ impl Metadata {
     }
 
     /// Whether snapshots may be expired and files deleted. An owner forbids it if other tables share the files.
-    pub(crate) fn allows_cleanup(&self) -> bool {
+    #[must_use]
+    pub fn allows_cleanup(&self) -> bool {
         self.properties
             .get("gc.enabled")
             .is_none_or(|it| it.eq_ignore_ascii_case("true"))
@@ -184,23 +188,59 @@ impl Metadata {
             .find(|it| it["schema-id"] == self.current_schema_id)
     }
 
-    /// The snapshots that the next commit removes. Tags and the heads of branches stay.
+    /// The snapshots that the next commit removes, by the specification's retention policy. Its default age here is 0.
     fn expired(&self) -> BTreeSet<i64> {
-        let wanted = self.property("history.expire.min-snapshots-to-keep");
-        let kept = wanted.ok().flatten().unwrap_or(KEPT_SNAPSHOTS);
-        let mut all = Vec::from_iter(
-            self.snapshots
-                .iter()
-                .map(|it| (it.sequence_number, it.snapshot_id)),
-        );
-        all.sort_unstable();
-        let old = all.iter().rev().skip(kept.saturating_sub(1)).map(|it| it.1);
-        let is_named = |id: i64| {
-            self.refs
-                .values()
-                .any(|it| it.get("snapshot-id") == Some(&json!(id)))
+        let of_table = |key: &str| {
+            self.property::<i64>(&format!("history.expire.{key}"))
+                .ok()
+                .flatten()
         };
-        old.filter(|id| self.allows_cleanup() && !is_named(*id))
+        let is_young = |it: &Snapshot, age_ms: Option<i64>| {
+            age_ms
+                .is_some_and(|age_ms| self.last_updated_ms.saturating_sub(it.timestamp_ms) < age_ms)
+        };
+        let by_id = BTreeMap::from_iter(self.snapshots.iter().map(|it| (it.snapshot_id, it)));
+        let mut kept = BTreeSet::new();
+        for (name, reference) in &self.refs {
+            let number = |key: &str| {
+                reference
+                    .get(key)
+                    .and_then(Value::as_i64)
+                    .or_else(|| of_table(key))
+            };
+            // The main branch is about to get one more.
+            let count =
+                number(MIN_SNAPSHOTS).unwrap_or(KEPT_SNAPSHOTS).max(1) - i64::from(name == "main");
+            let (age_ms, is_branch) = (
+                number(MAX_AGE),
+                reference.get("type") == Some(&json!("branch")),
+            );
+            let head = number("snapshot-id").and_then(|id| by_id.get(&id));
+            let ancestors = std::iter::successors(head, |it| by_id.get(&it.parent_snapshot_id?));
+            let wanted = (0..)
+                .zip(ancestors.take(by_id.len()))
+                .take_while(|(at, it)| {
+                    *at == 0 || (is_branch && (*at < count || is_young(it, age_ms)))
+                });
+            kept.extend(wanted.map(|it| it.1.snapshot_id));
+        }
+        // A snapshot that is staged or was rolled back stays as long as its neighbours.
+        let (age_ms, count) = (
+            of_table(MAX_AGE),
+            of_table(MIN_SNAPSHOTS).unwrap_or(KEPT_SNAPSHOTS),
+        );
+        let recent = self.snapshots.iter().filter(|it| {
+            self.next_sequence_number()
+                .saturating_sub(it.sequence_number)
+                < count
+        });
+        kept.extend(recent.map(|it| it.snapshot_id));
+        let old = self
+            .snapshots
+            .iter()
+            .filter(|it| self.allows_cleanup() && !is_young(it, age_ms));
+        old.map(|it| it.snapshot_id)
+            .filter(|id| !kept.contains(id))
             .collect()
     }
 }

@@ -203,6 +203,7 @@ impl Primitive {
                 .trim()
                 .parse()
                 .ok()
+                .filter(|it| *it > 0)
                 .map(Self::Fixed);
         }
         let plain = [

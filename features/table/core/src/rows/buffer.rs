@@ -56,6 +56,12 @@ impl Rows {
         self.bytes
     }
 
+    /// How many columns they have.
+    #[must_use]
+    pub const fn width(&self) -> usize {
+        self.columns.len()
+    }
+
     /// In the order of their fields, depth first.
     #[must_use]
     pub fn into_columns(self) -> Vec<Column> {

@@ -31,6 +31,7 @@ pub(super) struct RowWriter<'a> {
     /// For each field of the structs that are open, the node with its value.
     found: &'a mut Vec<Option<usize>>,
     nulls_left: usize,
+    json_bytes_left: usize,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -54,6 +55,7 @@ impl<'a> RowWriter<'a> {
             next_column: 0,
             found,
             nulls_left: usize::MAX,
+            json_bytes_left: tape.most_text_bytes(),
         }
     }
 
@@ -233,7 +235,8 @@ impl<'a> RowWriter<'a> {
         walk: impl FnOnce(&mut JsonWriter<'_>) -> Written,
     ) -> Written {
         let mut text = Vec::new();
-        walk(&mut JsonWriter::new(&mut text, usize::MAX))?;
+        walk(&mut JsonWriter::new(&mut text, self.json_bytes_left))?;
+        self.json_bytes_left -= text.len();
         self.leaf(Primitive::Binary, Some(Leaf::Bytes(&text)), levels)
     }
 

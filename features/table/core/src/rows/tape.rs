@@ -2,10 +2,12 @@
 
 use std::ops::Range;
 
-use chronik_schema::{Budget, Leaf, PayloadError, Visitor};
+use chronik_schema::{Leaf, PayloadError, Visitor};
 
 /// The most values of one record.
 const MAX_NODES: usize = 250_000;
+/// Keys, symbols and digits take far more as text than in a payload.
+const EXTRA_TEXT_BYTES: usize = 8 << 20;
 
 type Visited = Result<(), PayloadError>;
 
@@ -20,8 +22,8 @@ pub(super) struct Tape {
     /// Of the next node.
     key: Range<usize>,
     branch: usize,
-    /// `None` if there are no limits. Keys and symbols take far more here than in a payload.
-    most_text_bytes: Option<usize>,
+    payload_bytes: usize,
+    has_limits: bool,
 }
 
 #[derive(Debug)]
@@ -55,12 +57,16 @@ impl Tape {
         self.bytes.clear();
         self.open.clear();
         self.key = 0..0;
-        self.most_text_bytes =
-            Some(payload_bytes + Budget::for_payload(payload_bytes).output_bytes());
+        (self.payload_bytes, self.has_limits) = (payload_bytes, true);
     }
 
     pub(super) const fn lift_limits(&mut self) {
-        self.most_text_bytes = None;
+        self.has_limits = false;
+    }
+
+    /// The most text that the payload may give, here and as JSON.
+    pub(super) const fn most_text_bytes(&self) -> usize {
+        2 * self.payload_bytes + EXTRA_TEXT_BYTES
     }
 
     pub(super) const fn next_node(&self) -> usize {
@@ -152,9 +158,8 @@ impl Tape {
 
     #[inline]
     fn push(&mut self, token: Token) -> Visited {
-        if self
-            .most_text_bytes
-            .is_some_and(|most| self.text.len() > most || self.nodes.len() > MAX_NODES)
+        if self.has_limits
+            && (self.text.len() > self.most_text_bytes() || self.nodes.len() > MAX_NODES)
         {
             return Err(too_large());
         }

@@ -25,9 +25,11 @@ impl Schema {
             Kind::Named(index) => match &self.definition(*index).body {
                 Body::Enum { .. } => ValueType::Text,
                 Body::Fixed(_) => ValueType::Bytes,
-                Body::Record { fields, .. } => expansion.nested(Some(*index), fields.len(), |it| {
-                    self.type_of_record(fields, it)
-                }),
+                Body::Record { fields, .. } => {
+                    expansion.nested(Some(*index), weight(fields), |it| {
+                        self.type_of_record(fields, it)
+                    })
+                }
             },
         }
     }
@@ -60,6 +62,13 @@ impl Schema {
             }),
         }
     }
+}
+
+fn weight(fields: &[Field]) -> usize {
+    fields
+        .iter()
+        .map(|it| Expansion::weight(it.aliases.iter().chain([&it.name])))
+        .sum()
 }
 
 const fn of_primitive(primitive: Primitive) -> ValueType {

@@ -42,7 +42,8 @@ fn type_of(graph: &Graph, ids: &[Id], expansion: &mut Expansion) -> ValueType {
     let Some(&(first, _)) = objects.first() else {
         return ValueType::Any;
     };
-    let parts = objects.iter().map(|it| it.1.properties.len()).sum();
+    let names = objects.iter().flat_map(|it| it.1.properties.keys());
+    let parts = names.map(|it| Expansion::weight([it])).sum();
     expansion.nested(first, parts, |expansion| {
         record(graph, objects.iter().map(|it| it.1), expansion)
     })

@@ -34,7 +34,10 @@ fn of_message(types: &Types, id: MessageId, expansion: &mut Expansion) -> ValueT
         }
         (Form::Bare | Form::Value | Form::Decimal | Form::Any, _) => ValueType::Any,
         (Form::Object | Form::Entry | Form::FieldMask, fields) => {
-            expansion.nested(Some(id.0), fields.len(), |expansion| {
+            let weights = fields
+                .iter()
+                .map(|it| Expansion::weight([&message.name, &it.name]));
+            expansion.nested(Some(id.0), weights.sum(), |expansion| {
                 ValueType::record(fields.iter().map(|it| member(it, expansion)).collect())
             })
         }
