@@ -146,7 +146,8 @@ def test_what_no_column_holds_is_a_row_with_its_bytes(lake: Lake) -> None:
     assert (text["value"], good["many"]) == ("text", [False])
 
 
-def test_each_filter_equals_a_full_scan(lake: Lake, spark: Spark) -> None:
+@pytest.mark.parametrize("reader", ["pyiceberg", "duckdb", "spark"])
+def test_each_filter_equals_a_full_scan(request: pytest.FixtureRequest, lake: Lake, reader: str) -> None:
     """Each value is in a file of its own, and in one with its neighbour. The columns are widened in between."""
     allow_any_change(lake)
     lake.create("t")
@@ -168,16 +169,16 @@ def test_each_filter_equals_a_full_scan(lake: Lake, spark: Spark) -> None:
     filters = [f"{name} {sign} {it}" for name in columns for it in literals[name] for sign in ("=", ">", "<")]
     filters += [f"{name} IS {it}" for name in columns for it in ("NULL", "NOT NULL")]
     filters += [f"_kafka.timestamp {sign} '1970-01-04T00:00:00+00:00'" for sign in ("=", ">", "<")]
-    table, duckdb = lake.table("t"), DuckDb(lake)
-    for engine, name in ((duckdb, "lake.kafka.t"), (spark, f"{spark.reading(lake)}.kafka.t")):
-        counts = ", ".join(f"count(CASE WHEN {it} THEN 1 END) AS c{index}" for index, it in enumerate(filters))
-        (scanned,) = engine.sql(f"SELECT {counts} FROM {name}")
-        filtered = {it: len(engine.sql(f"SELECT n FROM {name} WHERE {it}")) for it in filters}
-        assert filtered == dict(zip(filters, scanned.values(), strict=True)), name
-    for it in filters:
-        numbers = "NOT isnan(x)" if it.startswith("x >") else "true"
-        (scanned,) = duckdb.sql(f"SELECT count(CASE WHEN {it} AND {numbers} THEN 1 END) AS n FROM lake.kafka.t")
-        assert len(table.scan(it).to_arrow()) == scanned["n"], it
+    table, engine = lake.table("t"), request.getfixturevalue("spark") if reader == "spark" else DuckDb(lake)
+    name = f"{engine.reading(lake) if reader == 'spark' else 'lake'}.kafka.t"
+    # Only in SQL is NaN greater than a number.
+    in_sql = [it + " AND NOT isnan(x)" * (reader == "pyiceberg" and it.startswith("x >")) for it in filters]
+    counts = ", ".join(f"count(CASE WHEN {it} THEN 1 END) AS c{index}" for index, it in enumerate(in_sql))
+    (scanned,) = engine.sql(f"SELECT {counts} FROM {name}")
+    select = lambda it: (
+        table.scan(it).to_arrow() if reader == "pyiceberg" else engine.sql(f"SELECT n FROM {name} WHERE {it}")
+    )
+    assert {it: len(select(it)) for it in filters} == dict(zip(filters, scanned.values(), strict=True))
     assert len(table.scan("x IS NAN").to_arrow()) == 8
     assert len(list(table.scan("n = 127").plan_files())) == 4, "bounds spare a reader the other files"
 
