@@ -236,7 +236,7 @@ pub(crate) const COMMIT: &str = env!("BUILT_FROM");
 /// Our version, the release of Kafka whose protocol is spoken, and [`COMMIT`]. Scripts count its words, so new ones go last.
 pub(crate) const VERSION_LINE: &str = concat!(
     env!("CARGO_PKG_VERSION"),
-    " (Kafka protocol 4.3) commit ",
+    " (Kafka protocol 4.4) commit ",
     env!("BUILT_FROM")
 );
 
