@@ -70,7 +70,7 @@ OF_THE_PROCESS = (
     r"(formation|shutdown)\.timeout\.ms",
     r"log\.(format|level)",
     r"metrics\.(kafka\.names\.enable|partition\.level)",
-    r"(metrics|search)\.listener",
+    r"(catalog|metrics|search)\.listener",
     r"(registry|rest)\.[a-z.]+",
     r"org\.apache\.kafka\.sasl\.oauthbearer\.allowed\.urls",
 )
