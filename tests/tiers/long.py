@@ -53,7 +53,7 @@ def lints(shell: Shell) -> None:
 
 def unit(shell: Shell) -> None:
     """`cargo test` with more crashes of the storage, and the tests of the load generator."""
-    shell.run("env", "CHRONIK_TRACES=3", "cargo", "test", "--locked", "--quiet")
+    shell.run("env", "CHRONIK_TRACES=3", "cargo", "test", "--locked", "--quiet", "--", "--include-ignored")
     shell.run("cargo", "test", "--locked", "--quiet", *tools.BENCH)
 
 

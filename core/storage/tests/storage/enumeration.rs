@@ -259,6 +259,7 @@ fn every_operation_torn_in_every_way_loses_nothing_acknowledged() {
 /// A process that was killed leaves more readable than durable. Recovery acts on what it reads: when
 /// power fails in the middle of that, what was removed must not be missed.
 #[test]
+#[ignore = "slow: the long tier runs it"]
 fn power_fails_at_every_operation_of_a_start_behind_a_kill() {
     let mut counts = Counts::default();
     for seed in seeds(2) {

@@ -16,6 +16,7 @@ use super::model::{Cleanup, Kept, Model, read_all};
 use super::shell::{RING_FILE_BYTES, RING_FILES, Shell};
 
 #[test]
+#[ignore = "slow: the long tier runs it"]
 fn a_replica_keeps_its_promises_wherever_a_life_is_cut_short() {
     let counts = crash_everywhere(live);
     for what in [
