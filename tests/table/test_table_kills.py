@@ -9,15 +9,15 @@ import signal
 import subprocess
 import time
 from collections import Counter
-from contextlib import suppress
 from itertools import count
 
 import pytest
-from confluent_kafka import KafkaException, Producer
+from confluent_kafka import KafkaError, KafkaException, Producer
 
 from remote.fake_s3 import Answer, FakeS3, Request, Serve, error, sound
 from support.admin import set_config
 from support.clusters import Cluster
+from support.codes import TRANSACTION_EXPIRED, is_moving
 from support.commands import command_line
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import die_with_parent
@@ -41,8 +41,7 @@ class Transactions:
 
     def step(self) -> None:
         producer, self.producer = self.producer, None
-        # Whatever has become of a transaction that fails, the consumer says so.
-        with suppress(KafkaException):
+        try:
             if producer is None:
                 producer = transactional(self.bootstrap, "kills", {"reconnect.backoff.max.ms": 200, "log_level": 0})
             producer.begin_transaction()
@@ -53,6 +52,10 @@ class Transactions:
             time.sleep(0.1)
             (producer.abort_transaction if self.rng.random() < 0.33 else producer.commit_transaction)(PATIENCE_S)
             self.producer = producer
+        except KafkaException as failure:
+            # Whatever has become of a transaction that a fault has ended, the consumer says so.
+            if not (is_moving(code := failure.args[0].code()) or code in {*TRANSACTION_EXPIRED, KafkaError._FENCED}):
+                raise
 
 
 def test_the_rows_equal_what_a_consumer_of_committed_records_gets(
