@@ -97,15 +97,15 @@ pub struct DirectoryWrite {
 }
 
 impl DirectoryWrite {
-    /// Puts the files in place, synced. Returns the size of the checkpoint in bytes.
+    /// Puts the files in place, synced.
     ///
     /// # Errors
     /// The disk fails or is full. The checkpoint before this one still holds.
-    pub fn carry_out(&self, disk: &mut dyn Disk) -> Result<u64, DiskError> {
-        let bytes = self.checkpoint.write(disk)?;
-        if let Some(marker) = &self.marker {
-            replace_file(disk, CLEAN_SHUTDOWN_PATH, marker)?;
+    pub fn carry_out(&self, disk: &mut dyn Disk) -> Result<(), DiskError> {
+        self.checkpoint.write(disk)?;
+        match &self.marker {
+            Some(marker) => replace_file(disk, CLEAN_SHUTDOWN_PATH, marker),
+            None => Ok(()),
         }
-        Ok(bytes)
     }
 }

@@ -217,17 +217,12 @@ impl Checkpoint {
         }
     }
 
-    /// Replaces its file, and syncs that. Returns its size in bytes.
+    /// Replaces its file, and syncs that.
     ///
     /// # Errors
     /// The disk fails or is full. The old file is then still in place.
-    pub fn write(&self, disk: &mut dyn Disk) -> Result<u64, DiskError> {
-        let mut bytes = 0;
-        let pieces = self
-            .pieces(PIECE_BYTES)
-            .inspect(|it| bytes += it.len() as u64);
-        replace_in_pieces(disk, self.path(), pieces)?;
-        Ok(bytes)
+    pub fn write(&self, disk: &mut dyn Disk) -> Result<(), DiskError> {
+        replace_in_pieces(disk, self.path(), self.pieces(PIECE_BYTES))
     }
 
     /// Bytes of the file.

@@ -79,8 +79,6 @@ struct Shared {
     /// No other lock is taken while this one is held.
     linger: Mutex<Linger>,
     used_files: AtomicU64,
-    /// The size of the last checkpoint.
-    checkpoint_bytes: AtomicU64,
     /// Bytes that were written since free space was looked at.
     grown_bytes: AtomicU64,
     /// The last commit was quick: the next one is likely to be the same.
@@ -189,11 +187,6 @@ impl JournalHandle {
     fn has_work(&self) -> bool {
         let wanted = lock(&self.shared.wanted);
         wanted.commit || wanted.trim.is_some()
-    }
-
-    /// A checkpoint of this size was written.
-    pub(crate) fn note_checkpoint(&self, bytes: u64) {
-        self.shared.checkpoint_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Frees the ring files before a checkpoint that is durable.
@@ -577,11 +570,6 @@ impl Journal {
         if self.trimming {
             return;
         }
-        // A later trim makes the ring take more files, for which a full disk has no room.
-        self.ring.set_checkpoint_bytes(match self.disk_full {
-            true => 0,
-            false => self.handle.shared.checkpoint_bytes.load(Ordering::Relaxed),
-        });
         if let Some(start) = self.ring.wanted_trim() {
             self.trimming = true;
             self.hub.tell_directory(DirectoryInput::TrimWanted(start));

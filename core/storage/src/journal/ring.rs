@@ -113,8 +113,6 @@ pub struct Ring {
     trim_sequence: u64,
     /// What frames since the last trim vouch for in segments.
     vouched_bytes: u64,
-    /// See [`Ring::set_checkpoint_bytes`].
-    checkpoint_bytes: u64,
 }
 
 impl Ring {
@@ -151,7 +149,6 @@ impl Ring {
             completed_sequence: start.link.sequence.saturating_sub(1),
             trim_sequence: start.link.sequence,
             vouched_bytes: 0,
-            checkpoint_bytes: 0,
         }
     }
 
@@ -274,19 +271,11 @@ impl Ring {
     #[must_use]
     pub fn wanted_trim(&self) -> Option<JournalStart> {
         let (newest, older) = self.used.split_last()?;
-        let ring_bytes = self.file_count as u64 * self.file_bytes;
-        let due_bytes =
-            (2 * self.checkpoint_bytes).clamp(ring_bytes / TRIM_SHARE as u64, ring_bytes / 2);
-        let is_full = self.used.len() as u64 * self.file_bytes >= due_bytes && !older.is_empty();
-        let is_due = is_full || self.vouched_bytes >= due_bytes;
+        let share = |used: u64, all: u64| used * TRIM_SHARE as u64 >= all;
+        let is_full = share(self.used.len() as u64, self.file_count as u64) && !older.is_empty();
+        let is_due = is_full || share(self.vouched_bytes, self.file_count as u64 * self.file_bytes);
         let is_durable = newest.link.sequence <= self.completed_sequence + 1;
         (is_due && is_durable).then(|| newest.start())
-    }
-
-    /// Each trim writes a checkpoint, which has hundreds of MB if partitions remember millions of producers. So trims
-    /// wait until the journal has twice this size, or half of the ring is used.
-    pub const fn set_checkpoint_bytes(&mut self, bytes: u64) {
-        self.checkpoint_bytes = bytes;
     }
 
     /// Where replay starts as long as nothing is trimmed: what a checkpoint of a clean stop names.
@@ -427,19 +416,17 @@ mod tests {
     }
 
     #[test]
-    fn a_trim_is_due_at_an_eighth_or_later_after_a_large_checkpoint_and_leaves_the_newest_file() {
+    fn a_trim_is_due_at_an_eighth_and_leaves_the_newest_file() {
         let link = ChainLink::start(&[3; 16], 1, 1);
         let mut ring = Ring::new([3; 16], 16, FRAME_BYTES, JournalStart { file: 0, link });
-        for (checkpoint_files, due_files) in [(0, 2), (1, 2), (3, 6), (100, 8), (0, 2)] {
-            ring.set_checkpoint_bytes(checkpoint_files * FRAME_BYTES);
-            while ring.usage().0 < due_files {
-                assert_eq!(ring.wanted_trim(), None);
-                ring.plan(&mut [frame(LogId(1))]).unwrap();
-                ring.completed();
-            }
-            ring.trim(ring.wanted_trim().expect("enough is used"));
-            assert_eq!(ring.usage(), (1, 16));
+        while ring.usage().0 < 2 {
+            assert_eq!(ring.wanted_trim(), None);
+            ring.plan(&mut [frame(LogId(1))]).unwrap();
+            ring.completed();
         }
+        let start = ring.wanted_trim().expect("an eighth is used");
+        ring.trim(start);
+        assert_eq!(ring.usage(), (1, 16));
     }
 
     #[test]

@@ -309,7 +309,6 @@ impl Process {
             }
             Order::Write(write) => {
                 let written = write.carry_out(&mut self.disk);
-                let written = written.map(|bytes| self.hub.journal.note_checkpoint(bytes));
                 let written = written.map_err(|error| {
                     log!(ERROR, %error, "a checkpoint can not be written");
                     error.to_string()

@@ -201,7 +201,7 @@ impl Node {
         match order {
             Order::Serve => {}
             Order::Write(write) => {
-                let written = write.carry_out(&mut self.disk).map(drop);
+                let written = write.carry_out(&mut self.disk);
                 let written = DirectoryInput::Written(written.map_err(|error| error.to_string()));
                 self.queue.push_back(Message::Directory(written));
             }

@@ -122,10 +122,7 @@ impl Node {
         let Some(write) = self.writing.take() else {
             return;
         };
-        let result = write
-            .carry_out(disk)
-            .map(drop)
-            .map_err(|error| error.to_string());
+        let result = write.carry_out(disk).map_err(|error| error.to_string());
         if let Err(error) = &result {
             stage.count("checkpoints-failed");
             let line = format!("a checkpoint can not be written: {error}");
