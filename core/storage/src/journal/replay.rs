@@ -198,44 +198,46 @@ impl Replay {
         disk: &mut dyn Disk,
         start: JournalStart,
     ) -> Result<bool, ReplayError> {
-        for file in 0..self.file_count {
-            let Some(frame) = self.frame_at(&mut Steady(disk), file, 0)? else {
-                continue;
-            };
-            let FrameHeader {
-                link,
-                trim_sequence,
-                ..
-            } = frame.header;
-            let same = link.incarnation == start.link.incarnation;
-            if link.incarnation > start.link.incarnation
-                || (same && trim_sequence > start.link.sequence)
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let known = (start.link.incarnation, start.link.sequence);
+        let mut firsts = self.first_frames(disk)?.into_iter();
+        Ok(firsts.any(|(_, first)| (first.link.incarnation, first.trim_sequence) > known))
     }
 
-    /// Where the newest incarnation starts, for when no checkpoint is left to say so.
+    /// The oldest file of the newest incarnation from which replay can start, for when no checkpoint is left to say so.
+    ///
+    /// Trimmed files count too, since they know producers and the vote. But one that breaks off before the last trim is
+    /// not damage: the ring was writing over it, and a crash has left its old first frame.
     ///
     /// # Errors
-    /// The disk fails.
+    /// The disk fails, or a later version wrote the journal.
     pub fn find_start(&self, disk: &mut dyn Disk) -> Result<Option<JournalStart>, ReplayError> {
-        let mut best: Option<JournalStart> = None;
-        for file in 0..self.file_count {
-            let Some(frame) = self.frame_at(&mut Steady(disk), file, 0)? else {
-                continue;
-            };
-            let link = frame.header.link;
-            let newer = best.is_none_or(|best| {
-                (link.incarnation, best.link.sequence) > (best.link.incarnation, link.sequence)
-            });
-            if newer {
-                best = Some(JournalStart { file, link });
+        let mut firsts = self.first_frames(disk)?;
+        firsts.sort_by_key(|(_, first)| (first.link.incarnation, first.link.sequence));
+        let Some((newest_file, newest)) = firsts.pop() else {
+            return Ok(None);
+        };
+        firsts.retain(|(_, first)| first.link.incarnation == newest.link.incarnation);
+        for (file, FrameHeader { link, .. }) in firsts {
+            let start = JournalStart { file, link };
+            let end = self.follow(disk, start, &mut |_, _, _| Ok(()))?.end;
+            if end.link.sequence >= newest.trim_sequence {
+                return Ok(Some(start));
             }
         }
-        Ok(best)
+        Ok(Some(JournalStart {
+            file: newest_file,
+            link: newest.link,
+        }))
+    }
+
+    /// Each file that begins with an intact frame, and the header of that frame.
+    fn first_frames(&self, disk: &mut dyn Disk) -> Result<Vec<(usize, FrameHeader)>, ReplayError> {
+        let mut firsts = Vec::new();
+        for file in 0..self.file_count {
+            let first = self.frame_at(&mut Steady(disk), file, 0)?;
+            firsts.extend(first.map(|frame| (file, frame.header)));
+        }
+        Ok(firsts)
     }
 
     fn next_in_chain(

@@ -24,17 +24,21 @@ impl Files {
     fn written(start: JournalStart, commits: &[usize]) -> Self {
         let mut files = Self(vec![Vec::new(); FILES]);
         let mut ring = Ring::new(DIRECTORY_ID, FILES, FILE_BYTES as u64, start);
+        files.commit(&mut ring, commits);
+        files
+    }
+
+    fn commit(&mut self, ring: &mut Ring, commits: &[usize]) {
         for frames in commits {
             let mut frames: Vec<SealedFrame> = (0..*frames).map(|_| frame()).collect();
             let plan = ring.plan(&mut frames).unwrap();
             for write in plan.writes {
-                let file = &mut files.0[write.file];
+                let file = &mut self.0[write.file];
                 assert_eq!(file.len() as u64, write.position);
                 file.extend_from_slice(&write.buffers.concat());
             }
             ring.completed();
         }
-        files
     }
 
     /// Makes of them what an earlier version wrote: the same frames, none of which names the next file.
@@ -153,6 +157,30 @@ fn a_frame_that_was_acknowledged_is_named_by_its_own_file() {
     // Written together with what lies before it.
     check(&[3, 1], 2);
     check(&[4, 1], 3);
+}
+
+#[test]
+fn without_a_checkpoint_only_a_trimmed_file_may_break_off() {
+    let replayed_without = |damaged: Option<usize>| {
+        let mut files = Files(vec![Vec::new(); FILES]);
+        let mut ring = Ring::new(DIRECTORY_ID, FILES, FILE_BYTES as u64, start());
+        files.commit(&mut ring, &[1, 1, 1]);
+        ring.trim(ring.wanted_trim().unwrap());
+        files.commit(&mut ring, &[1, 1, 1]);
+        if let Some(frame) = damaged {
+            files.damage(frame);
+        }
+        let found = REPLAY.find_start(&mut files).unwrap().unwrap();
+        match REPLAY.run(&mut files, found, &mut |_, _, _| Ok(())) {
+            Ok(replayed) => Ok(replayed.frames),
+            Err(ReplayError::Damaged { sequence, .. }) => Err(sequence),
+            Err(other) => panic!("{other}"),
+        }
+    };
+    assert_eq!(replayed_without(None), Ok(6));
+    assert_eq!(replayed_without(Some(1)), Ok(4));
+    assert_eq!(replayed_without(Some(2)), Err(102));
+    assert_eq!(replayed_without(Some(3)), Err(103));
 }
 
 #[test]
