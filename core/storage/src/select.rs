@@ -423,6 +423,18 @@ impl HeaderWalk {
         Ok(Some((position, header)))
     }
 
+    /// The whole batch at `position`, which [`HeaderWalk::next`] has just returned. A small one is mostly read already.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn batch(&self, position: u64, read: &mut ReadAt<'_>) -> Result<Bytes, ReadFailure> {
+        let length = usize::try_from(self.position - position).unwrap_or(usize::MAX);
+        match self.in_window(position).and_then(|it| it.get(..length)) {
+            Some(bytes) => Ok(self.window.slice_ref(bytes)),
+            None => read(position, length),
+        }
+    }
+
     fn in_window(&self, position: u64) -> Option<&[u8]> {
         let at = usize::try_from(position.checked_sub(self.window_at)?).ok()?;
         self.window

@@ -58,7 +58,7 @@ fn reread_file(
         // A header does not say how a transaction ended.
         let mut marker = None;
         if header.is_control() {
-            let bytes = read(position, header.size_bytes())?;
+            let bytes = walk.batch(position, &mut read)?;
             let batch = batch::verify(&bytes).map_err(|error| corrupt(position, &error))?;
             marker = batch::EndTxnMarker::of_batch(&batch);
         }
