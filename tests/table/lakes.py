@@ -98,8 +98,8 @@ class Lake:
         return watch(f"the table of {topic} to be {state}", lambda: self.status(topic), has_it)
 
     def follow(self, status: Row, verb: str, *more: object) -> None:
-        """Runs the command `table VERB` as the advice spells it."""
-        self.run(*re.findall(rf"`chronik (table {verb} .*?)`", status["advice"])[0].split(), *more)
+        """Runs the command with this verb as the advice spells it."""
+        self.run(*re.findall(rf"`chronik (\w+ {verb} .*?)`", status["advice"])[0].split(), *more)
 
     def findings(self) -> list[Row]:
         """What `doctor` says of tables."""

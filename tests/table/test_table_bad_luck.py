@@ -17,6 +17,7 @@ from support.clusters import Cluster
 from support.commands import said_by
 from support.deadline import watch
 from support.harness import HOST
+from support.producing import write_records
 from support.web import QuietHandler, serving_http
 from table.lakes import ON_S3, TABLE, UPSERT, Lake, consumed, latest, now_ms, numbered, raw, record
 
@@ -306,3 +307,16 @@ def test_a_damaged_data_file_keeps_only_its_own_merge_back(lake: Lake) -> None:
     statuses = [lake.commit("t", ["next"]) for _ in range(15)]
     assert (statuses[-1]["rows"], statuses[-1]["files"]) == (16, 9)
     assert [path.name in it["message"] for it in lake.findings()] == [True]
+
+
+def test_a_record_too_large_to_read_stops_only_its_partition(lake: Lake) -> None:
+    lake.create("t", {"max.message.bytes": str(8 << 20)}, partitions=2)
+    lake.commit("t", [{"partition": 0, "value": "v0"}])
+    large = {"compression.type": "lz4", "message.max.bytes": 200 << 20}
+    write_records(lake.bootstrap, "t", [{"partition": 0, "value": bytes(129 << 20)}], large)
+    lake.write("t", [{"partition": 0, "value": "v1"}, {"partition": 1, "value": "v2"}])
+    stopped = lake.wait_trouble("t", "stopped", "before offset 2 of partition 0")
+    watch("the other partition", lambda: [it["value"] for it in lake.rows("t")], lambda it: it == [b"v0", b"v2"])
+    lake.follow(stopped, "delete-records")
+    assert_values(lake, range(3))
+    assert lake.status("t")["missed_offsets"] == 1

@@ -108,7 +108,7 @@ impl TableError {
             Self::Truncated(_) => format!("Keep their rows and go on with {resume} table`, or {rebuild}."),
             Self::OtherMode(mode) => format!("Return to the mode {mode}, or {rebuild}."),
             Self::TooManyKeys(_) => format!("Raise chronik.table.memory.bytes and restart. Or set chronik.table.enable=false, and run `chronik table run {topic} --table-config FILE` elsewhere, with more in that file."),
-            Self::BadBatch { .. } => format!("Delete the records up to there with `chronik topic delete-records {topic}`. That needs delete in cleanup.policy."),
+            Self::BadBatch { partition, next_offset, .. } => format!("Delete the records up to there with `chronik topic delete-records {topic}:{partition} --before {next_offset}`. That needs delete in cleanup.policy."),
         }
     }
 }
