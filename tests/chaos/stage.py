@@ -72,7 +72,7 @@ class Stage:
 
     def client(self, user: str, *rights: tuple[str, ...]) -> dict[str, Any]:
         """The settings of librdkafka for such a user. It logs to USER.log."""
-        return self.admit(user, *rights).librdkafka | TIMEOUTS | {"logger": self.log(user)}
+        return TIMEOUTS | self.admit(user, *rights).librdkafka | {"logger": self.log(user)}
 
     def log(self, name: str) -> logging.Logger:
         log = logging.getLogger(f"chaos.{name}")

@@ -42,6 +42,9 @@ FORBIDDEN = {
     "CreateAcls": {"creations": [Acl(STRANGER.user, "All", "Topic", "*").creation()]},
 }
 VISIT_PAUSE_S, ANSWER_S = 0.7, 2.0
+# librdkafka's default. The limit includes the client's own hashing for SCRAM, which each attempt begins anew. With a
+# shorter one, clients that are short of CPU and reconnect together keep each other from ever finishing.
+LOGIN_TIMEOUT = {"socket.connection.setup.timeout.ms": 30_000}
 
 
 @dataclass
@@ -117,7 +120,7 @@ class LockedDoor(Door):
     def _account_of(self, login: Login) -> Account:
         protocol = {"security.protocol": "SASL_SSL"}
         librdkafka, java = login.librdkafka() | self.ca.librdkafka(), login.java() | self.ca.java()
-        return self.account(login.user, librdkafka | protocol, java | protocol)
+        return self.account(login.user, librdkafka | protocol | LOGIN_TIMEOUT, java | protocol)
 
 
 class Caller(Session):
