@@ -29,8 +29,8 @@ These runs differ from those against a single broker:
 - kcat is run again if the leader changes while it queries an offset.
 - Sarama retries admin, metadata, commit and rebalance requests 20 times. Its admin client refreshes metadata every
   200 ms, because it otherwise keeps trying a controller that refuses connections.
-- confluent-kafka for Python describes and deletes each group with a new admin client. After a coordinator has
-  restarted, librdkafka 2.16 can wait for its old connection until the call times out.
+- confluent-kafka takes a new admin client for each call about groups, offsets or records, and asks again while a
+  coordinator moves. An admin client of librdkafka 2.16 keeps outdated brokers, leaders and coordinators.
 - KafkaJS's admin client has its default of 5 retries.
 - kcat and the consumers of Sarama and of the rdkafka crate report a lost node and continue. That is not a failure.
 

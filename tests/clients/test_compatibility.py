@@ -70,7 +70,7 @@ def test_only_a_listed_error_of_a_listed_library_and_check_is_repeated():
     assert not is_listed("kafka_python", "group-of-two", "waiting for 1 members to share 4 partitions after a join")
     assert is_listed("kafkajs", "admin-delete-records", "Cannot read properties of undefined (reading 'some')")
     assert not is_listed("sarama", "idempotent-producer", "produce records 0 to 49: connect: connection refused")
-    assert not is_listed("librdkafka_old", "admin-groups", "Commit failed: Broker: Not coordinator")
+    assert not is_listed("rdkafka", "admin-groups", "Commit failed: Broker: Not coordinator")
     assert not is_listed("franz_go", "admin-offsets", "Broker: Not leader for partition")
 
 

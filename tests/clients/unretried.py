@@ -32,7 +32,7 @@ UNRETRIED = (
     ),
     Unretried(
         "librdkafka",
-        LIBRDKAFKA,
+        "rdkafka",
         "admin-groups",
         "(?is)^(?!.*commit).*Not coordinator|got 16, expected 6[89]$",
         "The deletion of a group returns NOT_COORDINATOR.",

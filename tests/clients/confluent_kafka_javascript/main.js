@@ -9,9 +9,9 @@ const { StaticMember } = require('./static_member');
 const { run } = require('../node_suite/checks');
 const { code } = require('../node_suite/common');
 const {
-  HEARTBEAT_INTERVAL_MS, Library, Producer, SESSION_TIMEOUT_MS, call,
+  CALL_DEADLINE_MS, HEARTBEAT_INTERVAL_MS, Library, Producer, SESSION_TIMEOUT_MS, call,
 } = require('../node_suite/library');
-const { Skip, settings } = require('../node_suite/report');
+const { Skip, settings, waitUntil } = require('../node_suite/report');
 const security = require('../node_suite/security');
 
 const { CompressionTypes, ErrorCodes, Kafka, PartitionAssignors, logLevel } = KafkaJS;
@@ -20,6 +20,8 @@ const DELIVERY_TIMEOUT_MS = 40_000;
 const OUTDATED_TIMEOUT_MS = 5_000;
 // How long a topic is waited for that the broker does not know.
 const HASTY_MS = 1_000;
+// A coordinator is being found or loaded, as in support/codes.py.
+const NO_COORDINATOR = [14, 15, 16];
 const CODECS = {
   none: CompressionTypes.None,
   gzip: CompressionTypes.GZIP,
@@ -39,6 +41,28 @@ class ConfluentKafkaJavaScript extends Library {
     kafkaJS: { brokers: settings.bootstrap.split(','), logLevel: logLevel.ERROR },
     ...security.forLibrdkafka(),
   });
+
+  /**
+   * Asks again while a coordinator moves. An admin client keeps the brokers, leaders and coordinators that it knows, so
+   * each attempt has a new one. It is a consumer's: any other crashes if OffsetFetch returns NOT_COORDINATOR.
+   */
+  async ask(question) {
+    const end = performance.now() + CALL_DEADLINE_MS;
+    for (;;) {
+      const consumer = this.consumer({ group: `${settings.prefix}never-joined`, fromBeginning: true });
+      const admin = consumer.dependentAdmin();
+      try {
+        await call(consumer.connect());
+        await call(admin.connect());
+        return await call(question(admin));
+      } catch (error) {
+        if (!NO_COORDINATOR.includes(error.code) || performance.now() > end) throw error;
+      } finally {
+        await call(admin.disconnect());
+        await call(consumer.disconnect());
+      }
+    }
+  }
 
   async producer({ codec = 'none', idempotent = false, largest, hasty = false, transactional }) {
     if (codec !== 'none' && !features.includes(codec)) {
@@ -77,6 +101,16 @@ class ConfluentKafkaJavaScript extends Library {
         ...(protocol !== 'consumer' && { ...classic, partitionAssignors: [assignor] }),
       },
       ...(protocol === 'consumer' && { 'group.protocol': 'consumer' }),
+    });
+  }
+
+  /** `commitOffsets` does not wait for the answer. A commit that is retried would overwrite the ones after it. */
+  async commit(consumer, { topic, partition, offset }) {
+    await consumer.commitOffsets([{ topic, partition, offset }]);
+    if (consumer instanceof StaticMember) return;
+    await waitUntil(`the commit of offset ${offset}`, CALL_DEADLINE_MS, async () => {
+      const [found] = await call(consumer.committed([{ topic, partition }], CALL_DEADLINE_MS));
+      return found.offset === offset;
     });
   }
 

@@ -36,7 +36,7 @@ class Member {
   async consume(batch) {
     const { topic, partition } = batch;
     try {
-      await this.consumer.commitOffsets([{ topic, partition, offset: String(Number(batch.lastOffset()) + 1) }]);
+      await this.library.commit(this.consumer, { topic, partition, offset: String(Number(batch.lastOffset()) + 1) });
     } catch (error) {
       this.trouble = error;
       throw error;

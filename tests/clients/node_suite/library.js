@@ -29,6 +29,11 @@ class Library {
     return {};
   }
 
+  /** An admin call that depends on where leaders and coordinators are. */
+  async ask(question) {
+    return call(question(this.admin));
+  }
+
   /** A connected producer for { codec, idempotent, largest, hasty, transactional }, with a send(topic, messages). */
   async producer(_options) {
     throw new Error('to be written by the subclass');
@@ -44,6 +49,11 @@ class Library {
 
   async subscribe(consumer, topic, _fromBeginning) {
     await consumer.subscribe({ topics: [topic] });
+  }
+
+  /** Resolves when the coordinator has stored this { topic, partition, offset }. */
+  async commit(consumer, position) {
+    await consumer.commitOffsets([position]);
   }
 
   /** A function that tells the partitions the consumer owns. Called before it runs. */
@@ -120,18 +130,18 @@ class Library {
 
   /** The first offset at or after the time; the end of the partition when there is none, in both libraries. */
   async offsetAt(topic, partition, time) {
-    const found = await call(this.admin.fetchTopicOffsetsByTimestamp(topic, time));
+    const found = await this.ask((admin) => admin.fetchTopicOffsetsByTimestamp(topic, time));
     return Number(found.find((one) => one.partition === partition).offset);
   }
 
   async offsets(topic, partition) {
-    const found = await call(this.admin.fetchTopicOffsets(topic));
+    const found = await this.ask((admin) => admin.fetchTopicOffsets(topic));
     const { low, high } = found.find((one) => one.partition === partition);
     return [Number(low), Number(high)];
   }
 
   async deleteRecords(topic, partition, before) {
-    await call(this.admin.deleteTopicRecords({ topic, partitions: [{ partition, offset: String(before) }] }));
+    await this.ask((admin) => admin.deleteTopicRecords({ topic, partitions: [{ partition, offset: String(before) }] }));
   }
 
   async topicConfig(_topic) {
@@ -147,13 +157,19 @@ class Library {
   }
 
   async groups() {
-    const { groups } = await call(this.admin.listGroups());
-    return groups.map((group) => group.groupId);
+    return this.ask(async (admin) => {
+      const { groups, errors = [] } = await admin.listGroups();
+      if (errors.length > 0) throw errors[0];
+      return groups.map((group) => group.groupId);
+    });
   }
 
   async describeGroup(group) {
-    const { groups } = await call(this.admin.describeGroups([group]));
-    return { state: this.stateName(groups[0].state), members: groups[0].members.length };
+    return this.ask(async (admin) => {
+      const [found] = (await admin.describeGroups([group])).groups;
+      if (found.error) throw found.error;
+      return { state: this.stateName(found.state), members: found.members.length };
+    });
   }
 
   stateName(state) {
@@ -161,12 +177,12 @@ class Library {
   }
 
   async deleteGroup(group) {
-    await call(this.admin.deleteGroups([group]));
+    await this.ask((admin) => admin.deleteGroups([group]));
   }
 
   /** The group's committed offset, -1 when there is none. */
   async committed(group, topic, partition) {
-    const answer = await call(this.admin.fetchOffsets({ groupId: group, topics: [topic] }));
+    const answer = await this.ask((admin) => admin.fetchOffsets({ groupId: group, topics: [topic] }));
     const found = answer.find((one) => one.topic === topic)?.partitions.find((one) => one.partition === partition);
     return Number(found?.offset ?? -1);
   }
@@ -230,4 +246,6 @@ function lists(error) {
   return [error?.errors, error?.groups, error?.partitions].flatMap((list) => (Array.isArray(list) ? list : []));
 }
 
-module.exports = { HEARTBEAT_INTERVAL_MS, Library, Producer, SESSION_TIMEOUT_MS, call, recordOf, refusalIn };
+module.exports = {
+  CALL_DEADLINE_MS, HEARTBEAT_INTERVAL_MS, Library, Producer, SESSION_TIMEOUT_MS, call, recordOf, refusalIn,
+};

@@ -4,6 +4,7 @@ import time
 import uuid
 from collections.abc import Callable, Sequence
 from contextlib import closing
+from typing import TypeVar
 
 import confluent_kafka
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, TopicPartition
@@ -12,8 +13,11 @@ from confluent_kafka import admin as kafka_admin
 from clients.program import checks, security
 from clients.program.client import Client, Group, Member, Outgoing, Producer, Record, Refused, Transactional
 from clients.program.report import Settings, Skip
-from support.deadline import Deadline
+from support.codes import NO_COORDINATOR
+from support.deadline import LOOK_INTERVAL_S, Deadline
 from support.reading import without_errors
+
+T = TypeVar("T")
 
 DEADLINE_S = 30.0
 READ_DEADLINE_S = 30.0
@@ -223,19 +227,23 @@ class Confluent(Client):
         if not hasattr(self._admin, "delete_records"):
             raise Skip(f"confluent-kafka {confluent_kafka.__version__} does not delete records")
         asked = TopicPartition(topic, partition, before)
-        waited(self._admin.delete_records([asked])[asked])
+        _with_new_admin(lambda admin: waited(admin.delete_records([asked])[asked]))
 
     def groups(self) -> set[str]:
-        return {one.group_id for one in waited(self._admin.list_consumer_groups()).valid}
+        def listed(admin: kafka_admin.AdminClient) -> set[str]:
+            found = waited(admin.list_consumer_groups())
+            if found.errors:
+                raise refused(found.errors[0])
+            return {one.group_id for one in found.valid}
+
+        return _with_new_admin(listed)
 
     def describe_group(self, group: str) -> Group:
-        admin = _admin_for_group()
-        found = waited(admin.describe_consumer_groups([group])[group])
+        found = _with_new_admin(lambda admin: waited(admin.describe_consumer_groups([group])[group]))
         return Group(found.state.name.lower(), len(found.members))
 
     def delete_group(self, group: str) -> None:
-        admin = _admin_for_group()
-        waited(admin.delete_consumer_groups([group])[group])
+        _with_new_admin(lambda admin: waited(admin.delete_consumer_groups([group])[group]))
 
     def committed(self, group: str, topic: str, partition: int) -> int | None:
         asked = TopicPartition(topic, partition)
@@ -310,9 +318,16 @@ class Confluent(Client):
         return waited(self._admin.describe_configs([resource])[resource])
 
 
-def _admin_for_group() -> kafka_admin.AdminClient:
-    """A new client: librdkafka 2.16 keeps waiting for a cached coordinator whose connection it has dropped for good."""
-    return kafka_admin.AdminClient(config())
+def _with_new_admin(ask: Callable[[kafka_admin.AdminClient], T]) -> T:
+    """Asks again while a coordinator moves. An admin client keeps outdated brokers, leaders and coordinators."""
+    deadline = Deadline(DEADLINE_S)
+    while True:
+        try:
+            return ask(kafka_admin.AdminClient(config()))
+        except Refused as refusal:
+            if refusal.code not in NO_COORDINATOR or deadline.expired():
+                raise
+        time.sleep(LOOK_INTERVAL_S)
 
 
 def _call(action: Callable):
