@@ -8,6 +8,7 @@ KAFKA_LIB          folder of Kafka's jars (default target/kafka-tools/lib)
 
 import base64
 import ctypes
+import functools
 import itertools
 import os
 import re
@@ -15,7 +16,7 @@ import signal
 import socket
 import subprocess
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from support import wire
@@ -36,21 +37,32 @@ SMALL_JOURNAL = {"chronik.journal.bytes": str(32 << 20)}
 SMALL = SMALL_JOURNAL | {"offsets.topic.num.partitions": "3"}
 # Below Linux's ephemeral range: a client that dials a killed broker again and again could otherwise be
 # given the broker's port as its own source port, connect to itself, and keep the broker from coming back.
-# Tests that run side by side, as pytest-xdist's workers do, take theirs from parts of their own.
 ALL_PORTS = range(20_000, 32_000)
-MOST_WORKERS = 8
-WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-PORTS = ALL_PORTS[WORKER % MOST_WORKERS :: MOST_WORKERS]
+PORT_SHARES = 8
 PR_SET_PDEATHSIG = 1
 
 _libc = ctypes.CDLL(None, use_errno=True)
-_turns = itertools.count(os.getpid())
+
+
+@functools.cache
+def _own_ports(_network: Path) -> Iterator[int]:
+    """A share of the ports that no other process of any test run takes, even while their brokers are down."""
+    for share in range(PORT_SHARES):
+        with socket.socket(socket.AF_UNIX) as lock:
+            try:
+                # Like a port, an abstract name belongs to the network namespace. It is free when this process ends.
+                lock.bind(f"\0chronik-test-ports-{share}")
+            except OSError:
+                continue
+            lock.detach()
+            return itertools.cycle(ALL_PORTS[share::PORT_SHARES])
+    raise RuntimeError(f"{PORT_SHARES} test processes hold all ports; run fewer side by side")
 
 
 def free_port() -> int:
-    """A port of 127.0.0.1 nobody listens on, not handed out before in this process."""
-    for _ in PORTS:
-        port = PORTS[next(_turns) % len(PORTS)]
+    """The next port of this process's share on which nobody listens."""
+    ports = _own_ports(Path("/proc/thread-self/ns/net").readlink())
+    for port in itertools.islice(ports, len(ALL_PORTS) // PORT_SHARES):
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
@@ -58,7 +70,7 @@ def free_port() -> int:
             except OSError:
                 continue
             return port
-    raise RuntimeError(f"no free port in {PORTS}")
+    raise RuntimeError(f"no free port in this process's share of {ALL_PORTS}")
 
 
 def program(name: str, folder: str | None = None) -> Path:
