@@ -12,6 +12,7 @@ from confluent_kafka import Consumer, TopicPartition
 
 from support.harness import HOST, ChronikBroker
 from support.producing import write_records
+from support.reading import offsets_call
 from support.web import Endpoint
 
 PATIENCE_S = 60.0
@@ -87,7 +88,8 @@ write = partial(write_records, timeout_s=PATIENCE_S)
 def commit(bootstrap: str, group: str, topic: str, offsets: list[int]) -> None:
     """One offset for each partition, by no member."""
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group})
+    positions = [TopicPartition(topic, *it) for it in enumerate(offsets)]
     try:
-        consumer.commit(offsets=[TopicPartition(topic, *it) for it in enumerate(offsets)], asynchronous=False)
+        offsets_call(lambda: consumer.commit(offsets=positions, asynchronous=False))
     finally:
         consumer.close()

@@ -22,7 +22,7 @@ from support.deadline import PATIENCE_S, wait_until
 from support.exchange import Peer
 from support.harness import Broker, free_port
 from support.producing import DURABLE, UNHEARD, deliver
-from support.reading import assert_same, consumer, read_topic
+from support.reading import assert_same, consumer, offsets_call, read_topic
 
 SMALL = harness.SMALL | {"transaction.state.log.num.partitions": "3"}
 TOPIC, SET_ON_TOPIC = 2, 1
@@ -129,11 +129,11 @@ class Side:
 
     def commit(self, group: str, topic: str, offset: int) -> None:
         with closing(consumer(self.bootstrap, group_id=group)) as reader:
-            reader.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
+            offsets_call(lambda: reader.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False))
 
     def committed(self, group: str, topic: str) -> int:
         with closing(consumer(self.bootstrap, group_id=group)) as reader:
-            return reader.committed([TopicPartition(topic, 0)], PATIENCE_S)[0].offset
+            return offsets_call(lambda: reader.committed([TopicPartition(topic, 0)], PATIENCE_S))[0].offset
 
     def mirror(self, name: str, source: "Side", *options: object) -> None:
         """Mirrors the topics whose names begin as that of the mirror."""

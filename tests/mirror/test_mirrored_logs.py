@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer, KafkaError, TopicPartition
+from confluent_kafka import KafkaError, TopicPartition
 from confluent_kafka.admin import NewPartitions
 
 from mirror.hand_copier import (
@@ -28,7 +28,7 @@ from mirror.mirrors import Mirror
 from mirror.moves import run
 from search.indexing import INDEXED, find, slices, wait_indexed
 from support import raw, wire
-from support.admin import admin, create_topic, delete_topic
+from support.admin import admin, commit, create_topic, delete_topic
 from support.batches import TRANSACTIONAL
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
@@ -240,9 +240,7 @@ def test_no_search_index_outlives_a_cut(single: Broker) -> None:
 def test_the_groups_of_the_source_are_held_when_create_returns(single: Broker, start_broker: BrokerFactory) -> None:
     for group, topic in (("reader", "t"), ("stranger", "other")):
         create_topic(single.bootstrap, topic, 1)
-        consumer = Consumer({"bootstrap.servers": single.bootstrap, "group.id": group})
-        consumer.commit(offsets=[TopicPartition(topic, 0, 0)], asynchronous=False)
-        consumer.close()
+        commit(single.bootstrap, group, [TopicPartition(topic, 0, 0)])
     standby = start_broker(SMALL)
     mirror = Mirror("t", single, standby)
     created = json.loads(mirror.create("-o", "json"))

@@ -111,7 +111,7 @@ def mirror(new: Cluster, *words: object) -> str:
 def commit(bootstrap: str, group: str, topic: str, offset: int) -> None:
     offsets = [TopicPartition(topic, one, offset, "own words") for one in range(PARTITIONS)]
     with closing(consumer(bootstrap, group_id=group)) as client:
-        assert not any(one.error for one in client.commit(offsets=offsets, asynchronous=False))
+        offsets_call(lambda: client.commit(offsets=offsets, asynchronous=False))
 
 
 def wait_committed(bootstrap: str, group: str, topic: str, test: Callable[[list[int]], bool]) -> list[TopicPartition]:
@@ -198,10 +198,14 @@ def test_offsets_wait_for_an_open_transaction_and_kafkas_tools_read_them(old: Ol
         ("__consumer_offsets", "Offsets", 3 * PARTITIONS, '"offset":8'),
         ("__transaction_state", "TransactionLog", 1, producer_id),
     ):
-        words = ["--bootstrap-server", new.bootstrap, "--topic", internal, "--from-beginning"]
-        words += ["--formatter", f"org.apache.kafka.tools.consumer.{formatter}MessageFormatter", "--timeout-ms"]
-        # The timeout ends the tool, and also covers its start. On a busy machine the short one is over by then.
-        printed = run_tool(CONSUMER, *words, "4000") or run_tool(CONSUMER, *words, "30000")
+        words = ["--bootstrap-server", new.bootstrap, "--topic", internal, "--offset", "earliest"]
+        words += ["--formatter", f"org.apache.kafka.tools.consumer.{formatter}MessageFormatter"]
+        starts = [TopicPartition(internal, one, OFFSET_BEGINNING) for one in range(len(new.wait_in_sync(internal)))]
+        stored = Counter(one.partition() for one in messages(new.bootstrap, starts))
+        # A count ends the tool. With a partition it joins no group, which would add records.
+        printed = "".join(
+            run_tool(CONSUMER, *words, f"--partition={one}", f"--max-messages={stored[one]}") for one in stored
+        )
         assert expected in printed and printed.count('"key"') >= count, printed
     new.stop()
     files = ",".join(map(str, new.nodes[0].data_dir.glob("**/__consumer_offsets-*/*.log")))

@@ -11,9 +11,10 @@ import hashlib
 import json
 import sys
 
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
+from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic, ResourceType
 
+from support.admin import committed
 from support.producing import write_records
 from support.reading import consumer, without_errors
 
@@ -64,7 +65,7 @@ def state(bootstrap: str) -> dict:
         "cluster_id": metadata.cluster_id,
         "topics": {name: read(name) for name in topics},
         "configs": {name: _settings(admin, name) for name in topics},
-        "groups": {group: _committed(admin, group) for group in GROUPS},
+        "groups": {group: _committed(bootstrap, group) for group in GROUPS},
     }
 
 
@@ -130,9 +131,8 @@ def _settings(admin: AdminClient, topic: str) -> dict[str, str]:
     return {key: entry.value for key, entry in sorted(entries.items()) if entry.source == set_by_somebody}
 
 
-def _committed(admin: AdminClient, group: str) -> dict[str, int]:
-    answer = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(DEADLINE_S)
-    return {f"{it.topic}-{it.partition}": it.offset for it in answer.topic_partitions}
+def _committed(bootstrap: str, group: str) -> dict[str, int]:
+    return {f"{topic}-{index}": offset for (topic, index), (offset, _) in committed(bootstrap, group).items()}
 
 
 if __name__ == "__main__":

@@ -20,11 +20,11 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka import admin as kafka
 
 from stored import stock
-from support.admin import admin
+from support.admin import admin, committed
 from support.commands import output_of
 from support.deadline import wait_until
 from support.harness import Broker, server_binary
@@ -104,14 +104,13 @@ def ledger(bootstrap: str, **config: str) -> list[str]:
 def facts() -> dict[str, Any]:
     """What clients see of all that `fill` has stored."""
     client, history = admin(BROKERS), run("config", "history")
-    offsets = client.list_consumer_group_offsets([ConsumerGroupTopicPartitions(GROUP)])[GROUP].result(PATIENCE_S)
     anything = (None, kafka.ResourcePatternType.ANY, None, None, kafka.AclOperation.ANY, kafka.AclPermissionType.ANY)
     acls = client.describe_acls(kafka.AclBindingFilter(kafka.ResourceType.ANY, *anything)).result(PATIENCE_S)
     return {
         "state": stock.state(BROKERS),
         "ledger as ann": ledger(LOGIN_ADDRESS, **ANN),
         "acls": sorted(map(str, acls)),
-        "offsets of a transaction": [it.offset for it in offsets.topic_partitions],
+        "offsets of a transaction": [offset for offset, _ in committed(BROKERS, GROUP).values()],
         "history": [part in history for part in (RETENTION_MS, INDEXED)],
         "hits": run("search", "rolled", "29998").count('"offset"'),
     }

@@ -1,4 +1,7 @@
-"""Topics, settings and committed offsets, through the admin client of librdkafka."""
+"""Topics, settings and committed offsets, mostly through the admin client of librdkafka."""
+
+import itertools
+import struct
 
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, TopicPartition
 from confluent_kafka.admin import (
@@ -11,9 +14,11 @@ from confluent_kafka.admin import (
     OffsetSpec,
 )
 
-from support.codes import is_moving
+from support import wire
+from support.codes import NO_COORDINATOR
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import PEER
+from support.reading import offsets_call
 
 ADMIN_DEADLINE_S = 20.0
 
@@ -65,22 +70,40 @@ def own_settings(bootstrap: str, topic: str) -> dict[str, str]:
 
 
 def commit(bootstrap: str, group: str, offsets: list[TopicPartition]) -> None:
-    client = admin(bootstrap)
-    answer = client.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, offsets)])[group]
-    assert all(it.error is None for it in answer.result(PATIENCE_S).topic_partitions)
+    def attempt() -> list[TopicPartition]:
+        # An admin client keeps a coordinator that has refused it.
+        client = admin(bootstrap)
+        answer = client.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, offsets)])[group]
+        return answer.result(PATIENCE_S).topic_partitions
+
+    offsets_call(attempt)
 
 
 def committed(bootstrap: str, group: str) -> dict[tuple[str, int], tuple[int, str]]:
-    """Offset and metadata, by topic and partition."""
-    client = admin(bootstrap)
+    """Offset and metadata, by topic and partition. librdkafka's admin client would crash on NOT_COORDINATOR."""
+    addresses, all_topics = itertools.cycle(bootstrap.split(",")), struct.pack(">i", -1)
 
     def ask() -> list | None:
-        answer = client.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group]
-        code = error_code(answer, PATIENCE_S)
-        return None if code and is_moving(code) else [answer.result().topic_partitions]
+        host, port = next(addresses).rsplit(":", 1)
+        try:
+            with wire.Connection(int(port), PATIENCE_S, host) as connection:
+                code, _, host, port = wire.decode("hisi", connection.call(wire.FIND_COORDINATOR, 0, wire.string(group)))
+            if code == 0:
+                with wire.Connection(int(port), PATIENCE_S, host) as connection:
+                    answer = connection.call(wire.OFFSET_FETCH, 2, wire.string(group) + all_topics)
+                topics, code = wire.decode([["s", ["i", "q", "s", "h"]], "h"], answer)
+        except ConnectionError:
+            return None
+        assert code == 0 or code in NO_COORDINATOR, f"error {code} for the offsets of {group}"
+        return None if code else [topics]
 
     (found,) = wait_until(f"the offsets of {group}", PATIENCE_S, ask)
-    return {(it.topic, it.partition): (it.offset, it.metadata or "") for it in found}
+    # confluent-kafka commits metadata with the zero byte that ends it in C.
+    return {
+        (topic, index): (offset, (words or "").removesuffix("\0"))
+        for topic, rows in found
+        for index, offset, words, _ in rows
+    }
 
 
 def error_code(future, timeout_s: float = ADMIN_DEADLINE_S) -> int | None:

@@ -15,6 +15,7 @@ from support.commands import command
 from support.deadline import PATIENCE_S, wait_for_all
 from support.harness import SMALL, Broker, server_binary
 from support.nodes import Node
+from support.reading import offsets_call
 from support.statuses import NEWEST_LEVEL, WAIT, ask
 from upgrade.versions import (
     NEWEST_MARK,
@@ -90,9 +91,10 @@ class Uses:
     def _commit(self, node: Node) -> None:
         """A read of stable offsets leaves a record, which a coordinator of the other version has to load."""
         with closing(Consumer({"bootstrap.servers": node.bootstrap, "group.id": "readers"})) as consumer:
-            (found,) = consumer.committed([TopicPartition("orders", 0)], PATIENCE_S)
+            (found,) = offsets_call(lambda: consumer.committed([TopicPartition("orders", 0)], PATIENCE_S))
             assert max(found.offset, 0) == len(self.orders) - 1
-            consumer.commit(offsets=[TopicPartition("orders", 0, len(self.orders))], asynchronous=False)
+            ends = [TopicPartition("orders", 0, len(self.orders))]
+            offsets_call(lambda: consumer.commit(offsets=ends, asynchronous=False))
 
 
 def test_the_features_work_at_every_step(cluster: Cluster, last_release: Release, new_broker, tmp_path: Path):
