@@ -111,13 +111,15 @@ def test_one_slow_node_slows_nobody(
         healthy = p99(writer.watch(time.monotonic()))
         with fault(sick):
             began = time.monotonic()
-            first, later = writer.watch(began, SETTLED_S), p99(writer.watch(began + SETTLED_S))
+            first = writer.watch(began, SETTLED_S)
+            was_demoted = f"node {sick.node_id} {ASIDE}" in cluster.others(sick)[0].stderr()
+            later = p99(writer.watch(began + SETTLED_S))
             wait_aside(cluster, sick, sickness)
     slow_s = sum(took > 0.05 for took in first) / RATE
     figures = f"p99 {healthy * 1e3:.1f} ms, and {later * 1e3:.1f} ms from 3 s on; slow for {slow_s:.1f} s"
     record_property(f"{sickness}, controller {is_controller}, leads {leads}", figures)
     # A p99 of three seconds is nine records, and the machine has hiccups of its own.
-    assert later <= max(2 * healthy, 0.025)
+    assert later <= max(2 * healthy, 0.025), f"{figures}; demoted by then: {was_demoted}"
     writer.check()
 
 

@@ -143,10 +143,13 @@ class Commit:
         """Needs nothing but the pid."""
 
     def wait(self, pid: int, until: float) -> bool:
-        tasks = Path(f"/proc/{pid}/task").iterdir()
-        committing = [task for task in tasks if (task / "comm").read_text().strip() in ("journal", "loop")]
         with contextlib.ExitStack() as stack:
-            calls = [stack.enter_context((task / "syscall").open("rb", buffering=0)) for task in committing]
+            calls = []
+            for task in Path(f"/proc/{pid}/task").iterdir():
+                # Other threads may end meanwhile.
+                with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                    if (task / "comm").read_text().strip() in ("journal", "loop"):
+                        calls.append(stack.enter_context((task / "syscall").open("rb", buffering=0)))
             while time.monotonic() < until:
                 if any(os.pread(call.fileno(), 64, 0).split()[0].decode() == PWRITEV for call in calls):
                     return True
