@@ -96,9 +96,11 @@ impl FileWriter {
             .set_statistics_truncate_length(bound_bytes)
             .set_offset_index_disabled(true);
         // Bounds leave NaN out. DuckDB and Spark hold it to be greater than all numbers, and would skip its rows by them.
+        // Spark also skips a row group by its dictionary, where -0.0 does not equal 0.0 as it does in a row.
         for column in SchemaDescriptor::new(Arc::clone(&schema.0)).columns() {
             if matches!(column.physical_type(), Physical::FLOAT | Physical::DOUBLE) {
                 properties = properties
+                    .set_column_dictionary_enabled(column.path().clone(), false)
                     .set_column_statistics_enabled(column.path().clone(), EnabledStatistics::None);
             }
         }
