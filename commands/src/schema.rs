@@ -80,7 +80,7 @@ pub(crate) fn run(
                 *force,
             )
         }
-        SchemaCommand::Export => run.export(out),
+        SchemaCommand::Export => copy::export(&registry, globals, client.login(), out),
         SchemaCommand::Import(args) => run.import(args, globals.request_timeout()),
     }
 }

@@ -8,16 +8,19 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use chronik_client::{Client, ClientError, ClientResult, plain};
+use chronik_client::{Client, ClientError, ClientResult, Login, plain};
 use chronik_registry_client::{Registry, Session, Setting, Version, context_of, escaped};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::args::ImportArgs;
 use super::{Run, file};
+use crate::args::GlobalArgs;
+use crate::error::CommandError;
 use crate::output::{Output, warn};
 use crate::table::Table;
 use crate::text;
+use crate::transfer::work::Work;
 
 /// A schema of the largest size, with an escape for every byte, fits in a line of an export.
 const MAX_LINE_BYTES: u64 = 8 << 20;
@@ -41,19 +44,26 @@ enum Line {
     },
 }
 
-impl Run<'_> {
-    pub(super) fn export(&mut self, out: &mut dyn Write) -> ClientResult<Output> {
-        for line in read_registry(&mut self.session)? {
-            writeln!(out, "{}", json!(line))?;
-        }
-        Ok(Output::streamed())
+pub(super) fn export(
+    registry: &Registry,
+    globals: &GlobalArgs,
+    login: &Login,
+    out: &mut dyn Write,
+) -> ClientResult<Output> {
+    let (brokers, timeout) = (&globals.brokers, globals.request_timeout());
+    let new_client = || Client::for_brokers(brokers.clone(), timeout).with_login(login.clone());
+    for line in read_registry(registry, &new_client)? {
+        writeln!(out, "{}", json!(line))?;
     }
+    Ok(Output::streamed())
+}
 
+impl Run<'_> {
     pub(super) fn import(&mut self, args: &ImportArgs, timeout: Duration) -> ClientResult<Output> {
         let lines = if args.source.contains("://") {
             let source =
                 Registry::open(Some(&args.source), args.source_config.as_deref(), timeout)?;
-            read_registry(&mut source.through(&mut Client::for_brokers(Vec::new(), timeout)))?
+            read_registry(&source, &|| Client::for_brokers(Vec::new(), timeout))?
         } else {
             read_file(Path::new(&args.source))?
         };
@@ -214,39 +224,54 @@ impl Line {
     }
 }
 
-fn read_registry(session: &mut Session<'_>) -> ClientResult<Vec<Line>> {
-    let (mut lines, mut scopes) = (Vec::new(), BTreeSet::from([String::new()]));
-    for subject in session.subjects(true)? {
-        lines.extend(
-            session
-                .versions(&subject, true)?
-                .into_iter()
-                .map(|it| Line::Version(it.into())),
-        );
-        scopes.extend(
-            Some(context_of(&subject).0)
-                .filter(|it| !it.is_empty())
-                .map(|it| format!(":.{it}:")),
-        );
-        scopes.insert(subject);
-    }
-    for subject in scopes {
-        let config = session
-            .get(&Setting::Compatibility.path(&subject), "read a config")?
-            .found()?;
-        lines.extend(config.map(|config| Line::Config {
-            subject: subject.clone(),
-            config,
-        }));
-        let mode = own_mode(session, &subject)?;
-        lines.extend(mode.map(|mode| Line::Mode { subject, mode }));
-    }
+/// Each subject takes five requests, so several are read at once, each thread with a `new_client`.
+fn read_registry(
+    registry: &Registry,
+    new_client: &(dyn Fn() -> Client + Sync),
+) -> ClientResult<Vec<Line>> {
+    type ReadOne = fn(&mut Session<'_>, &str) -> ClientResult<Vec<Line>>;
+    let read_each = |what, names: &[String], read: ReadOne| {
+        let lines = Work::new(("read", what), None).run(names, new_client, |client, name| {
+            Ok(read(&mut registry.through(client), name)?)
+        });
+        lines.map_err(|error| match error {
+            CommandError::Cluster(error) => error,
+            other => ClientError::cannot("read the registry", other),
+        })
+    };
+    let subjects = registry.through(&mut new_client()).subjects(true)?;
+    let contexts = subjects.iter().map(|it| context_of(it).0);
+    let contexts = contexts.filter(|it| !it.is_empty());
+    let mut scopes = BTreeSet::from_iter(contexts.map(|it| format!(":.{it}:")));
+    scopes.extend(subjects.iter().cloned().chain([String::new()]));
+    let versions = read_each("subjects", &subjects, read_versions)?;
+    let settings = read_each("configs", &Vec::from_iter(scopes), read_settings)?;
+    let mut lines = Vec::from_iter(versions.into_iter().chain(settings).flatten());
     // Where nothing is read-only, READWRITE says nothing. Some registries report it of every subject.
     let is_plain = |it: &Line| matches!(it, Line::Mode { mode, .. } if mode == "READWRITE");
     if !(lines.iter()).any(|it| matches!(it, Line::Mode { .. }) && !is_plain(it)) {
         lines.retain(|it| !is_plain(it));
     }
     Ok(lines)
+}
+
+fn read_versions(session: &mut Session<'_>, subject: &str) -> ClientResult<Vec<Line>> {
+    let versions = session.versions(subject, true)?.into_iter();
+    Ok(versions.map(|it| Line::Version(it.into())).collect())
+}
+
+/// The config and the mode that this scope has of its own.
+fn read_settings(session: &mut Session<'_>, scope: &str) -> ClientResult<Vec<Line>> {
+    let config = session.get(&Setting::Compatibility.path(scope), "read a config")?;
+    let config = config.found()?.map(|config| Line::Config {
+        subject: scope.to_owned(),
+        config,
+    });
+    let mode = own_mode(session, scope)?.map(|mode| Line::Mode {
+        subject: scope.to_owned(),
+        mode,
+    });
+    Ok(config.into_iter().chain(mode).collect())
 }
 
 /// `None` also from a registry that has no modes.
