@@ -5,10 +5,11 @@ tenth first, and time and memory may grow no faster than the counts. The tests o
 the promotion comes last because it fences the topics. With `-s`, each step prints its costs at once.
 """
 
+import os
 import re
 import shutil
 from collections.abc import Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +29,7 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 NODES = 7
 FIRST = "events-0000"
 LONGEST_WAIT_S = 1.0
+SECOND_NICENESS = 7
 # Ten times the counts may take twice ten times as long, and this much more, as short steps are mostly noise.
 NOISE_S = 3.0
 # By scale and step.
@@ -58,8 +60,13 @@ def large(request: pytest.FixtureRequest) -> Iterator[Large]:
 
 @pytest.fixture
 def second(request: pytest.FixtureRequest, large: Large) -> Cluster:
-    """An empty cluster of as many nodes."""
-    return start(request, large.content.scale)
+    """An empty cluster of as many nodes. It stands for other machines, so the first one gets the cores before it."""
+    cluster = start(request, large.content.scale)
+    for task in (it for node in cluster.nodes for it in Path(f"/proc/{node.pid}/task").iterdir()):
+        with suppress(ProcessLookupError):
+            thread = (os.PRIO_PROCESS, int(task.name))
+            os.setpriority(*thread, os.getpriority(*thread) + SECOND_NICENESS)
+    return cluster
 
 
 def column(rows: list[dict[str, Any]], name: str) -> set[str]:
