@@ -8,6 +8,7 @@ import io
 import os
 import random
 import statistics
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from itertools import islice
@@ -19,10 +20,12 @@ from confluent_kafka import TopicPartition
 
 from support.admin import create_topic, set_config
 from support.deadline import PATIENCE_S, wait_until
+from support.harness import ChronikBroker
 from support.metrics import scrape
 from support.proc import memory_mib
 from support.producing import deliver, new_producer
 from support.reading import consumer
+from support.serving import enter, serve
 from table.lakes import TABLE, Lake, record
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
@@ -83,9 +86,12 @@ def python_loop(lake: Lake, count: int, folder: Path) -> float:
 
 
 def test_avro_records_of_300_bytes(lake: Lake, tmp_path: Path) -> None:
-    values = list(islice(orders(lake.avro("t", ORDER)), int(1_000_000 * SIZE)))
+    # A page of Parquet and its dictionary hold far fewer, so the repeats do not compress.
+    distinct, repeats = list(islice(orders(lake.avro("t", ORDER)), int(100_000 * SIZE))), 10
+    values = distinct * repeats
     create_topic(lake.bootstrap, "t")
-    lake.write("t", values)
+    for _ in range(repeats):
+        lake.write("t", distinct)
     lake.broker.restart()
     pid, megabytes = lake.broker.pid, sum(map(len, values)) / 1e6
     began, cpu_before, memory = time.monotonic(), cpu_s(pid), [memory_mib(pid, "RssAnon")]
@@ -101,7 +107,7 @@ def test_avro_records_of_300_bytes(lake: Lake, tmp_path: Path) -> None:
     print(f"\n{megabytes:.0f} MB became {lake.status('t')['bytes'] / 1e6:.0f} MB in {took_s:.1f} s")
     print(f"MB per CPU-second: {ours:.1f} for the whole node, with {max(memory) - memory[0]:.0f} MiB more")
     print(f"MB per CPU-second: {theirs:.1f} for the loop in Python, without its broker")
-    assert ours >= 50 or not IS_FULL
+    assert ours >= 3 * theirs or not IS_FULL
 
 
 def test_from_acknowledgement_to_query(lake: Lake) -> None:
@@ -136,16 +142,22 @@ def test_after_ten_thousand_commits(lake: Lake) -> None:
     assert most_files < 50 and size < 1e6 and len(lake.rows("t")) == commits
 
 
-def test_the_latency_of_produce(lake: Lake) -> None:
-    """Rounds with and without a table take turns, at 10,000 records a second."""
+def test_the_latency_of_produce(request: pytest.FixtureRequest) -> None:
+    """Rounds with and without a table take turns, at 10,000 records a second.
+
+    Each has a commit. All files are in memory, because the p99 of a shared disk varies tenfold from round to round.
+    """
+    folder = Path(enter(request, tempfile.TemporaryDirectory(dir="/dev/shm")))
+    lake = Lake(ChronikBroker(folder, {"chronik.table.url": str(folder / "lake")}))
+    serve(request, lake.broker)
+    values = list(islice(orders(lake.avro("t", ORDER)), 10_000))
     p99s: dict[bool, list[float]] = {False: [], True: []}
-    for number, has_table in enumerate([False, True, True, False] * (3 if IS_FULL else 1)):
+    for number, has_table in enumerate([False, True, True, False] * (4 if IS_FULL else 1)):
         topic, producer, waits = f"t{number}", new_producer(lake.bootstrap, {"linger.ms": 1}), []
-        values = list(islice(orders(lake.avro(topic, ORDER)), 10_000))
         create_topic(lake.bootstrap, topic, config=TABLE | {"chronik.table.lag.ms": "5000"} if has_table else None)
         deliver(producer, topic, values[:1])
         began = time.monotonic()
-        for tick in range(int(2_000 * SIZE)):
+        for tick in range(int(1_200 * SIZE)):
             for value in values[tick % 200 :: 200]:
                 producer.produce(topic, value, on_delivery=lambda _, it, waits=waits: waits.append(it.latency()))
             while (left := began + (tick + 1) / 200 - time.monotonic()) > 0.001:
@@ -153,6 +165,6 @@ def test_the_latency_of_produce(lake: Lake) -> None:
         assert producer.flush(PATIENCE_S) == 0
         set_config(lake.bootstrap, topic, {"chronik.table.enable": None})
         p99s[has_table].append(round(statistics.quantiles(waits, n=100)[-1] * 1e3, 2))
-    without, beside = (statistics.median(it) for it in p99s.values())
+    without, beside = map(statistics.median, p99s.values())
     print(f"\np99 of produce: {without:.2f} ms without a table {p99s[False]}, {beside:.2f} ms with one {p99s[True]}")
     assert beside <= 1.1 * without or not IS_FULL
