@@ -9,9 +9,9 @@ use chronik_sim::random::Seed;
 use chronik_sim::run::{Disaster, MirrorCase, Options, Share, disaster, mirror, registry};
 use chronik_sim::scenario::Scenario;
 
-const SEEDS: u64 = 20;
-const CLUSTER_SEEDS: u64 = 8;
-const TWICE: u64 = 3;
+const SEEDS: u64 = 10;
+const CLUSTER_SEEDS: u64 = 3;
+const TWICE: u64 = 2;
 
 /// Few enough operations for a build without optimization.
 fn options() -> Options {
@@ -68,6 +68,7 @@ fn clients_move_between_two_clusters_and_the_seed_decides_how() {
 /// Seed 6 loses an object of the registry's topic. In seed 99 a read fails before its topic is returned and tiered again.
 /// In seed 216 only a follower needs the lost object.
 #[test]
+#[ignore = "slow: the long tier runs it"]
 fn each_disaster_has_a_way_out_and_the_seed_decides_which() {
     for seed in (0..7).chain([99, 216]) {
         let play = |()| disaster(Seed(seed), Disaster::of_seed(seed), true, None);

@@ -136,6 +136,7 @@ fn enumerate(trace: Trace, action: Action, counts: &mut Counts) {
 }
 
 #[test]
+#[ignore = "slow: the long tier runs it"]
 fn a_sync_that_fails_is_the_last_thing_that_a_directory_does() {
     let mut counts = Counts::default();
     for seed in seeds(4) {

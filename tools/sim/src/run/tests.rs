@@ -102,6 +102,7 @@ fn a_quiet_world_answers() {
 }
 
 #[test]
+#[ignore = "slow: the long tier runs it"]
 fn a_world_of_faults_comes_right_in_the_end() {
     let mut seen = BTreeMap::new();
     for seed in 0..40 {
@@ -178,6 +179,7 @@ fn spare_scanners_read_only_if_a_partition_got_a_leader_during_the_scan() {
 }
 
 #[test]
+#[ignore = "slow: the long tier runs it"]
 fn a_seed_decides_every_byte() {
     for seed in 0..5 {
         let [first, second] = [(), ()].map(|()| run(seed, &Options::default()));

@@ -293,6 +293,7 @@ fn j14_the_marker_of_a_clean_stop_is_good_for_one_start() {
 }
 
 #[test]
+#[ignore = "slow: the long tier runs it"]
 fn j15_a_checkpoint_with_any_byte_changed_costs_time_but_no_data() {
     let story = filled();
     for path in CHECKPOINT_PATHS {

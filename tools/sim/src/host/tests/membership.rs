@@ -22,6 +22,7 @@ const NODES: i32 = 6;
 const EVENTS: usize = 150;
 
 #[test]
+#[ignore = "slow: the long tier runs it"]
 fn any_schedule_ends_in_one_cluster() {
     let seeds: u64 = option_env!("MEMBERSHIP_SEEDS").map_or(20, |it| it.parse().unwrap());
     let threads = thread::available_parallelism().map_or(1, usize::from);

@@ -119,6 +119,7 @@ fn change_topics(seed: u64) -> (u64, u64) {
 }
 
 #[test]
+#[ignore = "slow: the long tier runs it"]
 fn topics_survive_crashes_at_every_step_of_a_snapshot() {
     let (mut changes, mut snapshots) = (0, 0);
     for seed in seeds(40) {

@@ -13,6 +13,7 @@ const SEEDS: u64 = 2;
 const ROUNDS: u64 = 400;
 
 #[test]
+#[ignore = "slow: the long tier runs it"]
 fn no_two_nodes_have_the_turn_to_stop() {
     for seed in 0..SEEDS {
         let mut rollout = Rollout::new(seed, if seed % 2 == 0 { 3 } else { 5 });
