@@ -9,6 +9,7 @@ from pathlib import Path
 
 from tiers import tools
 from tiers.commands import REPOSITORY, TARGET, Failed, Shell, Timed, Word, timed
+from tiers.gate import LINTING_COMPILER
 
 FOLDER = TARGET / "long"
 SIMULATOR = TARGET / "sim/chronik-sim"
@@ -52,8 +53,9 @@ def lints(shell: Shell) -> None:
 
 
 def unit(shell: Shell) -> None:
-    """`cargo test` with more crashes of the storage, and the tests of the load generator."""
-    shell.run("env", "CHRONIK_TRACES=3", "cargo", "test", "--locked", "--quiet", "--", "--include-ignored")
+    """`cargo test` as in the gate, with the slow tests and more crashes. Then the tests of the load generator."""
+    settings = ("CHRONIK_TRACES=3", f"RUSTC_WORKSPACE_WRAPPER={LINTING_COMPILER}")
+    shell.run("env", *settings, "cargo", "test", "--locked", "--quiet", "--", "--include-ignored")
     shell.run("cargo", "test", "--locked", "--quiet", *tools.BENCH)
 
 

@@ -11,7 +11,7 @@ from tiers.commands import REPOSITORY, TARGET, Failed, Shell, Word
 
 VENV = TARGET / "venv"
 PYTHON = VENV / "bin/python"
-PIP_INSTALL = (PYTHON, "-m", "pip", "install", "--quiet", "--disable-pip-version-check")
+PIP_INSTALL = (PYTHON, "-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check")
 REQUIREMENTS = REPOSITORY / "tests/requirements.txt"
 CONSOLE = REPOSITORY / "features/console/web"
 # What pytest ends with when it has selected no test.
@@ -60,7 +60,7 @@ def table_readers(shell: Shell) -> None:
     duckdb(shell)
     listed, folder = REPOSITORY / "tests/table/public-schemas.txt", TARGET / "public-schemas"
     if not ((folder / listed.name).exists() and filecmp.cmp(listed, folder / listed.name, shallow=False)):
-        shell.run(*PIP_INSTALL, "--no-deps", "--no-compile", "--upgrade", "--target", folder, "-r", listed)
+        shell.run(*PIP_INSTALL, "--no-deps", "--upgrade", "--target", folder, "-r", listed)
         shutil.copy(listed, folder)
 
 
