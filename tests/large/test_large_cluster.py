@@ -60,13 +60,16 @@ def large(request: pytest.FixtureRequest) -> Iterator[Large]:
 
 @pytest.fixture
 def second(request: pytest.FixtureRequest, large: Large) -> Cluster:
-    """An empty cluster of as many nodes. It stands for other machines, so the first one gets the cores before it."""
-    cluster = start(request, large.content.scale)
+    """An empty cluster of as many nodes."""
+    return start(request, large.content.scale)
+
+
+def lower_priority(cluster: Cluster) -> None:
+    """Other processes get the cores before these nodes, as if those had machines of their own."""
     for task in (it for node in cluster.nodes for it in Path(f"/proc/{node.pid}/task").iterdir()):
         with suppress(ProcessLookupError):
             thread = (os.PRIO_PROCESS, int(task.name))
             os.setpriority(*thread, os.getpriority(*thread) + SECOND_NICENESS)
-    return cluster
 
 
 def column(rows: list[dict[str, Any]], name: str) -> set[str]:
@@ -242,6 +245,9 @@ class TestEachSize:
         with subtests.test("dry run"):
             large.run("mirror promote old --all --dry-run", on=second)
         for topics in (f"--topic {FIRST}", "--all"):
+            # Seven nodes then open all their partitions at once, on the cores of the producer's cluster.
+            if topics == "--all":
+                lower_priority(second)
             with subtests.test(topics):
                 report = large.run(f"mirror promote old {topics}", "--within", WITHIN, on=second)
                 print(f"{content.scale:g} promote {topics}: {pause_ms(report)} ms fenced")
