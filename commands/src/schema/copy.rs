@@ -234,9 +234,11 @@ fn read_registry(
         let lines = Work::new(("read", what), None).run(names, new_client, |client, name| {
             Ok(read(&mut registry.through(client), name)?)
         });
-        lines.map_err(|error| match error {
-            CommandError::Cluster(error) => error,
-            other => ClientError::cannot("read the registry", other),
+        lines.map_err(|error| {
+            let CommandError::Cluster(error) = error else {
+                return ClientError::cannot("read the registry", error);
+            };
+            error
         })
     };
     let subjects = registry.through(&mut new_client()).subjects(true)?;
