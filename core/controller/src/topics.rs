@@ -94,7 +94,7 @@ pub(crate) fn create_partitions(
 ) -> Outcome {
     let (mut records, mut partitions) = (Vec::new(), 0);
     let mut results = Vec::with_capacity(request.topics.len());
-    let mut room = ReplicaRoom::of(context);
+    let mut room = ReplicaRoom::OF_BROKERS;
     for (topic, is_repeated) in once_each(&request.topics, |topic| &topic.name) {
         let added = if is_repeated {
             let message = format!("topic {} is named more than once", topic.name);
@@ -106,7 +106,10 @@ pub(crate) fn create_partitions(
         let result = added.and_then(|added| {
             let known = context.image.topic_by_name(&topic.name);
             let first = known.and_then(|it| it.partitions.first());
-            room.take(added.len() * first.map_or(1, |it| it.target().len()))?;
+            room.take(
+                context,
+                added.len() * first.map_or(1, |it| it.target().len()),
+            )?;
             partitions += added.len();
             if !request.validate_only {
                 records.extend(added);

@@ -75,21 +75,26 @@ pub(crate) fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSe
 }
 
 /// How many more replicas a request may create.
-pub(crate) struct ReplicaRoom(usize);
+pub(crate) struct ReplicaRoom(Option<usize>);
 
 impl ReplicaRoom {
     /// For mirrors, restores and recoveries, whose topics exist already.
-    pub(crate) const UNLIMITED: Self = Self(usize::MAX);
+    pub(crate) const UNLIMITED: Self = Self(Some(usize::MAX));
+    /// What the brokers have memory for. Counting visits every topic, so it waits for the first new replica: each read of
+    /// the schema registry sends a request that creates none.
+    pub(crate) const OF_BROKERS: Self = Self(None);
 
-    pub(crate) fn of(context: &Context<'_>) -> Self {
-        let (image, each) = (context.image, context.settings.max_replicas_per_broker);
-        let all = each.map(|it| it.saturating_mul(image.brokers().count()));
-        Self(all.map_or(usize::MAX, |it| it.saturating_sub(image.replica_count())))
-    }
-
-    pub(crate) fn take(&mut self, replicas: usize) -> Result<(), RequestError> {
-        let left = self.0;
-        self.0 = left.checked_sub(replicas).ok_or_else(|| {
+    pub(crate) fn take(
+        &mut self,
+        context: &Context<'_>,
+        replicas: usize,
+    ) -> Result<(), RequestError> {
+        let left = self.0.get_or_insert_with(|| {
+            let (image, each) = (context.image, context.settings.max_replicas_per_broker);
+            let all = each.map(|it| it.saturating_mul(image.brokers().count()));
+            all.map_or(usize::MAX, |it| it.saturating_sub(image.replica_count()))
+        });
+        *left = left.checked_sub(replicas).ok_or_else(|| {
             let message = format!(
                 "the brokers have memory for {left} more partition replicas, not for {replicas}: delete topics, add brokers or memory, or raise {STATE_LIMIT_KEY}"
             );
@@ -133,7 +138,7 @@ impl<'a> Batch<'a> {
         assert!(partitions > 0, "a topic has a partition");
         let replicas = assignments.first().map_or(0, Vec::len);
         if !name.is_internal() {
-            self.room.take(assignments.len() * replicas)?;
+            self.room.take(self.context, assignments.len() * replicas)?;
         }
         let is_short = may_be_short && replicas < Factors::new(self.context.settings).of(&name);
         self.partitions = self.partitions.saturating_add(partitions);

@@ -253,7 +253,7 @@ fn handle(
         ControllerRequest::Acls(request) => crate::acls::alter(context.image, request),
         ControllerRequest::DescribeQuorum => unreachable!("consensus answers it"),
         ControllerRequest::CreateTopics(request) => {
-            topics_create::create_topics(context, rng, request, ReplicaRoom::of(context))
+            topics_create::create_topics(context, rng, request, ReplicaRoom::OF_BROKERS)
         }
         ControllerRequest::BeginRestore(request, restore) => {
             crate::restore::begin(context, rng, request, *restore)
