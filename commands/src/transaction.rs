@@ -65,9 +65,7 @@ pub(crate) fn run(
 ) -> ClientResult<Output> {
     match command {
         TransactionCommand::List { state } => {
-            let mut all = transactions::list(client, &[])?;
-            all.retain(|it| state.is_empty() || state.contains(&&*it.state));
-            Ok(Table::of(&all).into())
+            Ok(Table::of(&transactions::list(client, &[], state)?).into())
         }
         TransactionCommand::Describe { transactional_id } => {
             Ok(Table::of(&[transactions::describe(client, transactional_id)?]).into())

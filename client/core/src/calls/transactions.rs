@@ -47,22 +47,14 @@ pub fn describe_producers(
     })
 }
 
-/// The transactional ids that one broker coordinates: those with these producer ids, or without any all.
+/// The transactional ids that one broker coordinates, with one of these producer ids and states. An empty list allows all.
 pub fn list_transactions(
     producers: &[i64],
+    states: &[&str],
 ) -> TypedCall<ListTransactionsRequest, Answer<Vec<String>>> {
-    let producers = producers.iter().map(|it| (*it).into()).collect();
-    list_ids(ListTransactionsRequest::default().with_producer_id_filters(producers))
-}
-
-/// Those whose transaction is open and not decided.
-pub fn list_ongoing_transactions() -> TypedCall<ListTransactionsRequest, Answer<Vec<String>>> {
-    list_ids(ListTransactionsRequest::default().with_state_filters(vec![text("Ongoing")]))
-}
-
-fn list_ids(
-    request: ListTransactionsRequest,
-) -> TypedCall<ListTransactionsRequest, Answer<Vec<String>>> {
+    let request = ListTransactionsRequest::default()
+        .with_producer_id_filters(producers.iter().map(|it| (*it).into()).collect())
+        .with_state_filters(states.iter().map(|it| text(it)).collect());
     TypedCall::new(request, |response| {
         check(response.error_code, None)?;
         let states = response.transaction_states.iter();

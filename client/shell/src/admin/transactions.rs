@@ -1,6 +1,6 @@
 //! Transactions, as their coordinators and their partitions know them (KIP-664).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
 use chronik_client_core::calls::{self, PartitionName, TransactionState};
@@ -12,7 +12,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::groups::TopicSelection;
-use super::words::Words;
+use super::words::{Word, Words};
 use crate::args::{parse_offset, parse_partition, parse_topic};
 use crate::client::Client;
 use crate::described;
@@ -38,6 +38,8 @@ pub const STATES: Words = Words {
 const MAX_TIMEOUT_MS: i64 = 900_000;
 /// Most transactional ids of one request.
 const AT_ONCE: usize = 1_000;
+/// Most partitions whose producers one request asks for. Each may have 100,000, for which its broker needs 15 MB.
+const PARTITIONS_AT_ONCE: usize = 4;
 
 described! {
     /// A transactional id, and its newest transaction.
@@ -151,12 +153,16 @@ impl Producer {
     }
 }
 
-/// The transactional ids that the client may describe, in order: those with these producer ids, or without any all.
+/// The transactional ids that the client may describe, in order, as [`calls::list_transactions`] selects them.
 ///
 /// # Errors
 /// Those of [`Client::call`], and [`ClientError::Refused`] by any broker.
-pub fn list(client: &mut Client, producers: &[i64]) -> ClientResult<Vec<Transaction>> {
-    let call = calls::list_transactions(producers);
+pub fn list(
+    client: &mut Client,
+    producers: &[i64],
+    wanted: &[Word],
+) -> ClientResult<Vec<Transaction>> {
+    let call = calls::list_transactions(producers, wanted);
     let mut all = Retry::within(client.timeout()).run(ClientError::may_pass, |_| {
         let mut states = Vec::new();
         for node in client.nodes()? {
@@ -172,6 +178,8 @@ pub fn list(client: &mut Client, producers: &[i64]) -> ClientResult<Vec<Transact
             .map(transaction_of)
             .collect::<ClientResult<Vec<_>>>()
     })?;
+    // An id may change its state between the two requests.
+    all.retain(|it| wanted.is_empty() || wanted.contains(&&*it.state));
     all.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     all.dedup_by(|a, b| a.transactional_id == b.transactional_id);
     Ok(all)
@@ -219,8 +227,25 @@ pub fn terminate(client: &mut Client, id: &str) -> ClientResult<()> {
 /// # Errors
 /// Those of [`Client::leader`] and [`Client::call`], and [`ClientError::Refused`] without Read on a topic.
 pub fn producers(client: &mut Client, partitions: &[PartitionName]) -> ClientResult<Vec<Producer>> {
+    read_producers(client, partitions, false)
+}
+
+fn read_producers(
+    client: &mut Client,
+    partitions: &[PartitionName],
+    only_open: bool,
+) -> ClientResult<Vec<Producer>> {
     let (what, may_pass) = ("read the producers of", ClientError::may_pass);
-    let answers = client.ask_leaders(partitions, what, may_pass, calls::describe_producers)?;
+    let mut answers = BTreeMap::new();
+    for some in partitions.chunks(PARTITIONS_AT_ONCE) {
+        for (name, mut states) in
+            client.ask_leaders(some, what, may_pass, calls::describe_producers)?
+        {
+            states.retain(|it| !only_open || it.current_txn_start_offset >= 0);
+            states.shrink_to_fit();
+            answers.insert(name, states);
+        }
+    }
     let mut all = Vec::new();
     for ((topic, index), mut states) in answers {
         states.sort_by_key(|it| it.producer_id.0);
@@ -255,13 +280,14 @@ pub fn open(
             it.start_offset?,
         ))
     };
-    let before = BTreeSet::from_iter(producers(client, partitions)?.iter().filter_map(key));
+    let before = read_producers(client, partitions, true)?;
+    let before = BTreeSet::from_iter(before.iter().filter_map(key));
     if before.is_empty() {
         return Ok(Vec::new());
     }
-    let known = list(client, &Vec::from_iter(before.iter().map(|it| it.0)))?;
+    let known = list(client, &Vec::from_iter(before.iter().map(|it| it.0)), &[])?;
     // One that has ended meanwhile has lost its coordinator too, so the partitions are asked again.
-    let open = producers(client, partitions)?
+    let open = read_producers(client, partitions, true)?
         .into_iter()
         .filter_map(|producer| {
             let (id, partition, _) = before.get(&key(&producer)?)?;

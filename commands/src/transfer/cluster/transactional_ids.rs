@@ -96,7 +96,7 @@ impl Cluster {
     fn ids_of(&mut self, node: NodeId) -> ClientResult<Option<Vec<String>>> {
         match self
             .client
-            .call(Target::Broker(node), &calls::list_transactions(&[]))
+            .call(Target::Broker(node), &calls::list_transactions(&[], &[]))
         {
             Err(ClientError::Unsupported { .. }) => Ok(None),
             listed => listed?.or_refused(LIST).map(Some),

@@ -232,7 +232,7 @@ impl Import<'_> {
     }
 
     async fn list(&self) -> Result<(Located, Option<String>), Failure> {
-        let call = calls::list_transactions(&[]);
+        let call = calls::list_transactions(&[], &[]);
         source::whole(self.source, TRANSACTIONS_TOPIC, list(self.source, &call)).await
     }
 

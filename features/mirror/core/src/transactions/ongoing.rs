@@ -33,7 +33,7 @@ impl Ongoing {
         source: &Cluster,
         topics: &BTreeSet<String>,
     ) -> Result<Vec<String>, Failure> {
-        let (mut ids, _) = list(source, &calls::list_ongoing_transactions()).await?;
+        let (mut ids, _) = list(source, &calls::list_transactions(&[], &["Ongoing"])).await?;
         let listed: BTreeSet<_> = ids.iter().map(|it| it.1.clone()).collect();
         for id in self.0.keys().filter(|it| !listed.contains(*it)) {
             let target = Target::Transaction(id.clone());
