@@ -19,6 +19,8 @@ use crate::transfer::cluster::Cluster;
 
 /// A new mirror holds the source's groups within this time, unless something is in the way.
 const FIRST_HOLD: Duration = Duration::from_secs(10);
+/// A large mirror copies its groups less often.
+const FIRST_HOLD_PER_TOPIC: Duration = Duration::from_millis(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The groups that a mirror holds or has opened.
@@ -91,24 +93,33 @@ impl Groups {
 }
 
 /// Waits until a new mirror holds those of the `chosen` groups that have offsets of these topics at the source. Until
-/// then a consumer could join here, and would begin at its `auto.offset.reset`. Returns a group that is not held in time.
+/// then a consumer could join here, and would begin at its `auto.offset.reset`. Returns what is unsure when the time is over.
 pub(super) fn wait_until_held(
     (admin, there): (&mut Admin, &mut Cluster),
     mirror: &str,
     chosen: &Names,
     topics: &BTreeSet<&str>,
 ) -> Option<String> {
-    let deadline = system::now() + FIRST_HOLD;
+    let deadline = system::now()
+        + FIRST_HOLD
+        + FIRST_HOLD_PER_TOPIC * u32::try_from(topics.len()).unwrap_or(0);
     let mut held = BTreeSet::new();
     for group in there.some_groups().into_keys().filter(|it| chosen.has(it)) {
-        if held.contains(&group) || system::now() >= deadline {
+        if held.contains(&group) {
             continue;
+        }
+        if system::now() >= deadline {
+            return Some(format!(
+                "there was no time to check that the mirror holds the groups from {group:?} on"
+            ));
         }
         let offsets = there.committed(&group).unwrap_or_default();
         let is_reader = offsets.iter().any(|it| topics.contains(it.topic.as_str()));
         while is_reader && !held.contains(&group) {
             if system::now() >= deadline {
-                return Some(group);
+                return Some(format!(
+                    "the mirror does not hold group {group:?} yet, or this cluster has a group of that name"
+                ));
             }
             system::sleep(PAUSE);
             let entries = Groups::read(admin, mirror).entries.into_iter();

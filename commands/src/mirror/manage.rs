@@ -164,9 +164,9 @@ fn first_look(
     let mut status = Status::until(admin, name, patience, |it| it.has_begun(chosen.len()))?;
     let trouble = status.trouble(chosen.len());
     if trouble.is_none() {
-        if let Some(group) = wait_until_held((admin, there), name, &document.groups, chosen) {
+        if let Some(doubt) = wait_until_held((admin, there), name, &document.groups, chosen) {
             crate::tell(&format!(
-                "the mirror does not hold group {group:?} yet, or this cluster has a group of that name. Move a group only when this lists it: mirror status {name} -o json"
+                "{doubt}. Move a group only when this lists it: mirror status {name} -o json"
             ));
         }
         status = Status::until(admin, name, Duration::ZERO, |_| true)?;

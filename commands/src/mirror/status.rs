@@ -91,11 +91,14 @@ impl Status {
     ) -> Result<Self, CommandError> {
         let began = system::now();
         loop {
+            let asked = system::now();
             let status = Self::read(admin, name)?;
             if is_enough(&status) || system::since(began) >= patience {
                 return Ok(status);
             }
-            system::sleep((system::since(began) / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
+            // The status of a large mirror takes time from the nodes that are waited for.
+            let pause = (system::since(began) / 10).max(system::since(asked) * 3);
+            system::sleep(pause.clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
         }
     }
 
