@@ -67,7 +67,7 @@ kafka-broker-api-versions.sh --bootstrap-server localhost:9092
 The last column names each operation and resource type that a request can be checked for. Which of them one request needs depends on what it names:
 see [what each request needs](../operate/access.md#what-each-request-needs). [Differences](differences.md) lists where a response is not that of Apache Kafka.
 
-With `transaction.two.phase.commit.enable=true`, InitProducerId also has version 6.
+With `transaction.two.phase.commit.enable=true`, InitProducerId also has version 6. Produce refuses records in the formats before Kafka 0.11, although it offers versions 0 to 2.
 ";
 
 const OWN: &str = "
