@@ -112,9 +112,30 @@ class TestEachSize:
             assert set(re.findall(r"subject-\d+", large.run("schema export"))) == set(content.subjects)
         with subtests.test("cluster status"):
             assert len(large.json("cluster status")["nodes"]) == NODES
-        for line in ("doctor", "cluster upgrade", "cluster balance --dry-run", "cluster remove 7 --dry-run"):
+        with subtests.test("cluster partitions"):
+            assert sum(it["topic"] in content.topics for it in large.json("cluster partitions")) == content.partitions
+        with subtests.test("export and apply"):
+            exported = large.run("export")
+            assert set(re.findall(rf"events-\d+|{WIDE}", exported)) == set(content.topics)
+            large.run("apply - --dry-run", input=exported)
+        for line in (
+            "doctor",
+            "config list",
+            "cluster features",
+            "cluster upgrade",
+            "cluster balance --dry-run",
+            "cluster remove 7 --dry-run",
+        ):
             with subtests.test(line):
                 large.run(line)
+
+    def test_commands_for_transactions(self, large: Large):
+        content = large.content
+        assert large.run("transaction list").count("orders-sink-") == len(content.ids)
+        assert large.json("transaction list --state Ongoing") == large.json("transaction find-hanging") == []
+        assert len(large.json(f"transaction producers {WIDE}")) == content.topics[WIDE]
+        large.run("transaction terminate", content.ids[-1])
+        assert large.json("transaction describe", content.ids[-1])[0]["producer_epoch"] > 0
 
     def test_commands_that_change(self, large: Large, subtests: pytest.Subtests, tmp_path: Path):
         (file := tmp_path / "new.avsc").write_text(schema("new"))
@@ -127,7 +148,11 @@ class TestEachSize:
             "topic create new --partitions 10",
             "produce new value",
             "group reset-offsets new --topic new --to-earliest --execute",
+            "group delete-offsets new --topic new:0",
             "group delete new",
+            "topic alter new --partitions 11",
+            "topic delete-records new --before latest",
+            "cluster reassign new:0 --to 1,2,3",
             f"config set --topic {WIDE} retention.ms=-1",
             f"config get --topic {WIDE}",
             # This one changes the settings of every partition.
@@ -146,6 +171,7 @@ class TestEachSize:
             "cluster drain 7 --leaders-only",
             "cluster uncordon 7",
             "cluster balance",
+            "cluster elect",
         ):
             with subtests.test(line):
                 large.run(line)
@@ -253,6 +279,11 @@ class TestEachSize:
                 print(f"{content.scale:g} promote {topics}: {pause_ms(report)} ms fenced")
                 record_property(f"{content.scale:g} promote {topics}", f"{pause_ms(report)} ms fenced")
         assert_has_content(large, subtests, second)
+        with subtests.test("reverse"):
+            large.run("mirror reverse old", "--within", WITHIN, on=second)
+        with subtests.test("failover"):
+            large.run("mirror failover old --accept-data-loss", "--within", WITHIN)
+            large.run(f"produce {FIRST} value")
 
     def test_no_producer_was_held_up(self, large: Large):
         assert {name: str(it) for name, it in large.costs.items() if it.wait_s > LONGEST_WAIT_S} == {}

@@ -20,7 +20,7 @@ from support.admin import admin, create_topic
 from support.codes import HTTP_UNAVAILABLE, final_code
 from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, server_binary
-from support.metrics import scrape
+from support.metrics import scrape, true_account
 from support.proc import memory_mib
 from support.producing import write_records
 from support.serving import BrokerFactory
@@ -299,3 +299,4 @@ def test_10000_schemas_load_in_little_memory(start: Start, record_property):
     figure = f"{seconds:.2f} s, {added:.1f} MB, of which {counted:.1f} MB count against the budget"
     record_property("10,000 schemas of 1 KB", figure)
     assert added < 25
+    true_account(registry.broker)
