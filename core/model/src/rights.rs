@@ -1,5 +1,9 @@
 //! What somebody may do, in the words of Kafka's authorizer: an operation on a type of resource.
 
+mod range;
+
+pub use range::AddressRange;
+
 /// What is done. The numbers are those of Kafka's `AclOperation`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]

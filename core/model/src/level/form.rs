@@ -63,7 +63,7 @@ impl Form<'_> {
             Self::Key("streams.rack.aware.assignment.tags") => Some(Level::TWO),
             Self::Key("chronik.table.enable" | "chronik.table.format" | "chronik.table.lag.ms" | "chronik.table.mode") => Some(Level::TWO),
             Self::Field("tiered mirror") => Some(Level::TWO),
-            Self::Field("restored id") => Some(Level::TWO),
+            Self::Field("restored id" | "address range") => Some(Level::TWO),
             Self::Field("lag") => Some(Level::TWO),
             Self::Key("chronik.registry.id.floor" | "chronik.registry.topic.delete.enable") => Some(Level::TWO),
             Self::Field("longest transaction") => Some(Level::TWO),

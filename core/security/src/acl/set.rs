@@ -4,7 +4,7 @@ use core::net::IpAddr;
 use std::sync::Arc;
 
 use chronik_model::Principal;
-use chronik_model::rights::ResourceType;
+use chronik_model::rights::{AddressRange, ResourceType};
 use imbl::OrdMap;
 
 use super::{Acl, AclFilter, Pattern, RESOURCE_TYPES, WILDCARD};
@@ -24,6 +24,15 @@ struct Entry {
     acl: Acl,
     /// The host as connections name it: an IPv6 address has several spellings.
     host: String,
+    /// If the host is one.
+    range: Option<AddressRange>,
+}
+
+impl Entry {
+    fn has_host(&self, host: &str) -> bool {
+        let is_within = |range: AddressRange| host.parse().is_ok_and(|it| range.contains(it));
+        [host, WILDCARD].contains(&&*self.host) || self.range.is_some_and(is_within)
+    }
 }
 
 impl Acls {
@@ -51,8 +60,8 @@ impl Acls {
                 Ok(address) => address.to_canonical().to_string(),
                 Err(_no_address) => acl.host.clone(),
             };
-            let acl = acl.clone();
-            list.insert(free, Arc::new(Entry { acl, host }));
+            let (acl, range) = (acl.clone(), AddressRange::parse(&host));
+            list.insert(free, Arc::new(Entry { acl, host, range }));
         }
     }
 
@@ -156,8 +165,9 @@ impl OfResource {
         let principals = [(&*principal.kind, &*principal.name), ("User", WILDCARD)];
         principals.into_iter().flat_map(move |(kind, name)| {
             let entries = self.0.get(name).into_iter().flatten();
-            let is_here = move |entry: &&Arc<Entry>| [host, WILDCARD].contains(&&*entry.host);
-            let acls = entries.filter(is_here).map(|entry| &entry.acl);
+            let acls = entries
+                .filter(move |entry| entry.has_host(host))
+                .map(|entry| &entry.acl);
             acls.filter(move |acl| acl.principal().0 == kind)
         })
     }

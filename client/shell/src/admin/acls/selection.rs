@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 
 use chronik_model::TopicName;
+use chronik_model::rights::AddressRange;
 use chronik_security::acl::{CLUSTER_NAME, WILDCARD};
 use clap::Args;
 
@@ -28,7 +29,7 @@ pub struct Selection {
     /// Who is allowed or denied, to find ACLs; repeatable.
     #[arg(long)]
     pub principal: Vec<String>,
-    /// The IP address of the client, repeatable; without it a new ACL has '*', for all.
+    /// The IP address of the client, or a CIDR range, repeatable; without it a new ACL has '*', for all.
     #[arg(long, value_name = "ADDRESS")]
     pub host: Vec<String>,
     /// What is done; repeatable, or with commas.
@@ -227,13 +228,11 @@ impl Selection {
     fn check(&self) -> Result<(), String> {
         self.check_principals()?;
         self.check_spelling()?;
-        if let Some(host) = self
-            .host
-            .iter()
-            .find(|it| *it != WILDCARD && address(it).is_none())
-        {
+        if let Some(host) = self.host.iter().find(|it| {
+            *it != WILDCARD && address(it).is_none() && AddressRange::parse(it).is_none()
+        }) {
             return Err(format!(
-                "the host '{}' is no IP address: give an address, or '*'",
+                "the host '{}' is no IP address: give an address, a range such as 10.0.0.0/8, or '*'",
                 plain(host)
             ));
         }
