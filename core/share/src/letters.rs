@@ -66,21 +66,38 @@ impl Sender<'_> {
         from: Offset,
         batches: impl Iterator<Item = BatchView<'b>>,
     ) -> Result<Letters, String> {
-        let (codec, limit) = (codec(self.target), self.target.max_message_bytes);
+        let (batches, limit) = (Vec::from_iter(batches), self.target.max_message_bytes);
+        // A codec may make records larger.
+        for max_bytes in [limit, limit - limit / 4] {
+            let letters = self.fill(dead, from, &batches, max_bytes)?;
+            if letters.batch.as_ref().is_none_or(|it| it.len() <= limit) {
+                return Ok(letters);
+            }
+        }
+        Err("its max.message.bytes has no room for the headers".to_owned())
+    }
+
+    /// The same for a batch of `max_bytes` before compression.
+    fn fill(
+        self,
+        dead: &[DeadRange],
+        from: Offset,
+        batches: &[BatchView<'_>],
+        max_bytes: usize,
+    ) -> Result<Letters, String> {
         let mut filling = Filling {
             sender: self,
             dead,
             builder: BatchBuilder::new(BatchSpec {
-                codec,
+                codec: codec(self.target),
                 ..BatchSpec::default()
             }),
-            // A codec may make records larger.
-            max_bytes: limit - if codec == Codec::None { 0 } else { limit / 4 },
+            max_bytes,
             next: from,
             is_full: false,
         };
         for batch in batches {
-            filling.take(&batch);
+            filling.take(batch);
             if filling.is_full {
                 break;
             }
@@ -92,9 +109,6 @@ impl Sender<'_> {
         let builder = Some(filling.builder).filter(|it| it.record_count() > 0);
         let batch = builder.map(BatchBuilder::finish).transpose();
         let batch = batch.map_err(|error| error.to_string())?;
-        if batch.as_ref().is_some_and(|it| it.len() > limit) {
-            return Err("its max.message.bytes has no room for the headers".to_owned());
-        }
         Ok(Letters { batch, spans })
     }
 }
@@ -217,6 +231,7 @@ mod tests {
     fn letters(log: &[u8], from: i64, copies_record: bool) -> (Vec<(i64, Option<usize>)>, i64) {
         let target = TopicConfig {
             max_message_bytes: 1_000,
+            compression: TopicCompression::Lz4,
             ..TopicConfig::default()
         };
         let sender = Sender {
@@ -242,7 +257,7 @@ mod tests {
             true
         };
         let (batch, limits) = (batch::verify(&batch).unwrap(), DecompressLimits::default());
-        batch::each_record(&batch, &mut Decompressor::new(), (limits, 0), note).unwrap();
+        batch::each_record(&batch, &mut Decompressor::new(), (limits, 1_000), note).unwrap();
         assert_eq!((spans.len(), spans[0].start), (1, Offset(from)));
         (found, spans[0].end.0)
     }
