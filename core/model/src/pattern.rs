@@ -28,7 +28,7 @@ impl Pattern {
         if pattern.len() > MAX_PATTERN_BYTES {
             return Err(format!("longer than {MAX_PATTERN_BYTES} bytes"));
         }
-        let pattern = unquote(pattern);
+        let pattern = translate(pattern);
         // Alone first: what is no pattern by itself could become one within the anchors.
         compile(&pattern)?;
         compile(&format!(r"\A(?:{pattern})\z")).map(Self)
@@ -60,8 +60,8 @@ fn reason(error: &regex::Error) -> String {
     last.trim_start_matches("error: ").to_owned()
 }
 
-/// Replaces `\Q...\E`, which RE2 has and the engine here has not, by the escaped text.
-fn unquote(pattern: &str) -> String {
+/// Rewrites what RE2 takes and the engine here does not: `\Q...\E`, and a plain dash behind a class, as in `[\w-.]`.
+fn translate(pattern: &str) -> String {
     let mut out = String::with_capacity(pattern.len());
     let mut rest = pattern;
     while let Some(at) = rest.find('\\') {
@@ -76,6 +76,9 @@ fn unquote(pattern: &str) -> String {
         let escaped = escape.chars().nth(1).map_or(0, char::len_utf8);
         let (pair, after) = escape.split_at(1 + escaped);
         out.push_str(pair);
+        if pair.ends_with(['d', 'D', 's', 'S', 'w', 'W']) && after.starts_with('-') {
+            out.push('\\');
+        }
         rest = after;
     }
     out.push_str(rest);
@@ -102,6 +105,8 @@ mod tests {
         check(r"\Qa.b\E.*", "a.bc", true);
         check(r"\Qa.b\E.*", "axbc", false);
         check(r"\\Q", r"\Q", true);
+        check(r"[\w-.]+\d-x", "a-b.1-x", true);
+        check(r"[\d-z]", "a", false);
         check("", "orders", false);
         check("__.*", "__consumer_offsets", true);
     }
