@@ -80,7 +80,7 @@ pub fn describe_group(
     overrides: &BTreeMap<String, String>,
     layers: &Layers<'_>,
 ) -> Vec<DescribedConfig> {
-    let keys = group_keys();
+    let keys = group_keys().filter(|key| !key.internal || overrides.contains_key(key.name));
     keys.map(|key| described_key(key, (overrides, ConfigSource::Group), layers))
         .collect()
 }

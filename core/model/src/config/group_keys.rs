@@ -184,6 +184,9 @@ config_keys! { KEYS:
     "consumer.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Minimum milliseconds between two assignments of the group."
         <- "group.consumer.assignment.interval.ms" Same;
+    "consumer.assignor.offload.enable" Boolean ["true"] ANY, PerTopic AcceptedNoEffect Internal
+        "Computes assignments on background threads."
+        <- "group.consumer.assignor.offload.enable" Same;
     "consumer.heartbeat.interval.ms" Int ["5000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds between heartbeats of the group's members."
         <- "group.consumer.heartbeat.interval.ms" Same;
@@ -197,6 +200,9 @@ config_keys! { KEYS:
     "share.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Milliseconds between two assignments of a share group (KIP-932)."
         <- "group.share.assignment.interval.ms" Same;
+    "share.assignor.offload.enable" Boolean ["true"] ANY, PerTopic AcceptedNoEffect Internal
+        "Computes assignments on background threads."
+        <- "group.share.assignor.offload.enable" Same;
     "share.auto.offset.reset" String ["latest"] ANY, PerTopic Honoured
         "Where a share group begins to read: latest, earliest, or by_duration: with a duration such as PT1H.";
     "share.delivery.count.limit" Int ["5"] at_least(2), PerTopic Honoured
@@ -218,12 +224,18 @@ config_keys! { KEYS:
     "share.session.timeout.ms" Int ["45000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds without heartbeat after which a share member is dropped."
         <- "group.share.session.timeout.ms" Same;
+    "streams.acceptable.recovery.lag" Long ["10000"] at_least(0), PerTopic AcceptedNoEffect Internal
+        "Offsets that a warm-up task may lack when it becomes active."
+        <- "group.streams.acceptable.recovery.lag" Same;
     "streams.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Milliseconds between two assignments of a streams group (KIP-1071)."
         <- "group.streams.assignment.interval.ms" Same;
     "streams.assignor.name" String ["sticky"] Validator::OneOf(&["sticky"]), PerTopic AcceptedNoEffect
         "Assignor of a streams group."
         <- "group.streams.assignors" Same;
+    "streams.assignor.offload.enable" Boolean ["true"] ANY, PerTopic AcceptedNoEffect Internal
+        "Computes assignments on background threads."
+        <- "group.streams.assignor.offload.enable" Same;
     "streams.heartbeat.interval.ms" Int ["5000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds between heartbeats in a streams group."
         <- "group.streams.heartbeat.interval.ms" Same;
@@ -233,12 +245,18 @@ config_keys! { KEYS:
     "streams.num.standby.replicas" Int ["0"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Standby replicas of each task of a streams group."
         <- "group.streams.num.standby.replicas" Same;
+    "streams.num.warmup.replicas" Int ["2"] at_least(0), PerTopic AcceptedNoEffect Internal
+        "Warm-up tasks of a streams group."
+        <- "group.streams.num.warmup.replicas" Same;
     "streams.rack.aware.assignment.tags" List [""] ANY, PerTopic AcceptedNoEffect
         "Client tags over which standby tasks are spread."
         <- "group.streams.rack.aware.assignment.tags" Same;
     "streams.session.timeout.ms" Int ["45000"] at_least(1), PerTopic Honoured(NextHeartbeat)
         "Milliseconds without heartbeat after which a streams member is dropped."
         <- "group.streams.session.timeout.ms" Same;
+    "streams.task.offset.interval.ms" Int ["60000"] at_least(1), PerTopic AcceptedNoEffect Internal
+        "Milliseconds between two reports of a member's task offsets."
+        <- "group.streams.task.offset.interval.ms" Same;
 }
 
 #[cfg(test)]
