@@ -306,7 +306,8 @@ OTHERS = (
         Subject.TIERS,
         "Fetch",
         "Each partition that is read from the bucket may get one batch beyond its own limit, even if that is 0. In "
-        "Kafka only the first does, and none with a limit of 0.",
+        "Kafka only the first does, and none with a limit of 0. Its records wait neither for `fetch.min.bytes` nor "
+        "for other partitions.",
     ),
     Row(
         Subject.TIERS,

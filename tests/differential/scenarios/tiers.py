@@ -161,11 +161,6 @@ def fetch_of(about: str, name: str, offsets: dict[int, int], each: int = 10_000,
     return ask("Fetch", about, topics=[{"topic": name, "topicId": TopicId(name), "partitions": wanted}], **body)
 
 
-def waits_for(batches: int) -> dict[str, int]:
-    """Without this a Fetch may leave out what is still being loaded."""
-    return {"minBytes": batches * BATCH_BYTES, "maxWaitMs": 10_000}
-
-
 def topic_keys() -> Iterator[Step]:
     yield create("two topics", topic("~tiered", ON), topic("~local", {}))
     for name in ("~tiered", "~local"):
@@ -276,9 +271,11 @@ SCENARIOS: dict[str, list[Step]] = {
         *write("~wide", 0, 10, partition=1),
         *evict("~wide", 4, 4),
         *write("~wide", 0, partition=2),
-        fetch_of("both tiers", "~wide", {0: 0, 1: 2, 2: 0}, **waits_for(4)),
-        fetch_of("the local one first", "~wide", {2: 0, 1: 0}, **waits_for(3)),
-        fetch_of("one batch of each", "~wide", {0: 0, 1: 0}, BATCH_BYTES, **waits_for(2)),
+        # A Fetch that has records of one partition leaves out those of another that are still being loaded.
+        *(fetch_of(f"partition {it} alone", "~wide", {it: 0}) for it in (0, 1)),
+        fetch_of("both tiers", "~wide", {0: 0, 1: 2, 2: 0}),
+        fetch_of("the local one first", "~wide", {2: 0, 1: 0}),
+        fetch_of("one batch of each", "~wide", {0: 0, 1: 0}, BATCH_BYTES),
         fetch_of("one byte in all", "~wide", {0: 0, 1: 0}, maxBytes=1),
         fetch_of("one byte of each", "~wide", {0: 0, 1: 0}, 1),
         fetch_of("one at its end", "~wide", {0: 4, 1: 0}),
