@@ -7,6 +7,7 @@ A suite is a program in the client's own language. It finds its broker and its o
     CONTROL     URL of the control server: POST /restart, /stop and /start (see clients/control.py)
     PROFILE     short or full
     PREFIX      what its topics and groups begin with
+    TMPDIR      a folder of this run alone
     SECURITY_*  how to connect and log in, for a secured broker: the fields of `Security`
 
 and prints one JSON object per line: first the client and its version, then one per check.
@@ -283,6 +284,7 @@ def run(
             "CONTROL": control.url,
             "PROFILE": PROFILE,
             "PREFIX": prefix,
+            "TMPDIR": str(folder),
         }
         code = _run_program([str(SUITES_FOLDER / suite / "run"), *only], folder, environment, control, Deadline(limit))
     outcome.seconds = round(time.monotonic() - began, 1)

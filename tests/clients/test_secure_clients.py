@@ -1,4 +1,4 @@
-"""Six clients with every way to log in, against one server with an authorizer: tests/run --long secure.
+"""Six clients with every way to log in, against one server with an authorizer.
 
 Each way has a user of its own, who may use only names that begin with its own. A check that passes so shows which
 principal the server saw.
@@ -31,10 +31,7 @@ ADMIN = Login(PLAIN, "admin", PASSWORD)
 VALIDATOR = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"
 PATIENCE_S = 60.0
 
-# Two runs of one suite at the same time would share its folder.
-each_suite = pytest.mark.parametrize(
-    "suite", [pytest.param(suite, marks=pytest.mark.xdist_group(suite)) for suite in SUITES]
-)
+each_suite = pytest.mark.parametrize("suite", SUITES)
 
 
 def user_of(way: str) -> str:
@@ -154,7 +151,6 @@ def test_client_is_told_of_a_wrong_password(suite: str, mechanism: str, server: 
 
 
 @pytest.mark.parametrize("way", WAYS)
-@pytest.mark.xdist_group("franz_go")
 def test_names_of_another_user_are_refused(way: str, server: Server, tmp_path: Path):
     other = WAYS[WAYS.index(way) - 1]
     outcome = server.run("franz_go", SHORTEST_CHECK, tmp_path, server.security(way), user_of(other))

@@ -9,6 +9,7 @@ from tiers.gate import CLIENT_SUITES
 SUITES = [pytest.param(name, marks=[pytest.mark.gate] * (name in CLIENT_SUITES)) for name in suites.names()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suite", SUITES)
 def test_suite(
     suite: str,

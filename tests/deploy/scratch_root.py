@@ -1,7 +1,6 @@
 """A root directory to install into, with processes and a network of its own. The machine's own files stay as they are.
 
 /usr, /etc and dpkg's database are overlays of the machine's. Everything else begins empty.
-Its namespace keeps a copy of every mount, also of the disks of other tests. So its tests are marked `alone`.
 """
 
 import os

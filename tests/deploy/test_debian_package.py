@@ -39,7 +39,6 @@ def wait_for_state(manager: socket.socket, state: bytes) -> None:
 
 
 @pytest.mark.root
-@pytest.mark.alone
 @pytest.mark.parametrize("is_static", [False, True], ids=["usual", "static"])
 def test_records_and_settings_outlive_an_upgrade_and_records_a_purge(new_root, kcat, is_static):
     root = new_root("debian")

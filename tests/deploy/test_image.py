@@ -16,7 +16,7 @@ from security.certificates import Authority
 from support.deadline import wait_until
 from support.harness import REPOSITORY, server_binary
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.alone, pytest.mark.usefixtures("kcat")]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.usefixtures("kcat")]
 
 IMAGE = REPOSITORY / "deploy/image"
 LAST_STAGE = (IMAGE / "Dockerfile").read_text().replace("\\\n", "").rpartition("\nFROM ")[2]

@@ -18,7 +18,7 @@ from support.deadline import wait_until
 from support.harness import REPOSITORY, server_binary
 from support.tools import require_tool
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.alone, pytest.mark.usefixtures("kcat")]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.usefixtures("kcat")]
 
 BASE = REPOSITORY / "target/image-base.tar"
 COMPOSE = f"podman-compose --project-name chronik --file {REPOSITORY}/deploy/image/compose.yml"

@@ -20,7 +20,7 @@ from support.deadline import PATIENCE_S, watch
 from support.harness import HOST, KAFKA_LIB, die_with_parent, free_port, write_properties
 from support.kafka_tools import LOG_CONFIG
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.slow]
 
 TOPIC = "app.public.items"
 WORKER = {

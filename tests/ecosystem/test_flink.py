@@ -6,7 +6,7 @@ import pytest
 
 from ecosystem.deployment import PROGRAM_PATIENCE_S, Deployment, jars
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.slow]
 
 HALTED = 42
 

@@ -7,7 +7,7 @@ import pytest
 
 from ecosystem.deployment import Deployment, jars
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.slow]
 
 # What `spark-submit` would pass.
 OPENS = [

@@ -4,7 +4,7 @@ import pytest
 
 from ecosystem.deployment import Deployment, jars
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.slow]
 
 ATTEMPTS = ["delivery 1", "delivery 2", "delivery 3", "transaction 2", "tried app-in", "tried app-in-retry"]
 

@@ -6,7 +6,7 @@ import pytest
 
 from kubernetes.release import NAME, WAIT, Client, Release
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.alone]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 
 # More than the default of formation.timeout.ms outside of Kubernetes.
 FOUNDING_S = 15

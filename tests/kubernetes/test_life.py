@@ -14,7 +14,7 @@ from kubernetes.release import NAME, WAIT, Client, Release
 from security.certificates import Authority, Certificate
 from support.web import Endpoint
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.alone]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 
 CUSTOM_KINDS = {
     "Certificate": "cert-manager.io",

@@ -33,7 +33,7 @@ def build(shell: Shell) -> None:
 
 def tests(shell: Shell) -> None:
     """Unit tests, and the tests marked `gate`. Those mostly wait, so three run at once."""
-    chosen = ["-m", "gate", "--numprocesses=3", "--dist=loadfile", "--durations=10", "--quiet"]
+    chosen = ["-m", "gate", "--numprocesses=3", "--durations=10", "--quiet"]
     if os.environ.get("CI"):
         chosen.append("--no-skips")
     shell.run("cargo", "test", "--locked", "--quiet")

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from tiers import gate, long, soak, tools
-from tiers.commands import REPOSITORY, Failed, Shell
+from tiers.commands import REPOSITORY, TARGET, Failed, Shell
 
 USAGE = """\
 tests/run                           the gate: linters, unit tests, seeds, and the tests marked `gate`
@@ -22,23 +22,26 @@ def main() -> int:
     """Returns the exit status: 0 if all has passed, 1 if not, 2 for a wrong command line."""
     parser = _parser()
     options, for_pytest = parser.parse_known_args()
-    if options.long is None and not options.soak and (options.resume or options.full):
-        parser.error("--resume and --full go with --long or --soak")
+    if options.long is None and not options.soak and options.full:
+        parser.error("--full goes with --long or --soak")
     if options.release and not for_pytest:
         parser.error("--release needs -k NAME or a file; --long runs everything on a release build")
     for_pytest = [str(Path(word).absolute()) if _is_path(word) else word for word in for_pytest]
-    areas = _chosen_areas(parser, options, for_pytest)
+    stages = _chosen_stages(parser, options, for_pytest)
     os.chdir(REPOSITORY)
     # Maven ends before an optimizing compiler pays.
     os.environ.setdefault("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
+    # Tests start Python hundreds of times, which compiles each module only once in this way.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    os.environ.setdefault("PYTHONPYCACHEPREFIX", str(TARGET / "pycache"))
     if options.full:
         os.environ["CHRONIK_PROFILE"] = "full"
     try:
         if options.prepare:
             _prepare()
-        elif areas:
+        elif stages:
             folder = soak.FOLDER if options.soak else long.FOLDER
-            return int(not long.run(areas, folder, options.resume, is_selection=bool(for_pytest)))
+            return int(not long.run(stages, folder))
         elif for_pytest:
             _edit(for_pytest, options.release)
         else:
@@ -58,7 +61,6 @@ def _parser() -> argparse.ArgumentParser:
     tier = parser.add_mutually_exclusive_group()
     tier.add_argument("--long", nargs="*", metavar="AREA", help="goes on after a failure; logs are in target/long")
     tier.add_argument("--soak", nargs="+", metavar=("MINUTES", "AREA"), help="the same, with logs in target/soak")
-    parser.add_argument("--resume", action="store_true", help="leaves out the areas that passed in the last run")
     parser.add_argument(
         "--full", action="store_true", help="client suites at full length; writes their page and the table of mutants"
     )
@@ -67,7 +69,7 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _chosen_areas(
+def _chosen_stages(
     parser: argparse.ArgumentParser, options: argparse.Namespace, for_pytest: Sequence[str]
 ) -> dict[str, long.Work]:
     """Empty without --long and --soak. A wrong command line ends the program."""
@@ -76,13 +78,15 @@ def _chosen_areas(
         if not minutes.isdecimal() or int(minutes) == 0 or for_pytest:
             parser.error("--soak takes a number of minutes, and then only areas: --soak 60 chaos")
         areas = soak.areas(int(minutes))
-    elif options.long is not None:
-        names, areas = options.long, long.areas(for_pytest)
-    else:
-        return {}
+        return {name: areas[name] for name in _checked(parser, names, list(areas))}
+    return {} if options.long is None else long.stages(_checked(parser, options.long, long.areas()), for_pytest)
+
+
+def _checked(parser: argparse.ArgumentParser, names: list[str], areas: list[str]) -> list[str]:
+    """The named areas, or else all."""
     if unknown := set(names) - set(areas):
         parser.error(f"there is no area {min(unknown)}; there are: {', '.join(areas)}")
-    return {name: areas[name] for name in names or areas}
+    return names or areas
 
 
 def _edit(for_pytest: Sequence[str], is_release: bool) -> None:

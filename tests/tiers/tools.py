@@ -42,6 +42,13 @@ def kafka_jars(shell: Shell) -> None:
     _jars(shell, "kafka-tools", TARGET / "kafka-tools")
 
 
+def client_suites(shell: Shell) -> None:
+    """The program of each client, also in the form that logs in."""
+    for run in sorted(REPOSITORY.glob("tests/clients/*/run")):
+        shell.run(run, "--build")
+        shell.run("env", "SECURITY_PROTOCOL=SASL_SSL", "SECURITY_MECHANISM=PLAIN", run, "--build")
+
+
 def ecosystem(shell: Shell, *profiles: str) -> None:
     """Flink, Spark, Debezium and Spring, or only these profiles of their pom.xml, each in a folder of its own."""
     for profile in profiles or ("flink-1", "flink-2", "spark", "debezium", "spring"):
@@ -148,7 +155,9 @@ def installed_by_cargo(shell: Shell) -> None:
     if not commit:
         raise Failed("cargo install --git needs a clone, and these sources have no history")
     source = ("--git", REPOSITORY.as_uri(), "--rev", commit, "chronik-server")
-    shell.run("env", "-u", "SOURCE_COMMIT", "cargo", "install", "--locked", f"--root={TARGET}/installed", *source)
+    # All other tests run on a release build, so this one need not be.
+    install = ("cargo", "install", "--locked", "--debug", f"--root={TARGET}/installed")
+    shell.run("env", "-u", "SOURCE_COMMIT", *install, *source)
 
 
 def image_base(shell: Shell) -> None:

@@ -1,4 +1,4 @@
-"""Kafka Streams, Kafka Connect and a sink like Flink's on three nodes: tests/run --long exactly-once.
+"""Kafka Streams, Kafka Connect and a sink like Flink's on three nodes.
 
 Each loses the node that coordinates its transactions, and is then killed itself. Every input must count once.
 """
@@ -26,7 +26,7 @@ from transactions.by_hand import SMALL, Answer, Brokers
 from transactions.copying import PAUSE_S, Input
 from transactions.jvm import Jvm
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.slow]
 
 HERE = Path(__file__).parent
 PARTITIONS = 3

@@ -25,10 +25,7 @@ suite() {
     out=$(cd "$out" && pwd)
     is_built "$project" "$out" || build "$project" "$out" ${maven_arguments[@]+"${maven_arguments[@]}"}
     [[ ${1:-} == --build ]] && exit
-    # Native libraries, stores and files of the run, gone with the next.
-    rm -rf "$out/tmp"
-    mkdir "$out/tmp"
-    exec java "${JVM_FLAGS[@]}" "-Djava.io.tmpdir=$out/tmp" -cp "$out/classes:$out/lib/*" "$main" "$@"
+    exec java "${JVM_FLAGS[@]}" "-Djava.io.tmpdir=$(mktemp -d)" -cp "$out/classes:$out/lib/*" "$main" "$@"
 }
 
 require() {

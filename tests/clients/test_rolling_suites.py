@@ -1,4 +1,4 @@
-"""Every client suite against three nodes that restart gracefully in turn: tests/run --long rolling."""
+"""Every client suite against three nodes that restart gracefully in turn."""
 
 import itertools
 import time
@@ -13,7 +13,7 @@ from support.clusters import Cluster, metadata
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.nodes import Node
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.slow]
 
 # Long enough for clients to be refused, and to try again.
 AWAY_S = 1.0

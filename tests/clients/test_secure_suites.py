@@ -1,4 +1,4 @@
-"""Every client suite over SASL_SSL against three nodes with an authorizer: tests/run --long secure.
+"""Every client suite over SASL_SSL against three nodes with an authorizer.
 
 The nodes know each other by certificates and are the only super users. The suite's user has its rights from ACLs.
 
@@ -19,7 +19,7 @@ from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
 from support.nodes import Node
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.slow]
 
 LOGIN = logins.Login(logins.SHA_512, "suite", "correct-horse")
 ONLY = os.environ.get("CHRONIK_CHECKS", "").split()
