@@ -34,14 +34,17 @@ class Deadline:
 
 
 def wait_until(what: str, seconds: float, condition: Callable[[], T | None]) -> T:
-    """Polls `condition` until it returns something true and returns that."""
+    """Polls `condition` until it returns something true and returns that.
+
+    The pause grows to a fiftieth of the wait so far, so that a long wait leaves the cores to what it waits for.
+    """
     deadline = Deadline(seconds)
     while True:
         result = condition()
         if result:
             return result
         deadline.check(what)
-        time.sleep(POLL_INTERVAL_S)
+        time.sleep(min(max(POLL_INTERVAL_S, (seconds - deadline.remaining()) / 50), LOOK_INTERVAL_S))
 
 
 def wait_for_all(what: str, seconds: float, read: Callable[[], list[T]], expected: list[T]) -> None:

@@ -1,14 +1,17 @@
 """Kafka's own command-line tools, one JVM per call."""
 
 import subprocess
+import threading
 from pathlib import Path
 from unittest import SkipTest
 
 from support.harness import KAFKA_LIB, REPOSITORY
 
 TOOL_DEADLINE_S = 60.0
-# A short life: little heap, the fastest compiler, no wait for a shared archive.
-JVM_FLAGS = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"]
+# A short life: little heap, the fastest compiler. The JVM's own warnings would go to standard output.
+JVM_FLAGS = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xlog:disable"]
+# The classes that the first tool has loaded. Later ones start in half the time, or ignore an archive of other jars.
+ARCHIVE = REPOSITORY / "target/kafka-tools/classes.jsa"
 LOG_CONFIG = REPOSITORY / "tests/kafka-tools/log4j2.xml"
 
 TOPICS = "org.apache.kafka.tools.TopicCommand"
@@ -37,6 +40,7 @@ def java_command(tool: str, *arguments: str | Path) -> list[str]:
     return [
         "java",
         *JVM_FLAGS,
+        *[f"-XX:SharedArchiveFile={ARCHIVE}"] * ARCHIVE.exists(),
         f"-Dlog4j2.configurationFile={LOG_CONFIG}",
         "-cp",
         f"{KAFKA_LIB}/*",
@@ -47,10 +51,15 @@ def java_command(tool: str, *arguments: str | Path) -> list[str]:
 
 def try_tool(tool: str, *arguments: str | Path, stdin: str = "") -> subprocess.CompletedProcess[str]:
     """Runs a tool to its end, whatever its exit code."""
-    command = java_command(tool, *arguments)
-    return subprocess.run(
+    command, new_archive = java_command(tool, *arguments), ARCHIVE.with_suffix(f".{threading.get_native_id()}")
+    if ARCHIVE.parent.is_dir() and not ARCHIVE.exists():
+        command.insert(1, f"-XX:ArchiveClassesAtExit={new_archive}")
+    done = subprocess.run(
         command, input=stdin, capture_output=True, text=True, errors="replace", timeout=TOOL_DEADLINE_S
     )
+    if new_archive.exists():
+        new_archive.rename(ARCHIVE)
+    return done
 
 
 def run_tool(tool: str, *arguments: str | Path, stdin: str = "") -> str:
