@@ -71,6 +71,10 @@ def test_only_a_listed_error_of_a_listed_library_and_check_is_repeated():
     assert is_listed("kafkajs", "admin-delete-records", "Cannot read properties of undefined (reading 'some')")
     assert not is_listed("sarama", "idempotent-producer", "produce records 0 to 49: connect: connection refused")
     assert not is_listed("rdkafka", "admin-groups", "Commit failed: Broker: Not coordinator")
+    assert is_listed("franz_go", "admin-groups", "the group is not listed")
+    assert not is_listed("franz_go", "admin-groups", "the deleted group is listed")
+    assert is_listed("confluent_kafka_javascript", "admin-offsets", "offsets: got [ 0, -1 ], expected [ 0, 70 ]")
+    assert not is_listed("confluent_kafka_javascript", "admin-offsets", "offsets: got [ 0, 69 ], expected [ 0, 70 ]")
     assert not is_listed("franz_go", "admin-offsets", "Broker: Not leader for partition")
 
 

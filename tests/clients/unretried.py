@@ -24,6 +24,20 @@ OF_OFFSETS = "consume-by-time|admin-offsets|admin-delete-records"
 
 UNRETRIED = (
     Unretried(
+        "All",
+        ".*",
+        ".*groups.*|tools-transactions",
+        r"is not listed|^the group is not described$|^row .*, found \[\]$|^rows of .*: expected 1, found 0$",
+        "A list of groups or transactions asks each broker at another moment, and can miss a coordinator that moves.",
+    ),
+    Unretried(
+        "confluent-kafka-javascript",
+        "confluent_kafka_javascript",
+        OF_OFFSETS,
+        r": got (\[ (\d+, )?)?-\d|ms after the first: got 100,",
+        "Calls for offsets drop a partition's error, and return a negative offset, or for a time the last one.",
+    ),
+    Unretried(
         "librdkafka",
         LIBRDKAFKA,
         OF_OFFSETS,
