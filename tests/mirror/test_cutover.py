@@ -33,7 +33,7 @@ KAFKA = pytest.param(KafkaBroker, marks=pytest.mark.kafka_tools)
 only_kafka = pytest.mark.parametrize("source", [KAFKA], indirect=True)
 only_chronik = pytest.mark.parametrize("source", [ChronikBroker], indirect=True)
 
-PROMOTIONS = int(os.environ.get("CHRONIK_PROMOTIONS", "100"))
+PROMOTIONS = int(os.environ.get("CHRONIK_PROMOTIONS", "40"))
 GUARDED = AUTHORIZER | {"super.users": "User:ANONYMOUS"}
 # What the mirror coordinator logs at the beginning of each step.
 STEPS = {

@@ -28,7 +28,9 @@ from table.lakes import ON_S3, TABLE, UPSERT, Lake, consumed, latest
 
 pytestmark = pytest.mark.chronik_only
 
-FAULTS = int(os.environ.get("CHRONIK_TABLE_FAULTS", "200"))
+FAULTS = int(os.environ.get("CHRONIK_TABLE_FAULTS", "40"))
+# Until a second writer has tried to commit, and an answer was lost.
+MORE_FAULTS = 160
 TOPICS = {"records": {}, "keys": UPSERT}
 
 
@@ -89,7 +91,8 @@ def test_the_rows_equal_what_a_consumer_of_committed_records_gets(
         cluster.create_topic(topic, 3, TABLE | mode | {"chronik.table.lag.ms": "500"})
     store.fault = unreliable
     with Working(Transactions(cluster.bootstrap).step):
-        for _ in range(FAULTS):
+        while seen["kills"] + seen["pauses"] < FAULTS or not (seen["attempts of rivals"] and seen["lost answers"]):
+            assert seen["kills"] + seen["pauses"] < FAULTS + MORE_FAULTS, seen
             topic = rng.choice(list(TOPICS))
             node, second = cluster.leader(topic), rival(topic) if rng.random() < 0.3 else None
             # The fault comes while a commit is under way.
@@ -121,5 +124,5 @@ def test_the_rows_equal_what_a_consumer_of_committed_records_gets(
         assert_all_read(lake, spark, topic, expected, store)
         seen[f"rows of {topic}"] = len(expected)
     print(dict(seen))
-    assert seen["attempts of rivals"] and seen["lost answers"] and seen["rows of records"] > FAULTS
+    assert seen["rows of records"] > FAULTS
     assert not any("is stopped" in node.stderr() for node in cluster.nodes)

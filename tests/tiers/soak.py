@@ -13,11 +13,22 @@ FOLDER = TARGET / "soak"
 SEEDS_IN_A_RANGE = 600
 # With its final checks, a run has to end within the limit of a command.
 LONGEST_CHAOS_MINUTES = 120
+# Tests that the long tier runs with fewer rounds, each with the variable that says how many.
+ROUNDS = {
+    "tests/mirror/test_cutover.py::test_promotions_with_kills_lose_and_double_nothing": "CHRONIK_PROMOTIONS=100",
+    "tests/table/test_table_kills.py": "CHRONIK_TABLE_FAULTS=200",
+}
 
 
 def areas(minutes: int) -> dict[str, long.Work]:
-    """The work of each area. `month` and `mutants` have their own length."""
-    return {"seeds": partial(seeds, minutes), "chaos": partial(chaos, minutes), "month": month, "mutants": mutants}
+    """The work of each area. `rounds`, `month` and `mutants` have their own length."""
+    return {
+        "seeds": partial(seeds, minutes),
+        "chaos": partial(chaos, minutes),
+        "rounds": rounds,
+        "month": month,
+        "mutants": mutants,
+    }
 
 
 def seeds(minutes: int, shell: Shell) -> None:
@@ -39,6 +50,13 @@ def chaos(minutes: int, shell: Shell) -> None:
     for _ in range(runs):
         options = ("--features=all", f"--minutes={minutes / runs:g}", f"--seed={int(time.time())}")
         shell.run(tools.PYTHON, "tests/chaos", "long", *options)
+
+
+def rounds(shell: Shell) -> None:
+    """Tests with real kills, at their full length."""
+    for prepare in (tools.venv, tools.kafka_jars, tools.release_programs, tools.table_readers):
+        prepare(shell)
+    shell.run("env", *ROUNDS.values(), *tools.pytest("--build=release", "--no-skips", *ROUNDS))
 
 
 def month(shell: Shell) -> None:
