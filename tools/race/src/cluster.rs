@@ -8,7 +8,7 @@ use std::{fs, io, thread};
 use crate::bench::Bench;
 use crate::names::{Product, System};
 use crate::node::{Address, Node};
-use crate::plan::Life;
+use crate::plan::{Life, Workload};
 use crate::process::{Process, Undo, run, run_on, split};
 use crate::programs::Programs;
 use crate::three::Network;
@@ -52,8 +52,8 @@ pub(crate) struct Cluster<'a> {
     mount: Option<Undo>,
     volumes: Vec<Volume>,
     spawned: Instant,
-    /// How long the creation of each topic took.
-    creations: Vec<Duration>,
+    /// How long the creation of each topic took, with its name.
+    creations: Vec<(String, Duration)>,
 }
 
 impl<'a> Cluster<'a> {
@@ -140,7 +140,7 @@ impl<'a> Cluster<'a> {
 
     /// How long the creation of each topic took.
     pub(crate) fn creations_ms(&self) -> impl Iterator<Item = f64> {
-        self.creations.iter().map(|it| it.as_secs_f64() * 1e3)
+        self.creations.iter().map(|it| it.1.as_secs_f64() * 1e3)
     }
 
     /// The load generator. It knows all brokers, so that it outlives one of them.
@@ -196,11 +196,6 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    /// The name of the next topic.
-    pub(crate) fn next_topic(&self) -> String {
-        format!("race-{}", self.creations.len())
-    }
-
     /// Creates a topic with the promise of a system, and a replica on each node. Waits until a single node has taken a
     /// record, or until three are in sync. The topic stays: its deletion would keep the disk busy in later runs.
     pub(crate) fn create(
@@ -223,16 +218,30 @@ impl<'a> Cluster<'a> {
                 .and_then(|mut it| it.create_topic(name, partitions, self.layout.nodes, &config));
             created.map_err(|error| format!("no topic can be created: {error}"))?;
         }
-        self.creations.push(began.elapsed());
+        self.creations.push((name.to_owned(), began.elapsed()));
         if self.nodes.len() == 1 {
             return self.wait_for("first record", |it| it.produce(name));
         }
         self.wait_in_sync(name).map(drop)
     }
 
+    /// Creates the topic of a workload, unless an earlier round has. Returns its name.
+    pub(crate) fn topic_of(
+        &mut self,
+        workload: &Workload,
+        system: System,
+        config: &[(&str, &str)],
+    ) -> Result<String, String> {
+        let name = workload.topic(system);
+        if self.creations.iter().all(|it| it.0 != name) {
+            self.create(&name, system, workload.partitions, config)?;
+        }
+        Ok(name)
+    }
+
     /// A topic for one run, with the product's own promise. Returns its name.
     pub(crate) fn plain_topic(&mut self, partitions: u32) -> Result<String, String> {
-        let name = self.next_topic();
+        let name = format!("race-{}", self.creations.len());
         self.create(&name, self.product().with_defaults(), partitions, &[])?;
         Ok(name)
     }

@@ -43,6 +43,7 @@ use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Instant;
 
 use clap::Parser;
 
@@ -55,7 +56,16 @@ const CHART: &str = "docs/reference/benchmarks.svg";
 const README: &str = "README.md";
 
 fn main() -> ExitCode {
-    let Err(message) = run(&Options::parse()) else {
+    let (options, started) = (Options::parse(), Instant::now());
+    let result = options.check().and_then(|()| {
+        let result = run(&options);
+        if options.from.is_none() && options.keep_volume.is_none() {
+            let minutes = started.elapsed().as_secs_f64() / 60.0;
+            eprintln!("the run took {minutes:.1} minutes");
+        }
+        result
+    });
+    let Err(message) = result else {
         return ExitCode::SUCCESS;
     };
     eprintln!("{message}");
@@ -64,7 +74,6 @@ fn main() -> ExitCode {
 
 /// Runs the race, or reads those that were run, and shows it. Fails when something could not be measured.
 fn run(options: &Options) -> Result<(), String> {
-    options.check()?;
     if options.mirror {
         return mirror::run(options).map(|table| println!("{table}"));
     }

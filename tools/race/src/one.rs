@@ -40,7 +40,7 @@ pub(crate) fn take_turns(track: &mut Track<'_>, life: &Life) {
             track.live(product, &share, live);
         }
     }
-    track.turn += PAIRS;
+    track.turn += PAIRS * life.rounds.unwrap_or(1);
 }
 
 fn live(track: &mut Track<'_>, product: Product, life: &Life) -> Result<(), String> {
@@ -65,19 +65,19 @@ fn live(track: &mut Track<'_>, product: Product, life: &Life) -> Result<(), Stri
     let mut reference = compared
         .map(|_| start(track, Product::Reference, life, sync_us))
         .transpose()?;
-    for workload in &life.workloads {
+    let first_turn = track.turn;
+    for (round, workload) in life.schedule() {
         let is_compared = !life.systems(workload, Product::Reference).is_empty();
         for system in life.systems(workload, product) {
+            track.turn = first_turn + round * PAIRS;
             measure(track, &mut stage, workload, system)?;
             if let (Some(reference), System::Chronik, true) = (&mut reference, system, is_compared)
             {
-                let first = track.turn;
-                let paired = pair(track, &mut stage, reference, workload);
-                track.turn = first;
-                paired?;
+                pair(track, &mut stage, reference, workload)?;
             }
         }
     }
+    track.turn = first_turn;
     if stage.peak_mb > 0.0 {
         let name = format!("memory in {}", life.name);
         track.add(&name, own, &[(Metric::PeakMb, stage.peak_mb)]);
@@ -120,7 +120,10 @@ fn warm_up(track: &Track<'_>, stage: &mut Stage<'_>, life: &Life) -> Result<(), 
     let (product, topic) = (stage.cluster.product(), stage.cluster.plain_topic(1)?);
     let length = stage.lengths.warm_up / if product == Product::Kafka { 1 } else { 4 };
     let loads = WARM_UP.map(|load| (load, length));
-    track.warm_up(&stage.cluster, &topic, &loads, WARM_UP_PASSES)?;
+    // A JVM that is killed first loses what it has compiled. One pass gives it records to recover.
+    let is_killed = matches!(life.workloads[0].kind, Kind::Restart { .. });
+    let passes = if is_killed { 1 } else { WARM_UP_PASSES };
+    track.warm_up(&stage.cluster, &topic, &loads, passes)?;
     if let Some(old) = &life.old {
         stage
             .cluster

@@ -6,9 +6,11 @@ use std::time::Duration;
 use clap::{Parser, value_parser};
 
 const ROUNDS: usize = 5;
+/// Also the fewest that the table of one node takes.
+const MANUAL_ROUNDS: usize = 3;
 const SECONDS: f64 = 1.2;
 
-/// Measures Chronik beside Apache Kafka. A whole race takes more than an hour, and needs the machine for itself.
+/// Measures Chronik beside Apache Kafka. It needs the machine for itself, and for hours if it runs all workloads.
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask race", bin_name = "cargo xtask race")]
 pub(crate) struct Options {
@@ -53,13 +55,16 @@ pub(crate) struct Options {
     /// Only these groups or workloads of tools/race/plan.toml: P1, or "P2 8 x 64".
     #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
     pub(crate) only: Vec<String>,
+    /// Only the workloads and systems that the manual shows. Loads have all their rounds after one warm-up.
+    #[arg(long, conflicts_with_all = ["only", "mirror", "tiered", "queues", "from"])]
+    manual: bool,
     /// Only Chronik and the reference.
     #[arg(long, conflicts_with = "write")]
     pub(crate) without_kafka: bool,
     /// Take the programs from there, and build nothing.
     #[arg(long, value_name = "DIR")]
     pub(crate) binaries: Option<PathBuf>,
-    /// How often everything is measured; 5 without it, and 1 on volumes.
+    /// How often everything is measured; 5 without it, 3 with --manual, and 1 on volumes.
     #[arg(long)]
     pub(crate) rounds: Option<usize>,
     /// Length of a measurement; 1.2 without it, 2 for three nodes, and 8 on volumes.
@@ -78,6 +83,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     pub(crate) from: Option<PathBuf>,
     /// Put the results into docs/reference/benchmarks.md, its JSON file, its chart and README.md; with --only, just those rows.
+    /// Without --only it implies --manual.
     #[arg(long)]
     pub(crate) write: bool,
 }
@@ -106,7 +112,7 @@ impl Options {
         }
         if self.write && self.from.is_none() && !self.is_long_enough(self.rounds()) {
             return Err(format!(
-                "--write is for at least {ROUNDS} rounds at full length"
+                "--write is for at least {MANUAL_ROUNDS} rounds at full length"
             ));
         }
         Ok(())
@@ -127,12 +133,20 @@ impl Options {
         self.only.is_empty() || self.only.iter().any(|it| it == row)
     }
 
+    /// Whether only what the manual shows is measured.
+    pub(crate) const fn is_for_manual(&self) -> bool {
+        self.manual || (self.write && self.only.is_empty())
+    }
+
     pub(crate) fn rounds(&self) -> usize {
-        self.rounds.unwrap_or(if self.quick || self.volumes {
+        let default = if self.quick || self.volumes {
             1
+        } else if self.is_for_manual() {
+            MANUAL_ROUNDS
         } else {
             ROUNDS
-        })
+        };
+        self.rounds.unwrap_or(default)
     }
 
     pub(crate) fn seconds(&self) -> f64 {
@@ -153,7 +167,7 @@ impl Options {
 
     /// Three nodes go on the page at any length.
     fn is_long_enough(&self, rounds: usize) -> bool {
-        self.nodes > 1 || (!self.quick && rounds >= ROUNDS && self.seconds() >= SECONDS)
+        self.nodes > 1 || (!self.quick && rounds >= MANUAL_ROUNDS && self.seconds() >= SECONDS)
     }
 
     pub(crate) fn lengths(&self) -> Lengths {
@@ -184,11 +198,11 @@ mod tests {
         check(&[], true);
         check(&["--write"], true);
         check(&["--write", "--rounds", "7"], true);
-        check(&["--write", "--rounds", "4"], false);
+        check(&["--write", "--rounds", "2"], false);
         check(&["--write", "--quick"], false);
         check(&["--write", "--seconds", "1"], false);
         check(&["--write", "--only", "P1"], true);
-        check(&["--write", "--only", "P1", "--rounds", "4"], false);
+        check(&["--write", "--only", "P1", "--rounds", "2"], false);
         check(&["--write", "--from", "race.json"], true);
         check(&["--quick", "--only", "P1,P2 8 x 64"], true);
         check(&["--rounds"], false);

@@ -10,6 +10,9 @@ use crate::goals::Bound;
 use crate::names::{Metric, Product, Subject, System};
 use crate::three::{Fault, Victim};
 
+/// A topic with so many partitions slows down the workloads that follow it.
+const MANY_PARTITIONS: u32 = 1_000;
+
 /// Everything about the race of one node, or that of three.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Plan {
@@ -53,6 +56,9 @@ pub(crate) struct Life {
     /// The topic `old`, which is filled before the workloads. For one node only.
     pub(crate) old: Option<OldTopic>,
     pub(crate) workloads: Vec<Workload>,
+    /// All rounds of the race, if they share one start and one warm-up.
+    #[serde(skip)]
+    pub(crate) rounds: Option<usize>,
 }
 
 /// A topic, and the arguments of `chronik-bench` that fill it.
@@ -145,9 +151,56 @@ impl Plan {
             .filter_map(|life| life.with(is_chosen))
             .collect())
     }
+
+    /// The workloads and systems of the page, with as few starts as they allow: each costs Kafka a warm-up.
+    pub(crate) fn for_manual(&self, rounds: usize) -> Vec<Life> {
+        let is_shown = |it: &Workload| self.page.iter().any(|row| row.0 == it.id);
+        let mut lives: Vec<Life> = Vec::new();
+        for mut life in self.lives.iter().filter_map(|it| it.with(is_shown)) {
+            for workload in &mut life.workloads {
+                let systems = workload.systems.get_or_insert_with(|| life.systems.clone());
+                systems.extend(workload.also.take());
+                systems.retain(|it| ![System::ChronikLazy, System::Reference].contains(it));
+            }
+            life.rounds = life
+                .workloads
+                .iter()
+                .all(Workload::is_repeatable)
+                .then_some(rounds);
+            match lives.iter_mut().find(|it| it.is_plain() && life.is_plain()) {
+                Some(first) => {
+                    first.name = format!("{} + {}", first.name, life.name);
+                    first.workloads.append(&mut life.workloads);
+                    first.workloads.sort_by_key(Workload::is_wide);
+                }
+                None => lives.push(life),
+            }
+        }
+        lives
+    }
 }
 
 impl Life {
+    /// The measurements of one start in their order, each with the number of its earlier rounds there. A wide topic
+    /// comes after all rounds of the workloads before it.
+    pub(crate) fn schedule(&self) -> impl Iterator<Item = (usize, &Workload)> {
+        let parts = self.workloads.chunk_by(|_, next| !next.is_wide());
+        parts.flat_map(|part| {
+            (0..self.rounds.unwrap_or(1))
+                .flat_map(move |round| part.iter().map(move |it| (round, it)))
+        })
+    }
+
+    /// Whether all its rounds can run on any server with the usual setup.
+    const fn is_plain(&self) -> bool {
+        self.rounds.is_some()
+            && self.flush_delay_ms == 0
+            && !self.has_tls
+            && self.settings.is_empty()
+            && self.warm_up.is_empty()
+            && self.old.is_none()
+    }
+
     /// The same with only some of its workloads; `None` without any.
     pub(crate) fn with(&self, is_kept: impl Fn(&Workload) -> bool) -> Option<Self> {
         let mut life = self.clone();
@@ -185,6 +238,23 @@ impl Workload {
         self.id == name || self.id.split(' ').next() == Some(name)
     }
 
+    /// Its topic for a system. Rounds on one server share it, so that partitions do not add up.
+    pub(crate) fn topic(&self, system: System) -> String {
+        format!("{}-{}", self.id, system as u8).replace([' ', '=', '/'], "-")
+    }
+
+    /// Whether it leaves the servers fit for another round.
+    const fn is_repeatable(&self) -> bool {
+        matches!(
+            self.kind,
+            Kind::Load(_) | Kind::Steady(_) | Kind::Read(_) | Kind::BesideColdRead(_)
+        )
+    }
+
+    const fn is_wide(&self) -> bool {
+        self.partitions >= MANY_PARTITIONS
+    }
+
     /// Whether it harms one of three nodes.
     pub(crate) const fn is_fault(&self) -> bool {
         matches!(self.kind, Kind::Sick { .. } | Kind::Kill(_))
@@ -218,10 +288,56 @@ mod tests {
     }
 
     #[test]
+    fn the_manual_has_its_rows_with_few_starts_and_wide_topics_last() {
+        let check = |nodes, starts: [(&str, Option<usize>); 3]| {
+            let (plan, lives) = (Plan::of(nodes), Plan::of(nodes).for_manual(3));
+            assert_eq!(
+                Vec::from_iter(lives.iter().map(|it| (&*it.name, it.rounds))),
+                starts
+            );
+            // One row of each table is measured besides.
+            let count: usize = lives.iter().map(|it| it.workloads.len()).sum();
+            assert_eq!(count, plan.page.len() - 1);
+            assert!(lives.iter().all(|it| it.of(Product::Reference).is_none()));
+            let loads = &lives[0];
+            let systems = |product| loads.systems(&loads.workloads[0], product);
+            assert_eq!(systems(Product::Chronik), [System::Chronik]);
+            assert_eq!(systems(Product::Kafka), [System::KafkaSync, System::Kafka]);
+            assert_eq!(loads.schedule().count(), 3 * loads.workloads.len());
+            assert!(
+                loads
+                    .schedule()
+                    .is_sorted_by_key(|(round, it)| (it.is_wide(), round))
+            );
+        };
+        check(
+            1,
+            [
+                ("P1 + P2 + P3 + P5 + F", Some(3)),
+                ("S1 5 ms", Some(3)),
+                ("M", None),
+            ],
+        );
+        check(
+            3,
+            [
+                ("all loads", Some(3)),
+                ("D1 5 ms", Some(3)),
+                ("apart", None),
+            ],
+        );
+    }
+
+    #[test]
     fn ids_and_names_of_lives_are_unique() {
         for plan in [1, 3].map(Plan::of) {
             let (mut ids, mut names) = (BTreeSet::new(), BTreeSet::new());
-            assert!(plan.workloads().all(|it| ids.insert(&it.id)));
+            assert!(
+                plan.workloads()
+                    .all(|it| ids.insert(it.topic(System::Kafka)))
+            );
+            let is_legal = |it: char| it.is_ascii_alphanumeric() || it == '-';
+            assert!(ids.iter().all(|it| it.chars().all(is_legal)), "{ids:?}");
             assert!(plan.lives.iter().all(|it| names.insert(&it.name)));
         }
     }

@@ -44,7 +44,8 @@ const STEADY_SEGMENT_BYTES: u32 = 16 << 20;
 const SECOND_TRY_AFTER: Duration = Duration::from_secs(2);
 /// Of Chronik's leaders in a round: a hundred in five.
 const KILLS: u32 = 20;
-const QUICK_KILLS: u32 = 5;
+/// Enough for a median, which is what the manual shows.
+const FEW_KILLS: u32 = 5;
 
 /// Each product has this life once.
 pub(crate) fn take_turns(track: &mut Track<'_>, life: &Life) {
@@ -104,7 +105,8 @@ fn live(track: &mut Track<'_>, product: Product, life: &Life) -> Result<(), Stri
     )?;
     warm_up(track, &mut cluster, life)?;
     let mut peaks = Vec::new();
-    for workload in &life.workloads {
+    for (round, workload) in life.schedule() {
+        track.turn = track.round + round;
         for system in life.systems(workload, product) {
             let found = measure(track, &mut cluster, life, workload, system);
             match found.and_then(|found| slowed(found, life, workload)) {
@@ -164,12 +166,9 @@ fn measure(
     system: System,
 ) -> Result<Found, String> {
     cluster.revive()?;
-    let (topic, bytes) = (
-        cluster.next_topic(),
-        (STEADY_SEGMENT_BYTES / workload.partitions).to_string(),
-    );
+    let bytes = (STEADY_SEGMENT_BYTES / workload.partitions).to_string();
     let rolling = matches!(workload.kind, Kind::Steady(_)).then_some(("segment.bytes", &*bytes));
-    cluster.create(&topic, system, workload.partitions, rolling.as_slice())?;
+    let topic = cluster.topic_of(workload, system, rolling.as_slice())?;
     calm_down(track.layout.race)?;
     // The loads of the other lives are too light to feel where their pages come from.
     if life.name == ALL_LOADS {
@@ -207,9 +206,10 @@ fn measure(
             found
         }
         Kind::Kill(victim) => {
+            let are_few = track.options.quick || track.options.is_for_manual();
             // A kill takes Kafka half a minute.
             let kills = match (product, victim) {
-                (Product::Chronik, Victim::Leader) if track.options.quick => QUICK_KILLS,
+                (Product::Chronik, Victim::Leader) if are_few => FEW_KILLS,
                 (Product::Chronik, Victim::Leader) => KILLS,
                 _ => 1,
             };

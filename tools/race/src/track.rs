@@ -40,7 +40,12 @@ pub(crate) struct Track<'a> {
 
 /// All rounds of the chosen workloads.
 pub(crate) fn run(options: &Options) -> Result<Report, String> {
-    let lives = Plan::of(options.nodes).choose(&options.only)?;
+    let plan = Plan::of(options.nodes);
+    let lives = if options.is_for_manual() {
+        plan.for_manual(options.rounds())
+    } else {
+        plan.choose(&options.only)?
+    };
     let programs = Programs::prepare(options)?;
     let is_apart = lives.iter().any(Life::is_apart) && three::enter_namespaces()?;
     process::allow_open_files()?;
@@ -70,7 +75,7 @@ pub(crate) fn run(options: &Options) -> Result<Report, String> {
     };
     for round in 1..=options.rounds() {
         track.round = round;
-        for life in &lives {
+        for life in lives.iter().filter(|it| round == 1 || it.rounds.is_none()) {
             match options.nodes {
                 1 => one::take_turns(&mut track, life),
                 _ => three::take_turns(&mut track, life),
@@ -108,9 +113,11 @@ impl Track<'_> {
             "{:5.1} min, {what}",
             self.started.elapsed().as_secs_f64() / 60.0
         );
+        let turn = self.turn;
         if let Err(problem) = work(self, product, life) {
             self.note(format!("{what}: {problem}"));
         }
+        self.turn = turn;
     }
 
     /// Notes how long a synced write takes now, and returns it in microseconds.

@@ -2,7 +2,7 @@
 
 mod scenes;
 
-use self::scenes::{LOCAL, SCENES, Stage};
+use self::scenes::{IN_MANUAL, LOCAL, SCENES, Stage};
 use crate::cluster::{Cluster, Disks, Layout};
 use crate::filler::Filler;
 use crate::names::Product;
@@ -34,6 +34,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     let (mut figures, mut problems) = (Vec::new(), Vec::new());
     for round in 1..=options.rounds() {
         let chosen = SCENES.into_iter().filter(|it| options.wants(it.0));
+        let chosen = chosen.filter(|it| !options.is_for_manual() || IN_MANUAL.contains(&it.0));
         for ((name, nodes, scene), (column, programs)) in
             chosen.flat_map(|it| builds.iter().map(move |of| (it, of)))
         {

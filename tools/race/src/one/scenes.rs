@@ -72,17 +72,14 @@ impl Stage<'_> {
         self.cluster.bench().run(topic, &args).map(drop)
     }
 
-    /// Creates the topic of a workload, and returns its name.
+    /// The name of the topic of a workload, with its settings.
     fn topic(&mut self, workload: &Workload, system: System) -> Result<String, String> {
-        let topic = self.cluster.next_topic();
         let config: Vec<_> = workload
             .config
             .iter()
             .map(|(key, value)| (&**key, &**value))
             .collect();
-        self.cluster
-            .create(&topic, system, workload.partitions, &config)?;
-        Ok(topic)
+        self.cluster.topic_of(workload, system, &config)
     }
 
     fn load(&mut self, workload: &Workload, system: System, args: &str) -> Result<Found, String> {

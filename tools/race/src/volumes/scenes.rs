@@ -42,6 +42,18 @@ pub(super) const SCENES: [(&str, u16, Scene); 19] = [
     ("local-rounds", 3, |it| it.rounds()),
     ("local-kills", 3, |it| it.kills()),
 ];
+/// The scenes that docs/reference/benchmarks.md and docs/operate/sizing.md show.
+pub(super) const IN_MANUAL: [&str; 9] = [
+    "large",
+    "large-one",
+    "small-one",
+    "copy",
+    "busy",
+    "reader-one",
+    "sizing-5",
+    "sizing-25",
+    "sizing-80",
+];
 /// Batches of 250 records. A connection writes to one partition.
 const LARGE: &str = "--driver native --connections 6 --pipeline 5 -s 1000 --batch-size 252500";
 const SMALL: &str = "--driver native --connections 30 --pipeline 5 -s 1000 --batch-size 16384";
