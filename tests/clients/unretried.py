@@ -109,11 +109,11 @@ UNRETRIED = (
         "`kafka-reassign-partitions` refuses a plan that names a node which is down.",
     ),
     Unretried(
-        "kafka-python",
-        "kafka_python",
-        "group-of-two",
-        "partitions after a member has left",
-        "LeaveGroup is sent once. If it misses the coordinator, the member stays until its session times out.",
+        "All",
+        ".*",
+        "group-of-two|admin-groups",
+        r"(?i)partitions after a member has left|the group to be \{?empty",
+        "A member whose LeaveGroup misses the coordinator stays until its session ends, which each move puts off.",
     ),
 )
 
