@@ -1,5 +1,6 @@
 """Fixtures and rules common to all suites."""
 
+import gc
 import itertools
 import uuid
 from collections.abc import Callable, Iterator
@@ -50,6 +51,12 @@ def pytest_terminal_summary(terminalreporter) -> None:
         for name, figure in report.user_properties:
             if report.when == "call":
                 terminalreporter.write_line(f"{name}: {figure}")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _no_earlier_clients() -> None:
+    """A client of librdkafka that waits for the collector keeps dialling ports, which later brokers get."""
+    gc.collect()
 
 
 @pytest.fixture(scope="module")

@@ -23,6 +23,12 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.slow]
 
 LOGIN = logins.Login(logins.SHA_512, "suite", "correct-horse")
 ONLY = os.environ.get("CHRONIK_CHECKS", "").split()
+# What a library checks in the short profile: each kind of permission, and new logins after a restart.
+OF_LIBRARIES = [
+    *("round-trip", "group-resume-after-restart", "consumer-protocol", "idempotent-producer", "transactions"),
+    *("admin-configs", "admin-partitions", "admin-delete-records", "admin-groups"),
+]
+TOOLS = ("kafka_command_line", "kafka_connect", "kafka_streams")
 SETTINGS = AUTHORIZER | {
     "listener.security.protocol.map": "PLAINTEXT:SASL_SSL",
     "sasl.enabled.mechanisms": LOGIN.mechanism,
@@ -77,8 +83,9 @@ def test_suite(
     secured.start()
 
     folder, nodes = tmp_path_factory.mktemp(suite), len(cluster.nodes)
+    only = ONLY or ([] if suite in TOOLS or suites.PROFILE == "full" else OF_LIBRARIES)
     outcome = suites.run(
-        suite, cluster, folder, nodes=nodes, only=ONLY, restart=secured.restart, security=secured.security
+        suite, cluster, folder, nodes=nodes, only=only, restart=secured.restart, security=secured.security
     )
     record_property(suite, outcome.summary())
     suites.judge(outcome, subtests, has_login=True)
