@@ -3,7 +3,7 @@ package chronik.tools;
 import chronik.harness.Security;
 import chronik.harness.Settings;
 import chronik.harness.Suite;
-import org.apache.kafka.common.utils.AppInfoParser;
+import org.apache.kafka.common.utils.internals.AppInfoParser;
 
 /** Kafka's command-line tools, one after another. */
 public final class Main {

@@ -4,8 +4,8 @@ import chronik.harness.Expect;
 import chronik.harness.Suite;
 import chronik.harness.Wait;
 import java.util.List;
-import kafka.admin.ConfigCommand;
 import org.apache.kafka.tools.AclCommand;
+import org.apache.kafka.tools.ConfigCommand;
 import org.apache.kafka.tools.DelegationTokenCommand;
 
 /** Tools for a secured cluster. A change is awaited, as the next question may go to a node that has not applied it. */

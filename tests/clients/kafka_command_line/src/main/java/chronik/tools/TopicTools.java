@@ -4,7 +4,7 @@ import chronik.harness.Expect;
 import chronik.harness.Suite;
 import java.util.List;
 import java.util.regex.Pattern;
-import kafka.admin.ConfigCommand;
+import org.apache.kafka.tools.ConfigCommand;
 import org.apache.kafka.tools.DeleteRecordsCommand;
 import org.apache.kafka.tools.GetOffsetShell;
 import org.apache.kafka.tools.LeaderElectionCommand;
