@@ -133,7 +133,7 @@ def test_a_transaction_that_hangs_holds_the_uploads_of_its_partition_back(starte
 def test_a_compacted_topic_keeps_the_last_value_of_each_key_through_kills(cluster: Cluster, tmp_path: Path):
     """It is compacted on the disks first, and then in the bucket."""
     cluster.start(with_bucket(tmp_path) | {"log.cleaner.backoff.ms": "100"})
-    settings = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "0"}
+    settings = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0"}
     cluster.create_topic("orders", 1, settings | {"segment.bytes": "50000", "file.delete.delay.ms": "0"})
     chance, table, written = random.Random(1), {}, 0
 
