@@ -3,6 +3,7 @@
 import os
 import shutil
 import signal
+import statistics
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -53,8 +54,10 @@ class TimedWriter(Writer):
         self._took.append((time.monotonic() - took, took))
 
 
-def p99(latencies: list[float]) -> float:
-    return latencies[len(latencies) * 99 // 100]
+def usual_p99(writer: TimedWriter, since: float) -> float:
+    """The median of each second's p99. A sick node shows in every second, and a stall of this machine's disk in one."""
+    seconds = (writer.watch(since + it, 1.0) for it in range(int(WATCH_S)))
+    return statistics.median(latencies[len(latencies) * 99 // 100] for latencies in seconds)
 
 
 def slow_disk(node: Node) -> SlowCalls:
@@ -108,18 +111,17 @@ def test_one_slow_node_slows_nobody(
 ):
     sick = start(cluster, is_controller, leads)
     with TimedWriter(cluster) as writer:
-        healthy = p99(writer.watch(time.monotonic()))
+        healthy = usual_p99(writer, time.monotonic())
         with fault(sick):
             began = time.monotonic()
             first = writer.watch(began, SETTLED_S)
             was_demoted = f"node {sick.node_id} {ASIDE}" in cluster.others(sick)[0].stderr()
-            later = p99(writer.watch(began + SETTLED_S))
+            later = usual_p99(writer, began + SETTLED_S)
             wait_aside(cluster, sick, sickness)
     slow_s = sum(took > 0.05 for took in first) / RATE
     figures = f"p99 {healthy * 1e3:.1f} ms, and {later * 1e3:.1f} ms from 3 s on; slow for {slow_s:.1f} s"
     record_property(f"{sickness}, controller {is_controller}, leads {leads}", figures)
-    # A p99 of three seconds is nine records, and the machine has hiccups of its own.
-    assert later <= max(2 * healthy, 0.025), f"{figures}; demoted by then: {was_demoted}"
+    assert was_demoted and later <= max(2 * healthy, 0.025), f"{figures}; demoted by then: {was_demoted}"
     writer.check()
 
 

@@ -20,6 +20,7 @@ from security.encrypted import PATIENCE_S, add_listeners, client_hello, der, han
 from security.encrypted_nodes import EncryptedNode, start
 from security.test_tls_nodes import create, nodes  # noqa: F401
 from support.deadline import wait_until
+from support.harness import SMALL_JOURNAL
 
 pytestmark = pytest.mark.chronik_only
 
@@ -92,7 +93,8 @@ def test_no_request_fails_while_every_port_is_renewed(nodes: list[EncryptedNode]
 @pytest.mark.alone
 def test_stalled_handshakes_delay_no_producer_and_end_after_30_s(new_broker, tmp_path: Path, topic: str):
     ca, hello, config = Authority(tmp_path), client_hello(), tmp_path / "client.properties"
-    broker = new_broker(properties=ca.broker_properties(ca.server(key=RSA)))
+    # A large journal would still be prepared during the first rounds.
+    broker = new_broker(properties=SMALL_JOURNAL | ca.broker_properties(ca.server(key=RSA)))
     port = add_listeners(broker, {"SSL": {}})["SSL"]
     broker.start()
     config.write_text("".join(f"{key}={value}\n" for key, value in ca.java().items()))
