@@ -3,20 +3,21 @@
 //! A source that is Chronik gets a mirror of the same name, whose coordinator cuts the logs ([`super::tails`]). Any other gets the
 //! records by Produce ([`super::write_back`]).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client_core::calls::Topic;
 use chronik_controller::TopicImage;
-use chronik_model::TopicPartition;
+use chronik_model::{ErrorCode, TopicPartition};
 use chronik_protocol::own::mirror::{
     DescribedTopic, MirrorChange, MirrorRequest, MirrorResponse, Mirrored, Phase, TopicChange,
 };
 
-use super::Obstacle::{Refused, Unmet};
+use super::Obstacle::{Fatal, Refused, Unmet};
 use super::ends::{self, LocatedPartition, Mark};
 use super::state::{Order, State, Step};
-use super::tails::{CUTS, Tail};
+use super::tails::{CUTS, PARTITIONS_AT_ONCE, Tail};
 use super::write_back::{self, WriteBack};
 use super::{Attempt, MirrorCoordinator, Rules, fence, listed, promotion, put, topics};
 use crate::document::{Document, Names, Source};
@@ -187,7 +188,11 @@ async fn install(
             document: put(&document)?,
             topics: changes,
         });
-        mirror.source.mirror(&Target::Controller, &request).await?;
+        match mirror.source.mirror(&Target::Controller, &request).await {
+            // It would be as large the next time, and would keep that controller busy.
+            Err(Failure::Refused(ErrorCode::PolicyViolation, why)) => return Err(Fatal(why)),
+            answer => drop(answer?),
+        }
     }
     let theirs = &document.state;
     if theirs.tails.is_empty() {
@@ -213,7 +218,7 @@ async fn describe(
     mirror.source.mirror(&Target::Controller, &request).await
 }
 
-/// The source's document, and the changes of its topics that do not follow yet.
+/// The source's document, and the changes of the next topics that do not follow yet. All topics are checked.
 fn plan(
     mirror: &MirrorCoordinator,
     way: &Source,
@@ -221,16 +226,21 @@ fn plan(
     described: &MirrorResponse,
 ) -> Attempt<(Document, Vec<TopicChange>)> {
     let (mut document, mut changes) = (base(mirror, way, described)?, Vec::new());
+    let by_id = BTreeMap::from_iter(described.topics.iter().map(|it| (it.id, it)));
+    // Both count partitions.
+    let (mut following, mut planned) = (0, 0);
     for here in topics {
         let name = here.name.as_str();
-        let there = described
-            .topics
-            .iter()
-            .find(|it| it.name == name && it.id == topics::source_id(here));
+        let there = by_id
+            .get(&topics::source_id(here))
+            .filter(|it| it.name == name);
         let there = there.ok_or_else(|| format!("the source has deleted topic {name}"))?;
         let theirs = there.mirrored.as_ref().filter(|it| it.phase != Phase::Open);
         match theirs {
-            Some(it) if *it.mirror == *mirror.name && it.source_id == here.id => continue,
+            Some(it) if *it.mirror == *mirror.name && it.source_id == here.id => {
+                following += there.leaders.len();
+                continue;
+            }
             Some(it) => {
                 return Err(Unmet(format!(
                     "topic {name} belongs to mirror {} at the source",
@@ -240,37 +250,51 @@ fn plan(
             None => {}
         }
         check_order(here, there)?;
-        let state = &mut document.state;
-        let cutovers = here.mirrored.as_ref().map_or(&[][..], |it| &it.seams);
-        let tail = |index: usize| Tail::behind(cutovers.get(index));
-        state.tails.insert(
-            name.to_owned(),
-            (0..there.leaders.len()).map(tail).collect(),
-        );
-        state.opened.remove(name);
-        state.fences.remove(name);
-        state.lifted.remove(name);
-        state.notes.remove(CUTS);
-        document.decisions.remove(name);
-        if !document.topics.has(name) {
-            document.topics.included.push(name.to_owned());
+        if planned >= PARTITIONS_AT_ONCE {
+            continue;
         }
-        let (topic, source_id) = (there.id, here.id);
-        changes.push(TopicChange::Follow { topic, source_id });
-        let partitions = here
-            .identities()
-            .zip(&here.partitions)
-            .take(there.leaders.len());
-        changes.extend(partitions.map(|(id, ours)| TopicChange::RaiseEpoch {
-            partition: TopicPartition {
-                topic_id: topic,
-                ..id
-            },
-            at_least: topics::above(ours.leader_epoch),
-        }));
-        changes.push(TopicChange::Seal(topic));
+        planned += there.leaders.len();
+        changes.extend(follow(&mut document, here, there));
+    }
+    // Only the first entry of a reverse finds the notes of an earlier one.
+    if planned > 0 && following < PARTITIONS_AT_ONCE {
+        document.state.notes.remove(CUTS);
     }
     Ok((document, changes))
+}
+
+/// Adds a topic to the source's document. The changes leave it sealed until its logs are cut.
+fn follow(document: &mut Document, here: &TopicImage, there: &DescribedTopic) -> Vec<TopicChange> {
+    let name = here.name.as_str();
+    let state = &mut document.state;
+    let cutovers = here.mirrored.as_ref().map_or(&[][..], |it| &it.seams);
+    let tail = |index: usize| Tail::behind(cutovers.get(index));
+    state.tails.insert(
+        name.to_owned(),
+        (0..there.leaders.len()).map(tail).collect(),
+    );
+    state.opened.remove(name);
+    state.fences.remove(name);
+    state.lifted.remove(name);
+    document.decisions.remove(name);
+    if !document.topics.has(name) {
+        document.topics.included.push(name.to_owned());
+    }
+    let (topic, source_id) = (there.id, here.id);
+    let mut changes = vec![TopicChange::Follow { topic, source_id }];
+    let partitions = here
+        .identities()
+        .zip(&here.partitions)
+        .take(there.leaders.len());
+    changes.extend(partitions.map(|(id, ours)| TopicChange::RaiseEpoch {
+        partition: TopicPartition {
+            topic_id: topic,
+            ..id
+        },
+        at_least: topics::above(ours.leader_epoch),
+    }));
+    changes.push(TopicChange::Seal(topic));
+    changes
 }
 
 /// If both sides have opened a topic, the one that did so last has its clients. Its cutover point has the higher leader epoch.

@@ -20,6 +20,9 @@ use crate::decision::Remedy;
 use crate::{aside, reads};
 
 pub(super) const PERIOD: Duration = Duration::from_millis(250);
+/// An entry of a reverse takes no further topic beyond so many partitions. All topics may not fit into one entry, and one
+/// for each would write the whole document each time.
+pub(super) const PARTITIONS_AT_ONCE: usize = 2_000;
 
 /// The end and the last leader epoch of the other cluster's cutover point; the offset up to which the tail is set aside, and its bytes so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +37,14 @@ impl Tail {
     }
 }
 
+/// How the logs of one topic are cut, once their tails are set aside.
+#[derive(Debug, Default)]
+struct Cuts {
+    changes: Vec<TopicChange>,
+    /// For the operator.
+    lines: Vec<String>,
+}
+
 /// One pass. Returns what is in the way.
 pub(super) async fn cut(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
     let stored = mirror.stored();
@@ -42,21 +53,32 @@ pub(super) async fn cut(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
         return Ok(Vec::new());
     }
     let (sealed, mut failures) = (mirror.topics(&[Phase::Sealed]), Vec::new());
-    for (name, tails) in tails {
-        let result = match sealed.iter().find(|it| it.name.as_str() == name) {
-            Some(topic) => Box::pin(cut_topic(mirror, topic, tails)).await,
-            None => {
-                mirror
-                    .change(|state| forget(state, name, tails).map(|()| Vec::new()))
-                    .await
+    let mut rest = tails.iter().peekable();
+    while rest.peek().is_some() {
+        let (mut ready, mut partitions) = (Vec::new(), 0);
+        while let Some((name, tails)) = rest.next_if(|_| partitions < PARTITIONS_AT_ONCE) {
+            let prepared = match sealed.iter().find(|it| it.name.as_str() == name) {
+                Some(topic) => Box::pin(prepare(mirror, topic, tails)).await,
+                None => Ok(Cuts::default()),
+            };
+            match prepared {
+                Ok(cuts) => ready.push((name.as_str(), tails.as_slice(), cuts)),
+                Err(failure) => failures.push(failure),
             }
-        };
-        failures.extend(result.err());
+            partitions += tails.len();
+        }
+        if !ready.is_empty() {
+            failures.extend(commit(mirror, ready).await.err());
+        }
     }
     failures.into_iter().next().map_or(Ok(Vec::new()), Err)
 }
 
-async fn cut_topic(mirror: &MirrorCoordinator, topic: &Arc<TopicImage>, tails: &[Tail]) -> Attempt {
+async fn prepare(
+    mirror: &MirrorCoordinator,
+    topic: &Arc<TopicImage>,
+    tails: &[Tail],
+) -> Attempt<Cuts> {
     let topics = std::slice::from_ref(topic);
     let partitions = LocatedPartition::here(topics);
     let ends = promotion::settled(mirror, &partitions).await?;
@@ -106,14 +128,22 @@ async fn cut_topic(mirror: &MirrorCoordinator, topic: &Arc<TopicImage>, tails: &
         ));
     }
     changes.push(TopicChange::Unseal(topic.id));
+    Ok(Cuts { changes, lines })
+}
+
+/// Cuts these topics in one entry, and lets them follow.
+async fn commit(mirror: &MirrorCoordinator, topics: Vec<(&str, &[Tail], Cuts)>) -> Attempt {
+    let lines = Vec::from_iter(topics.iter().flat_map(|it| it.2.lines.clone()));
     let follow = |state: &mut State| {
-        forget(state, topic.name.as_str(), tails)?;
+        topics
+            .iter()
+            .try_for_each(|(name, tails, _)| forget(state, name, tails))?;
         let cuts = state.notes.remove(CUTS).into_iter().flatten();
         let cuts = super::few(lines.iter().cloned().chain(cuts).collect());
         state
             .notes
             .extend((!cuts.is_empty()).then(|| (CUTS.to_owned(), cuts)));
-        Ok(changes.clone())
+        Ok(topics.iter().flat_map(|it| it.2.changes.clone()).collect())
     };
     mirror.change(follow).await?;
     lines
