@@ -265,15 +265,9 @@ impl Replicas {
             self.store.reset(slot, start, None);
             self.led_mut(slot).replica.begin_at(start);
         }
-        for batch in checked() {
-            self.store.append_copy(slot, batch.header(), batch.bytes());
-            let traffic = &mut self.led_mut(slot).traffic;
-            traffic.appended(batch.header(), batch.bytes().len());
-        }
-        self.store.end_run();
-        if !self.led(slot).replica.has_followers() {
-            self.store.clear_high_watermark(slot);
-        }
+        self.append_foreign(slot, checked());
+        let traffic = &mut self.led_mut(slot).traffic;
+        checked().for_each(|it| traffic.appended(it.header(), it.bytes().len()));
         Ok(anew.is_some())
     }
 }

@@ -5,7 +5,7 @@
 
 use chronik_controller::TopicImage;
 use chronik_messages::{Asker, PartitionAnswer, RestoredBatches, error_code};
-use chronik_model::batch::batches;
+use chronik_model::batch::{BatchView, batches};
 use chronik_model::{ErrorCode, mutant};
 use chronik_storage::LogSlot;
 
@@ -79,13 +79,25 @@ impl Replicas {
         if first_epoch.is_some() && first_epoch < self.held_log(slot).epochs.latest() {
             return Err(ErrorCode::InvalidRecord);
         }
-        for batch in checked {
+        self.append_foreign(slot, checked);
+        Ok(())
+    }
+
+    /// Appends batches that keep their offsets and epochs, as a follower would.
+    pub(super) fn append_foreign<'a>(
+        &mut self,
+        slot: LogSlot,
+        copies: impl Iterator<Item = BatchView<'a>>,
+    ) {
+        // The log keeps the state of every batch and transaction above this, in case they are cut.
+        let committed = self.led(slot).replica.high_watermark();
+        self.store.set_high_watermark(slot, committed);
+        for batch in copies {
             self.store.append_copy(slot, batch.header(), batch.bytes());
         }
         self.store.end_run();
         if !self.led(slot).replica.has_followers() {
             self.store.clear_high_watermark(slot);
         }
-        Ok(())
     }
 }
