@@ -2,12 +2,11 @@
 
 import json
 import math
+import multiprocessing
 import re
 import struct
-import threading
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -17,6 +16,7 @@ from large.filling import Content
 from support import raw
 from support.clusters import Cluster
 from support.commands import output_of
+from support.deadline import PATIENCE_S, wait_until
 from support.flink_ids import Pipeline, listed
 from support.proc import memory_mib
 
@@ -39,21 +39,28 @@ class Cost(NamedTuple):
 
 
 class Probe:
-    """Until it is closed, writes a record to each partition of its topic after each pause. That is little load."""
+    """Until it is closed, writes a record to each partition of its topic after each pause. That is little load.
+
+    It has a process of its own, because a thread would also wait while the test compares a million ids.
+    """
 
     def __init__(self, bootstrap: str, partitions: int):
-        self._longest_s, self._writing, self._closed = 0.0, threading.Lock(), threading.Event()
-        self._running = ThreadPoolExecutor(1).submit(self._write, bootstrap, partitions)
+        context = multiprocessing.get_context("spawn")
+        self._longest_s, self._closed = context.Value("d", 0.0), context.Event()
+        process = context.Process(target=self._write, args=(bootstrap, partitions), daemon=True)
+        process.start()
+        self._process = process
+        wait_until("the first acknowledgement", PATIENCE_S, self.take_wait)
 
     def close(self) -> None:
         self._closed.set()
-        self._running.result()
+        self._process.join(PATIENCE_S)
 
     def take_wait(self) -> float:
         """The longest wait in seconds since the last call, with the one that is under way."""
-        with self._writing:
-            assert not self._running.done(), self._running.exception()
-            longest_s, self._longest_s = self._longest_s, 0.0
+        assert self._process.is_alive(), "the producer has ended"
+        with self._longest_s.get_lock():
+            longest_s, self._longest_s.value = self._longest_s.value, 0.0
         return longest_s
 
     def _write(self, bootstrap: str, partitions: int) -> None:
@@ -62,14 +69,14 @@ class Probe:
             try:
                 with Pipeline(bootstrap) as pipeline:
                     while not self._closed.wait(PROBE_PAUSE_S):
-                        with self._writing:
+                        with self._longest_s.get_lock():
                             began = time.monotonic()
                             pipeline.ask(requests, raw.produce_error)
-                            self._longest_s = max(self._longest_s, time.monotonic() - began)
+                            self._longest_s.value = max(self._longest_s.value, time.monotonic() - began)
             except (AssertionError, OSError, struct.error) as error:
                 # It counts against the present step, and later ones are still measured.
                 print(f"the producer has failed: {error!r}")
-                self._longest_s = math.inf
+                self._longest_s.value = math.inf
                 self._closed.wait(PROBE_PAUSE_S)
 
 

@@ -30,7 +30,7 @@ NODES = 7
 FIRST = "events-0000"
 LONGEST_WAIT_S = 1.0
 # The producer's own seven nodes then open all their partitions at once, on shared cores.
-FAILOVER, LONGEST_FAILOVER_WAIT_S = "mirror failover old --accept-data-loss", 5.0
+FAILOVER, LONGEST_FAILOVER_WAIT_S = "mirror failover old --accept-data-loss", 3.0
 SECOND_NICENESS = 7
 # Ten times the counts may take twice ten times as long, and this much more, as short steps are mostly noise.
 NOISE_S = 3.0
