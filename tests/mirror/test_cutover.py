@@ -486,6 +486,23 @@ def test_a_failover_of_1000_partitions(start: Callable[[], Side], topic: str, re
     here.commit(groups[0], topic, 0)
 
 
+def test_a_reverse_in_two_entries_keeps_and_names_the_tails_of_both(start: Callable[[], Side], topic: str) -> None:
+    source, here, last = start(), start(), f"{topic}-last"
+    source.create(topic, partitions=2000)
+    source.create(last)
+    here.mirror(topic, source)
+    here.run("mirror", "failover", topic, "--accept-data-loss")
+    for name in (topic, last):
+        source.write(name, "lost")
+    here.write(last, "new")
+
+    report = here.run("mirror", "reverse", topic)
+
+    source.wait_for_copy(last, here)
+    for name in (topic, last):
+        assert f"{name} [0] is cut at offset 0" in report and source.values(f"{name}.aside") == ["lost"]
+
+
 def test_a_long_tail_waits_for_the_operator(start: Callable[[], Side], topic: str) -> None:
     source, here = start(), start()
     mirrored(here, source, topic)

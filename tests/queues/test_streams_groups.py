@@ -12,6 +12,7 @@ from differential.scenarios.streams_groups import part, running
 from queues.sharing import Answer, Queue, kill_and_start
 from support import kafka_tools
 from support.clusters import Cluster
+from support.commands import json_of, output_of, said_by
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import REPOSITORY
 from support.kafka_tools import run_tool
@@ -90,6 +91,29 @@ def test_a_member_is_told_when_its_topics_are_made_and_why_they_are_not(servers:
     assert thread.beat()["heartbeatIntervalMs"] == 100
     answer = thread.beat()
     assert (answer["status"], answer["heartbeatIntervalMs"], thread.tasks) == ([], 5_000, running(0, 1))
+
+
+@pytest.mark.chronik_only
+def test_internal_settings_need_feature_version_2_and_are_shown_only_while_set(start_broker):
+    brokers = start_broker({"chronik.version.initial": "1"}).bootstrap
+    wanted = {f"{kind}.assignor.offload.enable": "false" for kind in ("consumer", "share", "streams")} | {
+        "streams.acceptable.recovery.lag": "5",
+        "streams.num.warmup.replicas": "3",
+        "streams.task.offset.interval.ms": "30000",
+    }
+    config = lambda verb: (brokers, "config", verb, "--group", "g")
+    shown = lambda: {it["key"]: it["value"] for it in json_of(*config("get")) if it["key"] in wanted}
+    pairs = [f"{key}={value}" for key, value in wanted.items()]
+    for pair in pairs:
+        assert "cluster upgrade --finalize" in said_by(*config("set"), pair, status=1)
+
+    output_of(brokers, "cluster", "upgrade", "--finalize")
+    output_of(*config("set"), *pairs)
+    for key in wanted:
+        assert key in said_by(*config("set"), f"{key}=-1", status=1)
+    assert shown() == wanted
+    output_of(*config("delete"), *wanted)
+    assert shown() == {}
 
 
 @pytest.mark.chronik_only
