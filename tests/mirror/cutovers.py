@@ -194,6 +194,12 @@ class Relay:
                 near.sendall(answer)
 
 
+def kind_of(request: bytes) -> str | None:
+    """Which of `KINDS` a frame is, if any."""
+    key, _version, _correlation, client_bytes = struct.unpack_from(">hhih", request, 4)
+    return KINDS.get(request[14 + max(client_bytes, 0)]) if key == MIRROR else None
+
+
 class Forgetful(Relay):
     """It hangs up in place of the first answer to each of `KINDS`."""
 
@@ -202,8 +208,7 @@ class Forgetful(Relay):
         self.lost: set[str] = set()
 
     def change(self, request: bytes, answer: bytes) -> bytes | None:
-        key, _version, _correlation, client_bytes = struct.unpack_from(">hhih", request, 4)
-        kind = KINDS.get(request[14 + max(client_bytes, 0)]) if key == MIRROR else None
+        kind = kind_of(request)
         if not kind or kind in self.lost:
             return answer
         self.lost.add(kind)

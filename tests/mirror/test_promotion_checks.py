@@ -1,10 +1,12 @@
 """A promotion finds what is in its way before it fences the source."""
 
+import struct
+import time
 from collections.abc import Callable, Iterator
 
 import pytest
 
-from mirror.cutovers import SMALL, Relay, Side
+from mirror.cutovers import SMALL, Relay, Side, kind_of
 from schemas.registries import Registry
 
 pytestmark = pytest.mark.chronik_only
@@ -13,6 +15,7 @@ pytestmark = pytest.mark.chronik_only
 LIST_TRANSACTIONS, LIST_AT = (66).to_bytes(2), 16
 # The count of a compact list of 500,001 elements; and an id "t" with producer id 0 in the state Empty.
 MANY, ONE_ID = b"\xa2\xc2\x1e", b"\x02t" + bytes(8) + b"\x06Empty\0"
+OFFSET_FETCH, POLICY_VIOLATION = (9).to_bytes(2), 44
 PROMOTE = ("mirror", "promote", "old", "--all")
 VALIDATED = "confluent.value.schema.validation=true"
 
@@ -63,6 +66,50 @@ def test_a_list_that_can_not_be_read_is_found_before_the_fence_and_not_waited_fo
 
     assert "malformed answer" in said and "The source takes records again" in said
     assert source.takes("old")
+
+
+def test_a_new_mirror_names_the_groups_that_it_had_no_time_to_check(here, listing):
+    source, relay = listing
+    source.create("new")
+    for group in "abcd":
+        source.run("group", "reset-offsets", group, "--topic", "old", "--to-latest", "--execute")
+
+    def slowly(request: bytes, answer: bytes) -> bytes:
+        """Three groups use up the 10 s of the check."""
+        time.sleep(3.5 if request[4:6] == OFFSET_FETCH else 0)
+        return answer
+
+    relay.change = slowly
+    said = here.run("mirror", "create", "new", "--from", relay.address, "--topic", "new")
+    assert "no time to check that the mirror holds the groups from" in said and "mirror status new -o json" in said
+
+
+def test_a_reverse_ends_when_the_source_finds_its_entry_too_large(here, listing):
+    (source, relay), why = listing, b"the request changes too much at once"
+    relay.ids = lambda: b"\x01"
+    source.create("old-large", partitions=2000)
+    source.create("old-last")
+    source.write("old-last", "a")
+    here.wait_for_copy("old-last", source)
+    here.run(*PROMOTE)
+
+    def refusing(request: bytes, answer: bytes) -> bytes:
+        """The body of an answer begins with its optional error."""
+        body = answer[4:8] + struct.pack(">?hh", True, POLICY_VIOLATION, len(why)) + why + answer[9:]
+        return len(body).to_bytes(4) + body if kind_of(request) == "change" else answer
+
+    relay.change = refusing
+    said = here.run("mirror", "reverse", "old", "--within", "1h", status=1)
+    assert why.decode() in said and "Run `mirror reverse` again" in said
+    # Only the answer was changed, so the source has the first of two entries.
+    source.wait_for_status("old", "topic old-last is not copied")
+    between = source.status("old")
+
+    del relay.change
+    here.run("mirror", "reverse", "old")
+    here.write("old-last", "new")
+    source.wait_for_copy("old-last", here)
+    assert "run `mirror reverse old` there" in between, between
 
 
 def test_a_topic_that_brokers_write_is_copied_and_fenced_only_by_its_name(here, new_broker):

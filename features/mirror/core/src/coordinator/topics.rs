@@ -58,6 +58,11 @@ pub(super) async fn follow(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
         } else if phase.is_some() || is_wanted(&stored, there, &seen) {
             match decide(&mirror.name, here, phase, there) {
                 Ok(decided) => changes.extend(decided.into_iter().map(|it| (name.clone(), it))),
+                // A reverse may not have reached it yet, and it may have records that the other cluster lacks.
+                Err(_) if phase.is_none() && stored.document.replaces_groups => notes.push(format!(
+                    "topic {name} is not copied, because this cluster has one of that name. If it has moved to the other cluster, run `mirror reverse {}` there. Otherwise delete it here to have it copied",
+                    mirror.name
+                )),
                 Err(note) => notes.push(note),
             }
         }
