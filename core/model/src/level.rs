@@ -19,7 +19,7 @@ impl Level {
     pub const ZERO: Self = Self(0);
     /// Sick nodes are set aside, followers with slow disks fetch ahead of them, and nodes take turns to stop.
     pub const ONE: Self = Self(1);
-    /// The ways out of a lost or shared bucket. It is not released, so new forms get this level.
+    /// Tables, the requests and keys of Kafka 4.4, and the ways out of a lost or shared bucket.
     pub const TWO: Self = Self(2);
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::TWO;

@@ -45,31 +45,32 @@ impl Form<'_> {
     pub fn since(self) -> Option<Level> {
         const ZERO: Option<Level> = Some(Level::ZERO);
         const ONE: Option<Level> = Some(Level::ONE);
+        const TWO: Option<Level> = Some(Level::TWO);
         match self {
-            // Level 2, which is open until the next release.
-            Self::Field("trim") => Some(Level::TWO),
-            Self::Request(28, 6) | Self::Request(42, 3) | Self::Request(88 | 89, 1) | Self::Request(93 | 94, 0) => Some(Level::TWO),
-            Self::Key("chronik.offsets.record.version" | "errors.deadletterqueue.auto.create.topics.enable") => Some(Level::TWO),
-            Self::Key("group.consumer.assignor.offload.enable" | "group.share.assignor.offload.enable") => Some(Level::TWO),
-            Self::Key("group.share.dlq.manager.class.name" | "group.streams.acceptable.recovery.lag") => Some(Level::TWO),
-            Self::Key("group.streams.assignor.offload.enable" | "group.streams.assignors") => Some(Level::TWO),
-            Self::Key("group.streams.max.warmup.replicas" | "group.streams.min.task.offset.interval.ms") => Some(Level::TWO),
-            Self::Key("group.streams.num.warmup.replicas" | "group.streams.rack.aware.assignment.tags") => Some(Level::TWO),
-            Self::Key("group.streams.task.offset.interval.ms" | "group.streams.topology.description.plugin.class") => Some(Level::TWO),
-            Self::Key("log.remote.copy.lag.bytes" | "log.remote.copy.lag.ms") => Some(Level::TWO),
-            Self::Key("max.decompressed.message.bytes" | "remote.copy.lag.bytes") => Some(Level::TWO),
-            Self::Key("remote.copy.lag.ms" | "sasl.oauthbearer.allow.unverified.audience") => Some(Level::TWO),
-            Self::Key("sasl.oauthbearer.allow.unverified.issuer" | "streams.assignor.name") => Some(Level::TWO),
-            Self::Key("streams.rack.aware.assignment.tags" | "streams.acceptable.recovery.lag") => Some(Level::TWO),
-            Self::Key("streams.num.warmup.replicas" | "streams.task.offset.interval.ms") => Some(Level::TWO),
-            Self::Key("consumer.assignor.offload.enable" | "share.assignor.offload.enable") => Some(Level::TWO),
-            Self::Key("streams.assignor.offload.enable") => Some(Level::TWO),
-            Self::Key("chronik.table.enable" | "chronik.table.format" | "chronik.table.lag.ms" | "chronik.table.mode") => Some(Level::TWO),
-            Self::Field("tiered mirror") => Some(Level::TWO),
-            Self::Field("restored id" | "address range") => Some(Level::TWO),
-            Self::Field("lag") => Some(Level::TWO),
-            Self::Key("chronik.registry.id.floor" | "chronik.registry.topic.delete.enable") => Some(Level::TWO),
-            Self::Field("longest transaction") => Some(Level::TWO),
+            // Level 2, which is released.
+            Self::Field("trim") => TWO,
+            Self::Request(28, 6) | Self::Request(42, 3) | Self::Request(88 | 89, 1) | Self::Request(93 | 94, 0) => TWO,
+            Self::Key("chronik.offsets.record.version" | "errors.deadletterqueue.auto.create.topics.enable") => TWO,
+            Self::Key("group.consumer.assignor.offload.enable" | "group.share.assignor.offload.enable") => TWO,
+            Self::Key("group.share.dlq.manager.class.name" | "group.streams.acceptable.recovery.lag") => TWO,
+            Self::Key("group.streams.assignor.offload.enable" | "group.streams.assignors") => TWO,
+            Self::Key("group.streams.max.warmup.replicas" | "group.streams.min.task.offset.interval.ms") => TWO,
+            Self::Key("group.streams.num.warmup.replicas" | "group.streams.rack.aware.assignment.tags") => TWO,
+            Self::Key("group.streams.task.offset.interval.ms" | "group.streams.topology.description.plugin.class") => TWO,
+            Self::Key("log.remote.copy.lag.bytes" | "log.remote.copy.lag.ms") => TWO,
+            Self::Key("max.decompressed.message.bytes" | "remote.copy.lag.bytes") => TWO,
+            Self::Key("remote.copy.lag.ms" | "sasl.oauthbearer.allow.unverified.audience") => TWO,
+            Self::Key("sasl.oauthbearer.allow.unverified.issuer" | "streams.assignor.name") => TWO,
+            Self::Key("streams.rack.aware.assignment.tags" | "streams.acceptable.recovery.lag") => TWO,
+            Self::Key("streams.num.warmup.replicas" | "streams.task.offset.interval.ms") => TWO,
+            Self::Key("consumer.assignor.offload.enable" | "share.assignor.offload.enable") => TWO,
+            Self::Key("streams.assignor.offload.enable") => TWO,
+            Self::Key("chronik.table.enable" | "chronik.table.format" | "chronik.table.lag.ms" | "chronik.table.mode") => TWO,
+            Self::Field("tiered mirror") => TWO,
+            Self::Field("restored id" | "address range") => TWO,
+            Self::Field("lag") => TWO,
+            Self::Key("chronik.registry.id.floor" | "chronik.registry.topic.delete.enable") => TWO,
+            Self::Field("longest transaction") => TWO,
 
             // Level 1, which is released.
             Self::Record(24 | 32 | 33, 0) => ONE,
@@ -181,7 +182,16 @@ mod tests {
         "journal",
         "snapshot",
     ];
-    const FIELDS: [&str; 3] = ["lag", "readings", "subscription"];
+    const FIELDS: [&str; 8] = [
+        "address range",
+        "lag",
+        "longest transaction",
+        "readings",
+        "restored id",
+        "subscription",
+        "tiered mirror",
+        "trim",
+    ];
     const TOPICS: [&str; 3] = [
         "__consumer_offsets",
         "__share_group_state",
@@ -276,6 +286,12 @@ mod tests {
     fn level_1_is_what_was_released() {
         let added = &rows(Level::ONE, |key| key.effect) - &rows(Level::ZERO, effect_at_level_0);
         assert_frozen(&added, include_str!("../../testdata/level-1.txt"));
+    }
+
+    #[test]
+    fn level_2_is_what_was_released() {
+        let added = &rows(Level::TWO, |key| key.effect) - &rows(Level::ONE, |key| key.effect);
+        assert_frozen(&added, include_str!("../../testdata/level-2.txt"));
     }
 
     #[test]
