@@ -19,7 +19,7 @@ COLUMNS = 6
 
 HEAD = """# Compatibility
 
-<!-- Written by tests/run --long clients rolling --full. Do not edit. -->
+<!-- Written by tests/run --long clients --full. Do not edit. -->
 
 This page lists the Kafka clients and tools that are tested against Chronik, and the result of each check. Find your
 client in the [summary](#summary).
@@ -31,7 +31,7 @@ behaviour.
 In the tables, *yes* means passed and **no** means failed. *-* means not run,
 [for a reason](#what-failed-or-was-not-run-and-why) such as a feature that the client lacks.
 
-[Share groups](../use/queues.md) have tests of their own, on one node and on three: Java 4.3.1, confluent-kafka,
+[Share groups](../use/queues.md) have tests of their own, on one node and on three: Java 4.4.0, confluent-kafka,
 the tests that come with franz-go, and Kafka's share tools. `tests/run --long queues` runs them.
 
 ## Frameworks

@@ -1,4 +1,4 @@
-"""KafkaShareConsumer of Java 4.3.1, on one node and on three."""
+"""KafkaShareConsumer of Java, on one node and on three."""
 
 import itertools
 import time
