@@ -1,6 +1,5 @@
 """What tables cost and how quick they are, beside a loop of confluent-kafka, fastavro and pyiceberg.
 
-Each test prints its figures, which `-s` shows.
 CHRONIK_TABLE_SIZE=0.02 makes a fiftieth of the work, and checks no goal of speed.
 """
 
@@ -28,7 +27,7 @@ from support.reading import consumer
 from support.serving import enter, serve
 from table.lakes import TABLE, Lake, record
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
+pytestmark = pytest.mark.chronik_only
 
 SIZE = float(os.environ.get("CHRONIK_TABLE_SIZE", "1"))
 IS_FULL = SIZE >= 1
@@ -85,7 +84,8 @@ def python_loop(lake: Lake, count: int, folder: Path) -> float:
     return took
 
 
-def test_avro_records_of_300_bytes(lake: Lake, tmp_path: Path) -> None:
+@pytest.mark.alone
+def test_avro_records_of_300_bytes(lake: Lake, tmp_path: Path, record_property) -> None:
     # A page of Parquet and its dictionary hold far fewer, so the repeats do not compress.
     distinct, repeats = list(islice(orders(lake.avro("t", ORDER)), int(100_000 * SIZE))), 10
     values = distinct * repeats
@@ -104,13 +104,14 @@ def test_avro_records_of_300_bytes(lake: Lake, tmp_path: Path) -> None:
     wait_until("all rows", 4 * PATIENCE_S, is_done)
     took_s, ours = time.monotonic() - began, megabytes / (cpu_s(pid) - cpu_before)
     theirs = megabytes / 5 / python_loop(lake, len(values) // 5, tmp_path)
-    print(f"\n{megabytes:.0f} MB became {lake.status('t')['bytes'] / 1e6:.0f} MB in {took_s:.1f} s")
-    print(f"MB per CPU-second: {ours:.1f} for the whole node, with {max(memory) - memory[0]:.0f} MiB more")
-    print(f"MB per CPU-second: {theirs:.1f} for the loop in Python, without its broker")
+    record_property(f"the table of {megabytes:.0f} MB", f"{lake.status('t')['bytes'] / 1e6:.0f} MB in {took_s:.1f} s")
+    record_property("the whole node", f"{ours:.1f} MB per CPU-second, with {max(memory) - memory[0]:.0f} MiB more")
+    record_property("the loop in Python, without its broker", f"{theirs:.1f} MB per CPU-second")
     assert ours >= 3 * theirs or not IS_FULL
 
 
-def test_from_acknowledgement_to_query(lake: Lake) -> None:
+@pytest.mark.alone
+def test_from_acknowledgement_to_query(lake: Lake, record_property) -> None:
     lake.create("t", {"chronik.table.lag.ms": "2000"})
     lake.commit("t", ["first"])
     lake.rows("t")
@@ -120,11 +121,12 @@ def test_from_acknowledgement_to_query(lake: Lake) -> None:
         began = time.monotonic()
         wait_until("the row", PATIENCE_S, lambda rows=rows: len(lake.rows("t")) == rows)
         waits.append(time.monotonic() - began)
-    print(f"\nwith a lag of 2 s, a query has the row after {max(waits):.2f} s at most")
+    record_property("with a lag of 2 s", f"a query has the row after {max(waits):.2f} s at most")
     assert max(waits) < 4 or not IS_FULL
 
 
-def test_after_ten_thousand_commits(lake: Lake) -> None:
+@pytest.mark.slow
+def test_after_ten_thousand_commits(lake: Lake, record_property) -> None:
     values = orders(lake.avro("t", ORDER))
     lake.create("t", {"chronik.table.lag.ms": "0"})
     lake.settle("t")
@@ -138,11 +140,12 @@ def test_after_ten_thousand_commits(lake: Lake) -> None:
             most_files = max(most_files, scrape(lake.broker)['chronik_table_files{topic="t"}'])
     table = lake.table("t")
     size = len(newest()) + sum(it.manifest_length for it in table.current_snapshot().manifests(table.io))
-    print(f"\n{commits} commits: {most_files:.0f} files at most, and {size / 1e3:.0f} kB of metadata and manifests")
+    record_property(f"{commits} commits", f"{most_files:.0f} files at most, and {size / 1e3:.0f} kB of metadata")
     assert most_files < 50 and size < 1e6 and len(lake.rows("t")) == commits
 
 
-def test_the_latency_of_produce(request: pytest.FixtureRequest) -> None:
+@pytest.mark.alone
+def test_the_latency_of_produce(request: pytest.FixtureRequest, record_property) -> None:
     """Rounds with and without a table take turns, at 10,000 records a second.
 
     Each has a commit. All files are in memory, because the p99 of a shared disk varies tenfold from round to round.
@@ -166,5 +169,5 @@ def test_the_latency_of_produce(request: pytest.FixtureRequest) -> None:
         set_config(lake.bootstrap, topic, {"chronik.table.enable": None})
         p99s[has_table].append(round(statistics.quantiles(waits, n=100)[-1] * 1e3, 2))
     without, beside = map(statistics.median, p99s.values())
-    print(f"\np99 of produce: {without:.2f} ms without a table {p99s[False]}, {beside:.2f} ms with one {p99s[True]}")
+    record_property("p99", f"{without:.2f} ms without a table {p99s[False]}, {beside:.2f} ms with one {p99s[True]}")
     assert beside <= 1.1 * without or not IS_FULL
