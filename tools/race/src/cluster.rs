@@ -290,6 +290,13 @@ impl<'a> Cluster<'a> {
 
 impl Drop for Cluster<'_> {
     fn drop(&mut self) {
+        // A demotion can explain a failed run or an odd figure, and the logs go with the folder.
+        for node in &self.nodes {
+            let log = fs::read_to_string(node.folder.join("server.log")).unwrap_or_default();
+            for line in log.lines().filter(|it| it.contains(" is demoted (")) {
+                eprintln!("  log of node {}: {line}", node.address.id);
+            }
+        }
         self.nodes.clear();
         self.mount = None;
         self.volumes.clear();
