@@ -16,8 +16,8 @@ SOAK_S = int(os.environ.get("CHRONIK_SOAK_SECONDS", "180"))
 PARTITIONS = 10
 LOAD = f"--message-count 0 --acks -1 --partitions {PARTITIONS} --concurrency 64"
 RECORD_BYTES = 256
-# What a partition keeps: at 7,000 records/s it has as much within the first quarter of the run. 8 GB in all at most.
-KEPT_BYTES = min(max(SOAK_S * 40_000, 2 << 20), 256 << 20)
+# What a partition keeps: at 3,000 records/s it has as much within the first quarter of the run. 8 GB in all at most.
+KEPT_BYTES = min(max(SOAK_S * 17_000, 2 << 20), 256 << 20)
 # That of a node as it comes.
 JOURNAL = {"chronik.journal.bytes": str(1 << 30)}
 # Flat: the last quarter has at most the second one times the first number, plus the second.
