@@ -10,6 +10,8 @@ from tiers.commands import REPOSITORY, Shell, Timed, Word, on_idle_cores, timed
 
 # Most other tests use librdkafka.
 CLIENT_SUITES = ("java_4_4",)
+# What `cargo test` leaves out. With the server, their libraries are those that are built already.
+TOOLS = ("chronik-hostile", "chronik-race", "chronik-sim", "xtask", "chronik-server")
 LINTING_COMPILER = str(REPOSITORY / ".ci/rustc")
 
 
@@ -20,8 +22,8 @@ def build(shell: Shell) -> None:
             fetched = fetcher.submit(_fetch, shell)
             # Tidy is one of the unit tests.
             shell.run("cargo", "xtask", "check", "format")
-            shell.run("cargo", "test", "--locked", "--no-run", "--quiet")
-            shell.run("cargo", "build", "--locked")
+            shell.run("cargo", "test", "--locked", "--no-run", "--quiet", *tools.ALL_BUT_BENCH)
+            shell.run("cargo", "build", "--locked", *tools.ALL_BUT_BENCH)
             fetched.result()
         finally:
             fetcher.shutdown(cancel_futures=True)
@@ -37,6 +39,7 @@ def tests(shell: Shell) -> None:
     if os.environ.get("CI"):
         chosen.append("--no-skips")
     shell.run("cargo", "test", "--locked", "--quiet")
+    shell.run("cargo", "test", "--locked", "--quiet", *(f"--package={it}" for it in TOOLS))
     with on_idle_cores(*_lints_of_the_bench()):
         shell.run(*tools.pytest(*chosen, "tests"))
 

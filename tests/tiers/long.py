@@ -30,13 +30,13 @@ def lints(shell: Shell) -> None:
 def unit(shell: Shell) -> None:
     """`cargo test` as in the gate, with the slow tests and more crashes. Then the tests of the load generator."""
     settings = ("CHRONIK_TRACES=3", f"RUSTC_WORKSPACE_WRAPPER={LINTING_COMPILER}")
-    shell.run("env", *settings, "cargo", "test", "--locked", "--quiet", "--", "--include-ignored")
+    shell.run("env", *settings, "cargo", "test", "--locked", "--quiet", *tools.ALL_BUT_BENCH, "--", "--include-ignored")
     shell.run("cargo", "test", "--locked", "--quiet", *tools.BENCH)
 
 
 def build_simulations(shell: Shell) -> None:
     """The programs that `simulations` needs."""
-    shell.run("cargo", "build", "--locked", "--profile=sim", "--bin=chronik-sim")
+    shell.run("cargo", "build", "--locked", "--profile=sim", *tools.ALL_BUT_BENCH, "--bin=chronik-sim")
     tools.dev_programs(shell, "chronik-hostile")
 
 

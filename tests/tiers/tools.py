@@ -16,7 +16,9 @@ REQUIREMENTS = REPOSITORY / "tests/requirements.txt"
 CONSOLE = REPOSITORY / "features/console/web"
 # What pytest ends with when it has selected no test.
 NO_TESTS = 5
-# The load generator needs librdkafka, so it is no default member. With the server it has the features that clippy sees.
+# The load generator's librdkafka needs a C++ compiler and make, and changes the features of what the server uses.
+ALL_BUT_BENCH = ("--workspace", "--exclude=chronik-bench")
+# With the server it has the features that clippy sees.
 BENCH = ("-p", "chronik-bench", "-p", "chronik-server", "--bin", "chronik-bench")
 # With this `--version` names the commit that was last compiled, so that a new commit alone does not repeat the LTO.
 LAST_COMPILED = ("env", "SOURCE_COMMIT=")
@@ -120,7 +122,7 @@ def from_conda_forge(shell: Shell, folder: str, package: str, program: str) -> P
 
 def dev_programs(shell: Shell, *names: str) -> None:
     """Builds these programs with overflow checks. They share every library with `cargo test`."""
-    shell.run("cargo", "build", "--locked", *(f"--bin={name}" for name in names))
+    shell.run("cargo", "build", "--locked", *ALL_BUT_BENCH, *(f"--bin={name}" for name in names))
 
 
 def dev_bench(shell: Shell) -> None:
@@ -130,8 +132,8 @@ def dev_bench(shell: Shell) -> None:
 
 def release_programs(shell: Shell) -> None:
     """The server as `cargo run --release` builds it, the reference server and the load generator."""
-    shell.run("cargo", "build", "--locked", "--release", "--bin=chronik-server", "--bin=chronik-reference")
-    shell.run("cargo", "build", "--locked", "--release", *BENCH)
+    for chosen in ((*ALL_BUT_BENCH, "--bin=chronik-server", "--bin=chronik-reference"), BENCH):
+        shell.run("cargo", "build", "--locked", "--release", *chosen)
 
 
 def packages(shell: Shell) -> None:

@@ -31,7 +31,14 @@ usage: cargo xtask <command>
   race [OPTION...]    Chronik beside Apache Kafka on this machine; `race --help` has the options";
 
 /// The race is a program of its own, so that this one stays quick to compile.
-const RACE: &[&str] = &["run", "--quiet", "--locked", "--bin=chronik-race", "--"];
+const RACE: &[&str] = &[
+    "run",
+    "--quiet",
+    "--locked",
+    "-pchronik-race",
+    "--bin=chronik-race",
+    "--",
+];
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();

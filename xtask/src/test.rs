@@ -10,6 +10,8 @@ use crate::tidy;
 
 /// It has every dependency whose features differ between crates.
 const SERVER: &str = "chronik-server";
+/// The server and the tools. The load generator's librdkafka would change the features of what the server uses.
+pub(crate) const ALL_BUT_BENCH: &[&str] = &["--workspace", "--exclude=chronik-bench"];
 
 /// Runs the tests of a crate, such as `shard`, whose names contain one of `filters`.
 pub(crate) fn run(name: &str, filters: &[&str]) -> Result<(), String> {
@@ -65,7 +67,7 @@ fn ask_cargo(args: &[&str]) -> Result<String, String> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{SERVER, ask_cargo};
+    use super::{ALL_BUT_BENCH, SERVER, ask_cargo};
 
     /// Each package that such a build has, with its features.
     fn features(selection: &[&str]) -> BTreeSet<String> {
@@ -77,7 +79,8 @@ mod tests {
 
     #[test]
     fn the_server_alone_has_the_features_of_cargo_test() {
-        let (server, all) = (features(&["-p", SERVER, "--edges=no-dev"]), features(&[]));
+        let server = features(&["-p", SERVER, "--edges=no-dev"]);
+        let all = features(ALL_BUT_BENCH);
         let others: Vec<_> = server.difference(&all).collect();
         assert!(
             others.is_empty(),

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::str::FromStr;
 
+use crate::test::ALL_BUT_BENCH;
 use crate::tidy;
 
 /// A deliberate bug.
@@ -79,7 +80,8 @@ pub(super) struct Simulator {
 impl Simulator {
     /// Builds it, and moves it from the place of the usual simulator.
     pub(super) fn build() -> Result<Self, String> {
-        cargo_with_mutants(&["build", "--locked", "--bin", "chronik-sim"])?;
+        let build = ["build", "--locked", "--bin=chronik-sim"];
+        cargo_with_mutants(&[&build[..], ALL_BUT_BENCH].concat())?;
         let built = target_folder().join("debug/chronik-sim");
         let program = built.with_file_name("chronik-sim-mutants");
         fs::copy(&built, &program)

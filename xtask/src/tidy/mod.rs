@@ -1,7 +1,7 @@
 //! The repository's own rules: what neither the compiler nor clippy can hold.
 //!
 //! A rule is a function from the [`Workspace`] to the problems it found. The same rules run as a
-//! test of this crate, so `cargo test` holds them too.
+//! test of this crate, so the gate holds them too.
 
 mod edges;
 mod links;
