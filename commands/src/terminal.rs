@@ -71,7 +71,7 @@ impl Confirmation {
     /// Shows the plan, and carries it out unless this is a dry run or a person declines after the `warning`.
     ///
     /// # Errors
-    /// Those of [`Prompt::ask`] and of `act`.
+    /// [`ClientError::No`] if the person declines, and those of the terminal and of `act`.
     pub fn run(
         self,
         prompt: Option<Prompt<'_>>,

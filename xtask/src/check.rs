@@ -55,7 +55,13 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "doc",
-        action: Action::Cargo(&["doc", "--locked", "--workspace", "--no-deps"]),
+        action: Action::Cargo(&[
+            "doc",
+            "--locked",
+            "--workspace",
+            "--no-deps",
+            "--keep-going",
+        ]),
         hint: "mend the links and code blocks named above",
     },
 ];

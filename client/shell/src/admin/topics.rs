@@ -44,7 +44,7 @@ pub fn create(client: &mut Client, names: &[TopicName], new: &NewTopic) -> Clien
 /// Creates one topic, or only asks whether the cluster would.
 ///
 /// # Errors
-/// Those of [`Client::call`], and [`ClientError::Refused`].
+/// Those of [`Client::call`], and [`crate::ClientError::Refused`].
 pub fn create_one(
     client: &mut Client,
     name: &TopicName,

@@ -15,7 +15,7 @@ impl Cluster {
     /// Sends a request of the API Mirror once.
     ///
     /// # Errors
-    /// Those of [`Self::call`], with [`Failure::Unsupported`] from a cluster that is no Chronik; [`Failure::Refused`] if the whole
+    /// Those of the connection, with [`Failure::Unsupported`] from a cluster that is no Chronik; [`Failure::Refused`] if the whole
     /// request has failed.
     pub async fn mirror(
         &self,
