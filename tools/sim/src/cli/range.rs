@@ -14,6 +14,15 @@ use super::{RangeArgs, check};
 
 /// From so many seeds on, with all faults, everything has to have happened.
 const ENOUGH_SEEDS: u64 = 400;
+/// With some options only one seed in 100 or 200 moves these counters, so a range of the usual size can miss them by chance.
+const RARE: [&str; 5] = [
+    "aside-slow-answers",
+    "crashes-between-raise-and-mark",
+    "elections-stuck",
+    "recoveries-rebuilt",
+    "share-offsets-deleted",
+];
+const ENOUGH_SEEDS_FOR_RARE: u64 = 2_000;
 /// Failures that are told while a range runs; the rest is counted.
 const TOLD: usize = 20;
 
@@ -55,6 +64,7 @@ pub(super) fn run(args: &RangeArgs, draw: &dyn Seeded, seeds: Range<u64>) -> boo
         Vec::new()
     };
     missing.retain(|name| !draw.impossible().contains(name));
+    missing.retain(|name| count >= ENOUGH_SEEDS_FOR_RARE || !RARE.contains(name));
     if args.json {
         println!("{}", tally.json(wall, is_coverage_checked));
         return tally.failures.is_empty() && missing.is_empty();
