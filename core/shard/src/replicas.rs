@@ -130,7 +130,10 @@ impl Replicas {
                 .is_none_or(|log| log.mode == Mode::Journaled);
             let slot = match recovered {
                 Some(log) => {
+                    // Without one the log takes all its records for committed. A leader without followers clears it (rule J19).
+                    let high_watermark = log.high_watermark();
                     let slot = self.store.adopt(log);
+                    self.store.set_high_watermark(slot, high_watermark);
                     self.store.configure(slot, config);
                     slot
                 }
@@ -280,5 +283,35 @@ impl Replicas {
         for partition in self.partitions.iter_mut().flatten() {
             partition.refuse_waiting(error, out);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::{LogId, Now, Offset};
+    use chronik_storage::checkpoint::{LogCheckpoint, Vote};
+    use chronik_test_cluster::Cluster;
+
+    use super::{PartitionLog, log_config};
+    use crate::testing::{config, first_partition, whole_view};
+    use crate::{Shard, ShardOutputs};
+
+    #[test]
+    fn a_recovered_log_has_a_high_watermark_unless_it_is_the_only_replica() {
+        let check = |replicas: &[i32], expected: Option<Offset>| {
+            let mut cluster = Cluster::with_failover();
+            cluster.create_on("t", &[replicas], &[("min.insync.replicas", "1")]);
+            let topic = cluster.view.image.topic_by_name("t").unwrap().id;
+            let partition = first_partition(topic);
+            let settings = log_config(cluster.view.topic_config(topic));
+            let log = PartitionLog::new(LogId(1), partition, "t".into(), settings);
+            let mut shard = Shard::new(config(), vec![log], Vote::default());
+            let mut out = ShardOutputs::default();
+            shard.step(Now::default(), whole_view(&cluster.view), &mut out);
+            let (log, _) = shard.committed_log(partition).unwrap();
+            assert_eq!(LogCheckpoint::of(log).high_watermark, expected);
+        };
+        check(&[2, 1], Some(Offset::ZERO));
+        check(&[1], None);
     }
 }
