@@ -86,7 +86,11 @@ impl Case {
         } else if self == Self::TwoReplicas {
             (3, 2)
         } else {
-            (pick(rng, &[3, 3, 3, 5]), 3)
+            match pick(rng, &[3, 3, 3, 5]) {
+                // With fewer replicas the slow link may carry no records.
+                5 if self == Self::OneSlowLink => (5, 5),
+                brokers => (brokers, 3),
+            }
         };
         let mut setup = steady::setup(seed, brokers, replicas);
         let min_isr = pick(rng, &[1, 2]);
