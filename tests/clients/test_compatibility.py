@@ -69,6 +69,9 @@ def test_only_a_listed_error_of_a_listed_library_and_check_is_repeated():
     assert not is_listed("sarama", "group-of-two", "waited for 9 records: got 8, trouble: connect: connection refused")
     assert not is_listed("kafka_python", "group-of-two", "waiting for 1 members to share 4 partitions after a join")
     assert is_listed("kafkajs", "admin-delete-records", "Cannot read properties of undefined (reading 'some')")
+    twice = '"a" was consumed 2 times: partition 0 offset 25 by member 1{},partition 0 offset 25 by member 2'
+    assert is_listed("kafkajs", "group-of-two", twice.format(" (revoked before its commit)"))
+    assert not is_listed("kafkajs", "group-of-two", twice.format(""))
     assert not is_listed("sarama", "idempotent-producer", "produce records 0 to 49: connect: connection refused")
     assert not is_listed("rdkafka", "admin-groups", "Commit failed: Broker: Not coordinator")
     assert is_listed("franz_go", "admin-groups", "the group is not listed")

@@ -66,6 +66,27 @@ UNRETRIED = (
         "`deleteTopicRecords` throws a TypeError if the old leader is gone.",
     ),
     Unretried(
+        "KafkaJS",
+        "kafkajs",
+        ".*",
+        "^Closed connection$",
+        "An admin call fails if its node stops before it has read the request.",
+    ),
+    Unretried(
+        "KafkaJS",
+        "kafkajs",
+        "group-of-two",
+        r"was consumed 2 times: .*\(revoked before its commit\)",
+        "A member joins anew when a leader moves, and can give up a partition before its handler has committed.",
+    ),
+    Unretried(
+        "KafkaJS",
+        "kafkajs",
+        ".*group.*",
+        r"owns \[\], trouble: Broker \d not found in the cached metadata",
+        "A commit does not follow a new coordinator. The consumer crashes, and can be slow to start again.",
+    ),
+    Unretried(
         "kafka-python 2.0, kafka-go, Sarama",
         "kafka_python_old|kafka_go|sarama",
         ".*",

@@ -31,11 +31,11 @@ func share(t *T, protocol Protocol) {
 
 	early := fill(t, topic, "alone", sharedPartitions)
 	first := t.join(options)
-	t.waitSettled(sharedPartitions, first)
+	t.waitSettled("a join", sharedPartitions, first)
 	once(t, t.waitRecords(len(early), []int{0}, first), early, string(protocol)+", alone")
 
 	second := t.join(options)
-	t.waitSettled(sharedPartitions, first, second)
+	t.waitSettled("a join", sharedPartitions, first, second)
 	before := []int{len(first.seen()), len(second.seen())}
 	shared := fill(t, topic, "shared", sharedPartitions)
 	got := t.waitRecords(len(shared), before, first, second)
@@ -45,7 +45,7 @@ func share(t *T, protocol Protocol) {
 	}
 
 	t.Must(second.close(), "the second member leaves")
-	t.waitSettled(sharedPartitions, first)
+	t.waitSettled("a member has left", sharedPartitions, first)
 	before = []int{len(first.seen())}
 	last := fill(t, topic, "alone again", sharedPartitions)
 	once(t, t.waitRecords(len(last), before, first), last, string(protocol)+", alone again")
@@ -125,7 +125,7 @@ func checkFencedMember(t *T) {
 		Group: t.NewName("g"), Topic: topic, Instance: "the-one", Protocol: t.Protocols()[0],
 	}
 	first := t.join(options)
-	t.waitSettled(1, first)
+	t.waitSettled("a join", 1, first)
 	second := t.join(options)
 	// A client that does not act on its heartbeats meets the fence when it commits.
 	fill(t, topic, "after", 1)

@@ -159,9 +159,10 @@ func (t *T) waitRecords(count int, before []int, members ...*running) [][]Record
 }
 
 // waitSettled returns when the members own all partitions, each one of them at least one, and none twice.
-func (t *T) waitSettled(partitions int, members ...*running) {
+func (t *T) waitSettled(after string, partitions int, members ...*running) {
 	var all []int32
-	t.Until(fmt.Sprintf("%d members to share %d partitions", len(members), partitions), settleTime, func() (bool, error) {
+	what := fmt.Sprintf("%d members to share %d partitions after %s", len(members), partitions, after)
+	t.Until(what, settleTime, func() (bool, error) {
 		all = nil
 		everyone := true
 		for _, member := range members {

@@ -21,6 +21,8 @@ const PATIENCE = { initialRetryTime: 100, maxRetryTime: 500, retries: 60 };
 const HASTE = { initialRetryTime: 50, maxRetryTime: 100, retries: 2 };
 const DEFAULT_RETRY = { initialRetryTime: 300, maxRetryTime: 30_000, retries: 5 };
 const REBALANCE_TIMEOUT_MS = 10_000;
+// More than a topic has partitions, so that no batch waits for its handler with its partition not yet paused.
+const BATCHES_AT_ONCE = 16;
 
 // The library brings gzip only.
 CompressionCodecs[CompressionTypes.Snappy] = SnappyCodec;
@@ -36,6 +38,22 @@ const CODECS = {
   lz4: CompressionTypes.LZ4,
   zstd: CompressionTypes.ZSTD,
 };
+
+/**
+ * Pauses a partition while its batch is handled. Otherwise the library fetches the same batch from a new leader
+ * meanwhile, and can deliver it twice.
+ */
+function pausing(eachBatch) {
+  return async ({ batch, pause, resolveOffset }) => {
+    const resume = pause();
+    try {
+      await eachBatch({ batch });
+      resolveOffset(batch.lastOffset());
+    } finally {
+      resume();
+    }
+  };
+}
 
 class KafkaJs extends Library {
   name = 'kafkajs';
@@ -87,7 +105,10 @@ class KafkaJs extends Library {
     await consumer.subscribe({ topics: [topic], fromBeginning });
     // Commits are up to the checks.
     const start = consumer.run.bind(consumer);
-    consumer.run = (handlers) => start({ ...handlers, autoCommit: false });
+    consumer.run = ({ eachMessage, eachBatch }) => {
+      const batches = { eachBatch: pausing(eachBatch), partitionsConsumedConcurrently: BATCHES_AT_ONCE };
+      return start({ ...(eachBatch ? batches : { eachMessage }), autoCommit: false });
+    };
   }
 
   ownership(consumer, topic) {

@@ -17,6 +17,7 @@ class Member {
   trouble = null;
 
   constructor(library, { group, topic, protocol = 'eager', instance }) {
+    this.group = group;
     this.topic = topic;
     const onFailure = (error) => {
       this.failed ??= error;
@@ -35,13 +36,16 @@ class Member {
 
   async consume(batch) {
     const { topic, partition } = batch;
+    const next = Number(batch.lastOffset()) + 1;
     try {
-      await this.library.commit(this.consumer, { topic, partition, offset: String(Number(batch.lastOffset()) + 1) });
+      await this.library.commit(this.consumer, { topic, partition, offset: String(next) });
     } catch (error) {
       this.trouble = error;
-      throw error;
+      // A coordinator that moves answers with an error, also if it has replicated the commit.
+      if (await this.library.committed(this.group, topic, partition) !== next) throw error;
     }
-    this.records.push(...batch.messages.map((message) => recordOf(partition, message)));
+    const revoked = !this.owned().includes(partition);
+    this.records.push(...batch.messages.map((message) => ({ ...recordOf(partition, message), revoked })));
   }
 
   /** Leaves the group. */
@@ -70,8 +74,8 @@ async function waitRecords(count, members, before = members.map(() => 0)) {
 }
 
 /** Resolves when the members own all partitions, each one of them at least one, and none twice. */
-async function waitSettled(count, members) {
-  await waitUntil(`${members.length} members to share ${count} partitions`, SETTLE_MS, () => {
+async function waitSettled(count, members, after = 'a join') {
+  await waitUntil(`${members.length} members to share ${count} partitions after ${after}`, SETTLE_MS, () => {
     const owned = members.map((member) => member.owned());
     const all = owned.flat();
     if (owned.every((each) => each.length > 0) && all.length === count && new Set(all).size === count) return true;
@@ -104,8 +108,9 @@ async function fill(library, topic, label, partitions) {
 function once(records, expected, what) {
   const places = new Map(expected.map((value) => [value, []]));
   for (const [member, part] of records.entries()) {
-    for (const { value, partition, offset } of part) {
-      const place = `partition ${partition} offset ${offset} by member ${member + 1}`;
+    for (const { value, partition, offset, revoked } of part) {
+      const late = revoked ? ' (revoked before its commit)' : '';
+      const place = `partition ${partition} offset ${offset} by member ${member + 1}${late}`;
       places.set(String(value), [...(places.get(String(value)) ?? []), place]);
     }
   }
@@ -146,7 +151,7 @@ async function share(library, cleanup, protocol) {
   if (got.some((part) => part.length === 0)) throw new Error(`${protocol}: one of two members consumed everything`);
 
   await second.close();
-  await waitSettled(PARTITIONS, [first]);
+  await waitSettled(PARTITIONS, [first], 'a member has left');
   const beforeLast = [first.records.length];
   const last = await fill(library, topic, 'alone again', PARTITIONS);
   once(await waitRecords(last.length, [first], beforeLast), last, `${protocol}, alone again`);

@@ -24,11 +24,11 @@ pub fn share(session: &Session, protocol: &str) -> Outcome {
     let config = member_config(session, &session.name("g"), &[("group.protocol", protocol)]);
     let early = fill(session, &topic, "alone", PARTITIONS)?;
     let first = Running::join(&config, &topic)?;
-    wait_settled(&[&first])?;
+    wait_settled(&[&first], "a join")?;
     wait_records(&[&first], early.len())?;
 
     let second = Running::join(&config, &topic)?;
-    wait_settled(&[&first, &second])?;
+    wait_settled(&[&first, &second], "a join")?;
     let before = [first.count(), second.count()];
     let sent = fill(session, &topic, "shared", PARTITIONS)?;
     wait_records(&[&first, &second], before[0] + before[1] + sent.len())?;
@@ -39,7 +39,7 @@ pub fn share(session: &Session, protocol: &str) -> Outcome {
     assert_once(&parts.concat(), &sent, "shared by two")?;
 
     second.close()?;
-    wait_settled(&[&first])?;
+    wait_settled(&[&first], "a member has left")?;
     let before = first.count();
     let last = fill(session, &topic, "alone again", PARTITIONS)?;
     wait_records(&[&first], before + last.len())?;
@@ -230,8 +230,8 @@ fn fill(session: &Session, topic: &str, label: &str, partitions: i32) -> Outcome
 }
 
 /// Returns when the members own all partitions, each of them at least one, and none twice.
-fn wait_settled(members: &[&Running]) -> Outcome {
-    wait_for(&format!("{} members to share {PARTITIONS} partitions", members.len()), || {
+fn wait_settled(members: &[&Running], after: &str) -> Outcome {
+    wait_for(&format!("{} members to share {PARTITIONS} partitions after {after}", members.len()), || {
         check(members)?;
         let owned: Vec<BTreeSet<i32>> = members.iter().map(|one| one.owned()).collect();
         let mut all: Vec<i32> = owned.iter().flatten().copied().collect();
