@@ -1,6 +1,7 @@
 """What tables cost and how quick they are, beside a loop of confluent-kafka, fastavro and pyiceberg.
 
 CHRONIK_TABLE_SIZE=0.02 makes a fiftieth of the work, and checks no goal of speed.
+CHRONIK_TABLE_COMMITS is the number of commits after which a table must still be small.
 """
 
 import io
@@ -31,6 +32,7 @@ pytestmark = pytest.mark.chronik_only
 
 SIZE = float(os.environ.get("CHRONIK_TABLE_SIZE", "1"))
 IS_FULL = SIZE >= 1
+COMMITS = int(os.environ.get("CHRONIK_TABLE_COMMITS", "2000"))
 ITEMS = {"type": "array", "items": record("Item", sku="string", count="int", price="double")}
 ORDER = record(
     id="long", customer="string", status="string", total="double", paid="boolean", note=["null", "string"], items=ITEMS
@@ -126,11 +128,11 @@ def test_from_acknowledgement_to_query(lake: Lake, record_property) -> None:
 
 
 @pytest.mark.slow
-def test_after_ten_thousand_commits(lake: Lake, record_property) -> None:
+def test_after_many_commits(lake: Lake, record_property) -> None:
     values = orders(lake.avro("t", ORDER))
     lake.create("t", {"chronik.table.lag.ms": "0"})
     lake.settle("t")
-    producer, commits, most_files = new_producer(lake.bootstrap, {"linger.ms": 0}), int(10_000 * SIZE), 0.0
+    producer, commits, most_files = new_producer(lake.bootstrap, {"linger.ms": 0}), int(COMMITS * SIZE), 0.0
     folder = lake.folder("t") / "metadata"
     newest = lambda: (folder / f"v{(folder / 'version-hint.text').read_text()}.metadata.json").read_text()
     for rows in range(1, commits + 1):

@@ -17,6 +17,7 @@ LONGEST_CHAOS_MINUTES = 120
 ROUNDS = {
     "tests/mirror/test_cutover.py::test_promotions_with_kills_lose_and_double_nothing": "CHRONIK_PROMOTIONS=100",
     "tests/table/test_table_kills.py": "CHRONIK_TABLE_FAULTS=200",
+    "tests/table/test_table_speed.py::test_after_many_commits": "CHRONIK_TABLE_COMMITS=10000",
 }
 
 
@@ -53,7 +54,7 @@ def chaos(minutes: int, shell: Shell) -> None:
 
 
 def rounds(shell: Shell) -> None:
-    """Tests with real kills, at their full length."""
+    """Tests that repeat kills or commits, at their full length."""
     for prepare in (tools.venv, tools.kafka_jars, tools.release_programs, tools.table_readers):
         prepare(shell)
     shell.run("env", *ROUNDS.values(), *tools.pytest("--build=release", "--no-skips", *ROUNDS))
