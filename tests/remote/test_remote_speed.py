@@ -27,13 +27,15 @@ from support.tools import require_tool
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 
 DELAY_S = 0.05
+INTERVAL_MS = 500
 SIZE = int(os.environ.get("CHRONIK_BACKLOG_MIB", "256")) << 20
 RECORD_BYTES = 1 << 14
 RECORDS = SIZE // RECORD_BYTES
 
 
 class Passed(NamedTuple):
-    method: str
+    # A method, or "catalog" for any request about that: those grow with time, and not with bytes.
+    kind: str
     size: int
 
 
@@ -46,8 +48,8 @@ class Proxy(http.server.ThreadingHTTPServer):
         # A listing counts as a PUT, which is its price.
         self.passed: list[Passed] = []
 
-    def count(self, method: str, since: int) -> int:
-        return sum(it.method == method for it in self.passed[since:])
+    def count(self, kind: str, since: int) -> int:
+        return sum(it.kind == kind for it in self.passed[since:])
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -66,7 +68,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.store.request(self.command, self.path, body or None, dict(self.headers))
         answer = self.store.getresponse()
         content = answer.read()
-        self.server.passed.append(Passed("PUT" if "?" in self.path else self.command, len(content)))
+        kind = "catalog" if "catalog" in self.path else "PUT" if "?" in self.path else self.command
+        self.server.passed.append(Passed(kind, len(content)))
         self.send_response_only(answer.status)
         for name, value in answer.getheaders():
             if name.lower() not in ("content-length", "transfer-encoding"):
@@ -109,11 +112,13 @@ def read(broker: Broker, offset: int, end: int) -> float:
         return time.monotonic() - began
 
 
-def test_the_requests_and_the_speed_of_a_distant_store(start_broker, proxy):
-    intervals = {"remote.log.manager.task.interval.ms": "500", "log.retention.check.interval.ms": "500"}
+def test_the_requests_and_the_speed_of_a_distant_store(start_broker, proxy, record_property):
+    intervals = {f"{it}.interval.ms": str(INTERVAL_MS) for it in ("remote.log.manager.task", "log.retention.check")}
     broker = start_broker(intervals | {"chronik.remote.url": "s3://speed/cluster"})
     create_topic(broker.bootstrap, "long", 1, {"remote.storage.enable": "true", "remote.log.copy.disable": "true"})
     Flow(broker.bootstrap, "long", 1, RECORD_BYTES, batch_size=1 << 17).write(SIZE)
+    # SeaweedFS holds its first conditional PUT for 20 s. That follows a listing.
+    wait_until("the first catalog", PATIENCE_S, lambda: proxy.count("catalog", 0) > 1)
 
     written_at, began = len(proxy.passed), time.monotonic()
     configure(broker.bootstrap, "--topic", "long", "remote.log.copy.disable=false")
@@ -134,11 +139,14 @@ def test_the_requests_and_the_speed_of_a_distant_store(start_broker, proxy):
     replay = SIZE / read(broker, 0, RECORDS)
     gets = proxy.count("GET", read_at) * (1 << 30) / SIZE
     loaded = sum(it.size for it in proxy.passed[read_at:]) / SIZE
+    of_catalog = proxy.count("catalog", written_at) / (time.monotonic() - began) * INTERVAL_MS / 1e3
 
-    print(f"\nfirst record of a partition: {times[0] * 1e3:.0f} ms, {rows[0]} GETs")
-    print(f"first record at a further offset, p50: {statistics.median(times[1:]) * 1e3:.0f} ms, {min(rows)} GET")
-    print(f"upload of a backlog: {upload / 1e6:.0f} MB/s; for each GiB {puts:.0f} PUTs and {proofs:.0f} GETs")
-    print(f"replay: {replay / 1e6:.0f} MB/s; for each GiB {gets:.0f} GETs; {loaded:.2f} bytes loaded for each byte")
+    record_property("first record of a partition", f"{times[0] * 1e3:.0f} ms, {rows[0]} GETs")
+    record_property("first record at a further offset, p50", f"{statistics.median(times[1:]) * 1e3:.0f} ms")
+    record_property("upload", f"{upload / 1e6:.0f} MB/s; for each GiB {puts:.0f} PUTs and {proofs:.0f} GETs")
+    record_property("replay", f"{replay / 1e6:.0f} MB/s; for each GiB {gets:.0f} GETs and {loaded:.2f} GiB loaded")
+    record_property("requests about the catalog in each interval", f"{of_catalog:.1f}")
     # A GET that is late is sent a second time.
     assert (rows[0] <= 3, statistics.median(rows)) == (True, 1)
-    assert (puts < 128, proofs < 128, gets < 300, loaded < 1.3) == (True,) * 4
+    assert puts < 100 and proofs < 100 and of_catalog < 6
+    assert gets < 300 and loaded < 1.3

@@ -4,6 +4,7 @@ import base64
 import io
 import json
 import resource
+import statistics
 from collections.abc import Callable
 
 import fastavro
@@ -19,7 +20,7 @@ from support.deadline import PATIENCE_S
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 
-DISTINCT, ROUNDS = 5_000, 3
+DISTINCT, ROUNDS = 5_000, 7
 # The topics grow until a scan of JSON takes so long that the start of the command does not count.
 ENOUGH_S, MOST_RECORDS = 0.2, 1_280_000
 RARE = "customer.id:4711"
@@ -110,7 +111,9 @@ def test_the_speed_of_a_scan_for_a_field_beside_json(new_broker, record_property
             assert producer.flush(PATIENCE_S) == 0
             records += DISTINCT
     for query, most in QUERIES.items():
-        least = {it: min(cpu_seconds(broker.bootstrap, it, query, records) for _ in range(ROUNDS)) for it in values}
-        figures = ", ".join(f"{topic} {seconds * 1e9 / records:.0f} ns" for topic, seconds in least.items())
+        # A shared core changes its speed from second to second, so the topics take turns and all rounds count.
+        rounds = [{it: cpu_seconds(broker.bootstrap, it, query, records) for it in values} for _ in range(ROUNDS)]
+        mean = {it: statistics.mean(one[it] for one in rounds) for it in values}
+        figures = ", ".join(f"{topic} {seconds * 1e9 / records:.0f} ns" for topic, seconds in mean.items())
         record_property(f"CPU for each record of a scan for {query}", figures)
-        assert max(least["avro"], least["protobuf"]) < most * least["json"], figures
+        assert max(mean["avro"], mean["protobuf"]) < most * mean["json"], figures
