@@ -174,4 +174,4 @@ def test_the_latency_of_produce(request: pytest.FixtureRequest, record_property)
     record_property("p99", f"{without:.2f} ms without a table {p99s[False]}, {beside:.2f} ms with one {p99s[True]}")
     # The goal is a tenth more at most, and equal rounds differ by as much. So this is a rank test over all pairs.
     slower = statistics.mean(one > 1.1 * other for one in p99s[True] for other in p99s[False])
-    assert slower <= 0.75 or not IS_FULL, p99s
+    assert slower <= 2 / 3 or not IS_FULL, p99s
