@@ -4,19 +4,20 @@ They stand some 20 % above what was counted when they were set: who makes the se
 """
 
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 
-from floor.counting import per_record
+from floor.counting import Counts, per_record
 from support.harness import program
 from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 
-# Instructions of the default release build for each of `dist`, at most.
-OF_DIST = 1.1
-# Instructions of the static build for each of `dist`, at most.
-STATIC_OF_DIST = 1.1
+# Instructions of the default release build for each of the packages' static program, which has LTO, at most.
+RELEASE_OF_STATIC = 1.1
+# The reverse, at most. A static libc must not cost much more than LTO saves.
+STATIC_OF_RELEASE = 1.05
 
 
 @dataclass(frozen=True)
@@ -40,33 +41,27 @@ CEILINGS = {
 }
 
 
+def release_and_static(root: Path, few: int, many: int, *load: str | int) -> list[Counts]:
+    """What a record costs each of the two builds."""
+    require_tool("valgrind")
+    return [per_record(root / it, program("chronik-server", it), few, many, *load) for it in ("release", "static")]
+
+
 @pytest.mark.parametrize("ceiling", CEILINGS.values(), ids=CEILINGS.keys())
 def test_a_request_costs_no_more(tmp_path, record_property, request, ceiling: Ceiling):
-    require_tool("valgrind")
-    cost, dist = (
-        per_record(tmp_path / build, program("chronik-server", build), ceiling.few, ceiling.many, *ceiling.load)
-        for build in ("release", "dist")
-    )
-    share = cost.instructions / dist.instructions
-    figures = f"{cost.instructions:,.0f} instructions, {share:.2f} of dist, {cost.allocations:.1f} allocations"
+    cost, static = release_and_static(tmp_path, ceiling.few, ceiling.many, *ceiling.load)
+    share = cost.instructions / static.instructions
+    figures = f"{cost.instructions:,.0f} instructions, {share:.2f} of static, {cost.allocations:.1f} allocations"
     record_property(f"a Produce, {request.node.callspec.id}", figures)
     assert cost.instructions <= ceiling.instructions
     assert cost.allocations <= ceiling.allocations
-    assert share <= OF_DIST, "a small function of the hot path may lack #[inline]"
+    assert share <= RELEASE_OF_STATIC, "a small function of the hot path may lack #[inline]"
+    assert 1 / share <= STATIC_OF_RELEASE
 
 
-# A libc shows in system calls, and in how it copies and compares bytes. Each load has its few and many records.
-STATIC_LOADS = {name: (ceiling.few, ceiling.many, *ceiling.load) for name, ceiling in CEILINGS.items()} | {
-    "batches of 64 KiB": (20_000, 220_000, "--connections", 4, "--pipeline", 4, "--batch-size", 65_536)
-}
-
-
-@pytest.mark.parametrize("load", STATIC_LOADS.values(), ids=STATIC_LOADS.keys())
-def test_the_static_program_costs_no_more(tmp_path, record_property, request, load: tuple):
-    require_tool("valgrind")
-    static, dist = (
-        per_record(tmp_path / build, program("chronik-server", build), *load).instructions
-        for build in ("static", "dist")
-    )
-    record_property(f"static, {request.node.callspec.id}", f"{static:,.0f} instructions, {static / dist:.2f} of dist")
-    assert static / dist <= STATIC_OF_DIST
+def test_large_batches_cost_the_static_program_no_more(tmp_path, record_property):
+    """They show how its libc copies and compares bytes."""
+    load = ("--connections", 4, "--pipeline", 4, "--batch-size", 65_536)
+    release, static = (it.instructions for it in release_and_static(tmp_path, 20_000, 220_000, *load))
+    record_property("static, batches of 64 KiB", f"{static:,.0f} instructions, {static / release:.2f} of release")
+    assert static / release <= STATIC_OF_RELEASE

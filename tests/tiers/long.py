@@ -53,7 +53,7 @@ NEEDS: dict[str, Work] = {
     "console": tools.console_packages,
     "deploy": tools.everything_to_install,
     "ecosystem": tools.ecosystem,
-    "floor": tools.dist_servers,
+    "floor": tools.packages,
     "hostile": lambda shell: tools.dev_programs(shell, "chronik-hostile"),
     "kubernetes": tools.kubernetes,
     "manual": tools.duckdb,

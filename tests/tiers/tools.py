@@ -20,8 +20,6 @@ NO_TESTS = 5
 ALL_BUT_BENCH = ("--workspace", "--exclude=chronik-bench")
 # With the server it has the features that clippy sees.
 BENCH = ("-p", "chronik-bench", "-p", "chronik-server", "--bin", "chronik-bench")
-# With this `--version` names the commit that was last compiled, so that a new commit alone does not repeat the LTO.
-LAST_COMPILED = ("env", "SOURCE_COMMIT=")
 
 
 def pytest(*arguments: Word) -> tuple[Word, ...]:
@@ -138,15 +136,8 @@ def release_programs(shell: Shell) -> None:
 
 def packages(shell: Shell) -> None:
     """The static server in target/static, and its packages in target/packages."""
-    shell.run(*LAST_COMPILED, "deploy/packages/build")
-
-
-def dist_servers(shell: Shell) -> None:
-    """The static server and the usual one of the profile `dist`. They share all libraries."""
-    packages(shell)
-    shell.run(
-        *LAST_COMPILED, "cargo", "build", "--locked", "--profile=dist", "-pchronik-server", "--bin=chronik-server"
-    )
+    # `--version` then names the commit that was last compiled, so that a new commit alone does not repeat the LTO.
+    shell.run("env", "SOURCE_COMMIT=", "deploy/packages/build")
 
 
 def installed_by_cargo(shell: Shell) -> None:
