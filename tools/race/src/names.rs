@@ -78,8 +78,6 @@ named! {
         DeviceSyncUs = "device_sync_us", "bare synced write of 4 KiB, us";
         /// Values of records, divided by the CPU time of all servers.
         MbPerCpuS = "mb_per_cpu_s", "MB per server CPU s";
-        /// Divided by the cores of the machine. Nothing measures it, but docs/reference/benchmarks.json has it.
-        MbPerSPerCore = "mb_per_s_per_core", "MB/s per core";
         /// Before a node becomes sick.
         HealthyP99Ms = "healthy_p99_ms", "healthy p99, ms";
         /// Of the records that are sent when a node has been sick for 3 s.
@@ -144,10 +142,7 @@ impl Subject {
 impl Metric {
     /// Whether it is a rate. All other metrics are times and costs.
     pub(crate) const fn is_more_better(self) -> bool {
-        matches!(
-            self,
-            Self::RecordsPerS | Self::ColdMbPerS | Self::MbPerCpuS | Self::MbPerSPerCore
-        )
+        matches!(self, Self::RecordsPerS | Self::ColdMbPerS | Self::MbPerCpuS)
     }
 
     /// Whether a value of 0 or less is a measurement. Of other metrics it shows that something was not counted.
