@@ -1,4 +1,4 @@
-"""What a request costs the server, counted by callgrind: the same on a busy machine as on an idle one.
+"""What a request costs the server, counted by callgrind, which varies far less than time does.
 
 A server is run twice, with few and with many records; the difference is what the records between cost, without the
 start.

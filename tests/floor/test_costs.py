@@ -1,4 +1,4 @@
-"""Ceilings of what a record may cost. They are counts, so that a busy machine does not change them.
+"""Ceilings of what a record may cost. They are counts, so that the speed of the machine matters little.
 
 They stand some 20 % above what was counted when they were set: who makes the server cheaper lowers them.
 """
@@ -47,6 +47,8 @@ def release_and_static(root: Path, few: int, many: int, *load: str | int) -> lis
     return [per_record(root / it, program("chronik-server", it), few, many, *load) for it in ("release", "static")]
 
 
+# With one in flight, busy cores add up to 15 % of instructions. That is more than the two builds may differ.
+@pytest.mark.alone
 @pytest.mark.parametrize("ceiling", CEILINGS.values(), ids=CEILINGS.keys())
 def test_a_request_costs_no_more(tmp_path, record_property, request, ceiling: Ceiling):
     cost, static = release_and_static(tmp_path, ceiling.few, ceiling.many, *ceiling.load)
