@@ -178,7 +178,8 @@ def test_failed_uploads_do_not_count_for_retention(started, store: FakeS3):
     for _ in range(5):
         add(broker, flow, MB)
     kept = lambda: (flow.acked[0] - edge(broker, "orders", START)) * flow.record_bytes
-    assert watch("retention", kept, lambda size: size <= 5 * MB) >= 3.95 * MB
+    # An object ends with each MB that was added, so retention need not keep more than its size.
+    assert watch("retention", kept, lambda size: size <= 4 * MB) >= 3.95 * MB
     assert_heals(broker, store, flow)
 
 
