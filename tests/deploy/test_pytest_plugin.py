@@ -137,7 +137,7 @@ def test_a_program_without_pytest_outlives_a_node_and_finds_the_server_in_a_targ
     """
     save(user, "plain.py", script)
     do(user, f"{venv}/bin/pip install --no-index --target=packages {package('*.whl')}")
-    shown = "Chronik did not start (exit status 2):\nChronik was not ready within 0 s:"
+    shown = "created topic orders\nChronik did not start (exit status 2):\nChronik was not ready within 0 s:"
     do(user, "PYTHONPATH=packages python -S -W error plain.py", shown)
     do(user, NOTHING_LEFT, shown="", retry="chronik")
 
