@@ -33,6 +33,8 @@ PARTITIONS = 50
 KAFKA_PRODUCER_BYTES = 170
 # After this time without a request, a server has made its last count.
 IDLE_S = 35
+# The metrics count 15 MiB for the program's own data on two cores, of which a server without records takes 9.
+UNUSED_WHEN_IDLE_MIB = 6
 OFFSETS_TOPIC = "__consumer_offsets"
 # The smallest budget keeps few records in memory.
 SETTINGS = SMALL_JOURNAL | {
@@ -165,7 +167,8 @@ def test_the_metrics_add_up_to_the_process_and_doctor_names_the_cause(start_brok
     add(broker, clients_of(broker), count)
     counted = watch("the count", lambda: state_of(broker, kind), lambda it: it >= count)
     assert counted <= count + PARTITIONS
-    accounted, held = true_account(broker)
+    # A server keeps so few sessions that the fixed amount is larger than their memory.
+    accounted, held = true_account(broker, UNUSED_WHEN_IDLE_MIB if kind == "sessions" else 0)
     each = state_of(broker, kind, "bytes") / counted
     record_property(kind, f"{count} of {each:.0f} bytes; {accounted:.0f} of {held:.0f} MiB are accounted for")
     assert cause in findings(broker, "ok")

@@ -14,14 +14,15 @@ def state_of(broker: ChronikBroker, kind: str, measure: str = "entries") -> floa
     return scrape(broker)[f'chronik_state_{measure}{{kind="{kind}"}}']
 
 
-def true_account(broker: ChronikBroker) -> tuple[float, float]:
+def true_account(broker: ChronikBroker, unused_mib: float = 0) -> tuple[float, float]:
     """The MiB that the metrics add up to, and those of the process, once they are within a fifth of each other.
 
+    `unused_mib` is what this server does not need of the fixed amount for the program itself.
     A scrape takes memory for a moment, so there is only one.
     """
     told = scrape(broker)["chronik_memory_accounted_bytes"] / (1 << 20)
     held = lambda: memory_mib(broker.pid, "VmRSS")
-    return told, watch(f"about {told:.0f} MiB", held, lambda it: abs(it - told) < it / 5)
+    return told, watch(f"about {told:.0f} MiB", held, lambda it: abs(it + unused_mib - told) < it / 5)
 
 
 def scrape(broker: ChronikBroker) -> dict[str, float]:
