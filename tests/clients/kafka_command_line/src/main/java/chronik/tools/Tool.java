@@ -1,5 +1,6 @@
 package chronik.tools;
 
+import chronik.harness.Settings;
 import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
@@ -19,7 +20,8 @@ import org.apache.kafka.common.utils.internals.Exit;
  * run when it has ended or is terminated.
  */
 final class Tool {
-    private static final Duration LIMIT = Duration.ofSeconds(40);
+    /** Below the limit of a check, so that a tool that hangs shows its stack. The full profile sends 100 MB. */
+    private static final Duration LIMIT = Duration.ofSeconds(Settings.fromEnvironment().size(40, 160));
     private static final InheritableThreadLocal<Tool> CURRENT = new InheritableThreadLocal<>();
 
     private final ByteArrayOutputStream out = new ByteArrayOutputStream();
