@@ -90,8 +90,10 @@ def test_lists_have_the_figures_of_all_nodes_and_no_partial_sums(five: Cluster):
     for node in five.nodes:
         assert pairs(get(node, "/v1/topics/t/groups")[1]["items"]) == expected
     (topic,) = json_of(five.bootstrap, "topic", "list")
-    page = watch("all sizes", lambda: get(coordinator, "/v1/topics?sort=bytes")[1], lambda it: not it["not_answered"])
-    assert page["items"][0]["now"]["bytes"] == topic["bytes"] > 0
+    assert topic["bytes"] > 0
+    # A node answers from its last sample while that is recent, and the records may be newer.
+    agrees = lambda it: not it["not_answered"] and (it["items"][0]["now"] or {}).get("bytes") == topic["bytes"]
+    watch("all sizes", lambda: get(coordinator, "/v1/topics?sort=bytes")[1], agrees)
 
     lost = next(node for node in five.others(coordinator) if not node.is_controller())
     lost.kill9()
