@@ -17,6 +17,8 @@ pytestmark = [pytest.mark.alone, pytest.mark.root, pytest.mark.kafka_tools, pyte
 
 DEADLINE_S = 300
 SESSION_S = 3.0
+# Java's producer may find the new leader only with its fourth retry, after backoffs of up to 1.8 s in all.
+JAVA_PRODUCER_S = 2.0
 
 
 def run_case(folder: Path, case: str) -> dict[str, dict[str, float]]:
@@ -43,7 +45,7 @@ def test_clients_leave_a_leader_that_is_cut_off(tmp_path: Path, role: str):
     for client, figures in run_case(tmp_path, role).items():
         assert figures["last_lost"] < SESSION_S, client
         assert figures["lost"] == 0 or client.endswith("acks=1"), client
-        assert figures["resumed"] < SESSION_S + 1, client
+        assert figures["resumed"] < SESSION_S + (JAVA_PRODUCER_S if client.startswith("java acks") else 1), client
 
 
 def test_a_leader_without_a_controller_serves_while_its_followers_fetch(tmp_path: Path):
