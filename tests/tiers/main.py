@@ -27,6 +27,8 @@ def main() -> int:
     if options.release and not for_pytest:
         parser.error("--release needs -k NAME or a file; --long runs everything on a release build")
     for_pytest = [str(Path(word).absolute()) if _is_path(word) else word for word in for_pytest]
+    if options.full:
+        os.environ["CHRONIK_PROFILE"] = "full"
     stages = _chosen_stages(parser, options, for_pytest)
     os.chdir(REPOSITORY)
     # Maven ends before an optimizing compiler pays.
@@ -34,8 +36,6 @@ def main() -> int:
     # Tests start Python hundreds of times, which compiles each module only once in this way.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     os.environ.setdefault("PYTHONPYCACHEPREFIX", str(TARGET / "pycache"))
-    if options.full:
-        os.environ["CHRONIK_PROFILE"] = "full"
     try:
         if options.prepare:
             _prepare()
