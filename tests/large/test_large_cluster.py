@@ -33,7 +33,10 @@ LONGEST_WAIT_S = 1.0
 FAILOVER, LONGEST_FAILOVER_WAIT_S = "mirror failover old --accept-data-loss", 3.0
 SECOND_NICENESS = 7
 # Ten times the counts may take twice ten times as long, and this much more, as short steps are mostly noise.
-NOISE_S = 3.0
+GROWTH, NOISE_S = 20, 3.0
+# These steps share the cores with the periodic work of fourteen nodes, which grows too. At a tenth they may end before
+# most of it is due. Quadratic work would take a hundred times as long.
+BESIDE_A_MIRROR, GROWTH_BESIDE_A_MIRROR = ("mirror promote", "mirror reverse"), 40
 # By scale and step.
 COSTS: dict[float, dict[str, Cost]] = {}
 
@@ -302,6 +305,7 @@ def test_time_and_memory_grow_no_faster_than_the_counts(record_property):
     for name in (it for it in whole if it in tenth):
         small, big = tenth[name], whole[name]
         record_property(name, line := f"{big}; at a tenth {small}")
-        if big.seconds > 20 * small.seconds + NOISE_S or big.memory_mib > 10 * small.memory_mib:
+        growth = GROWTH_BESIDE_A_MIRROR if name.startswith(BESIDE_A_MIRROR) else GROWTH
+        if big.seconds > growth * small.seconds + NOISE_S or big.memory_mib > 10 * small.memory_mib:
             too_fast[name] = line
     assert too_fast == {}
