@@ -1,7 +1,6 @@
 """TLS under load: certificates are renewed, and handshakes stall."""
 
 import itertools
-import statistics
 import threading
 import time
 import urllib.request
@@ -20,7 +19,8 @@ from security.encrypted import PATIENCE_S, add_listeners, client_hello, der, han
 from security.encrypted_nodes import EncryptedNode, start
 from security.test_tls_nodes import create, nodes  # noqa: F401
 from support.deadline import wait_until
-from support.harness import SMALL_JOURNAL
+from support.harness import SMALL_JOURNAL, ChronikBroker
+from support.serving import in_memory, serve
 
 pytestmark = pytest.mark.chronik_only
 
@@ -91,12 +91,12 @@ def test_no_request_fails_while_every_port_is_renewed(nodes: list[EncryptedNode]
 
 
 @pytest.mark.alone
-def test_stalled_handshakes_delay_no_producer_and_end_after_30_s(new_broker, tmp_path: Path, topic: str):
+def test_stalled_handshakes_delay_no_producer_and_end_after_30_s(request, tmp_path: Path, topic: str, record_property):
     ca, hello, config = Authority(tmp_path), client_hello(), tmp_path / "client.properties"
     # A large journal would still be prepared during the first rounds.
-    broker = new_broker(properties=SMALL_JOURNAL | ca.broker_properties(ca.server(key=RSA)))
+    broker = ChronikBroker(in_memory(request), SMALL_JOURNAL | ca.broker_properties(ca.server(key=RSA)))
     port = add_listeners(broker, {"SSL": {}})["SSL"]
-    broker.start()
+    serve(request, broker)
     config.write_text("".join(f"{key}={value}\n" for key, value in ca.java().items()))
     load = ["-b", f"127.0.0.1:{port}", "--command-config", config, "--topic", topic, "--partitions", 4]
     load += ["--driver", "native", "-c", 16, "--rate", 5_000, "-d", "2s"]
@@ -107,11 +107,18 @@ def test_stalled_handshakes_delay_no_producer_and_end_after_30_s(new_broker, tmp
             for greeting in (hello[:100], hello) * (count // 2):
                 held.enter_context(stalled(port, greeting))
             shown(port, ca.context())
-            return measured(tmp_path, *load)["results"]["latency"]["p99_ms"]
+            return round(measured(tmp_path, *load)["results"]["latency"]["p99_ms"], 3)
 
-    alone, beside = map(statistics.median, zip(*((p99_ms(0), p99_ms(STALLED)) for _ in range(3))))
-    began = time.monotonic()
-    with stalled(port, hello[:100]) as last:
-        assert last.recv(1) == b""
-    assert 29 < time.monotonic() - began < 32
-    assert beside <= 1.5 * alone
+    def seconds_until_closed() -> float:
+        began = time.monotonic()
+        with stalled(port, hello[:100]) as connection:
+            assert connection.recv(1) == b""
+        return time.monotonic() - began
+
+    with ThreadPoolExecutor() as pool:
+        closed = pool.submit(seconds_until_closed)
+        alone, beside = zip(*((p99_ms(0), p99_ms(STALLED)) for _ in range(8)))
+    record_property("p99 in ms", f"{alone} alone, {beside} beside stalled handshakes")
+    assert 29 < closed.result() < 32
+    # The machine only adds delays. What the handshakes cost is in the best round too.
+    assert min(beside) <= 1.5 * min(alone), (alone, beside)

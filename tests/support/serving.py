@@ -1,6 +1,7 @@
 """Directories and processes that end with the fixture or the test that has asked for them."""
 
 import shutil
+import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from pathlib import Path
@@ -38,6 +39,11 @@ def scratch(request: pytest.FixtureRequest) -> Path:
     root = request.getfixturevalue("tmp_path_factory").mktemp(request.fixturename or "test")
     enter(request, _unless_failed(request.session, lambda: shutil.rmtree(root)))
     return root
+
+
+def in_memory(request: pytest.FixtureRequest) -> Path:
+    """A directory for tests that must not measure the disk. It also goes after a failure."""
+    return Path(enter(request, tempfile.TemporaryDirectory(dir="/dev/shm")))
 
 
 def adopt(request: pytest.FixtureRequest, broker: B) -> B:
