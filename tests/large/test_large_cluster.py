@@ -7,7 +7,6 @@ the promotion comes last because it fences the topics. With `-s`, each step prin
 
 import os
 import re
-import tempfile
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
@@ -21,7 +20,7 @@ from large.filling import SCALE, TOPIC_PARTITIONS, WIDE, Content, fill, schema
 from large.measuring import PROBE, WITHIN, Cost, Large, Probe, assert_lists, pause_ms
 from support.clusters import Cluster
 from support.nodes import make_nodes
-from support.serving import adopt_all, enter, scratch
+from support.serving import adopt_all, in_memory, scratch
 from support.web import get_page
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
@@ -29,8 +28,8 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 NODES = 7
 FIRST = "events-0000"
 LONGEST_WAIT_S = 1.0
-# The producer's own seven nodes then open all their partitions at once, on shared cores.
-FAILOVER, LONGEST_FAILOVER_WAIT_S = "mirror failover old --accept-data-loss", 3.0
+# In these steps the producer's own nodes change all their partitions at once, and take turns on two cores.
+ALL_AT_ONCE, LONGEST_WAIT_ALL_AT_ONCE_S = ("mirror reverse", "mirror failover"), LONGEST_WAIT_S * NODES / 2
 SECOND_NICENESS = 7
 # Ten times the counts may take twice ten times as long, and this much more, as short steps are mostly noise.
 GROWTH, NOISE_S = 20, 3.0
@@ -41,11 +40,6 @@ BESIDE_A_MIRROR, GROWTH_BESIDE_A_MIRROR = ("mirror promote", "mirror reverse"), 
 COSTS: dict[float, dict[str, Cost]] = {}
 
 
-def in_memory(request: pytest.FixtureRequest) -> Path:
-    """A folder that also goes after a failure. On one disk, fourteen nodes would measure each other's syncs."""
-    return Path(enter(request, tempfile.TemporaryDirectory(dir="/dev/shm")))
-
-
 def start(request: pytest.FixtureRequest, scale: float) -> Cluster:
     """The nodes are killed at the end: a stop would sync every segment."""
     properties = {
@@ -54,6 +48,7 @@ def start(request: pytest.FixtureRequest, scale: float) -> Cluster:
     }
     nodes = make_nodes(scratch(request), properties, NODES)
     for node in nodes:
+        # On one disk, fourteen nodes would measure each other's syncs.
         node.data_dir = in_memory(request) / "data"
     return Cluster(adopt_all(request, nodes)).start()
 
@@ -291,11 +286,11 @@ class TestEachSize:
         with subtests.test("reverse"):
             large.run("mirror reverse old", "--within", WITHIN, on=second)
         with subtests.test("failover"):
-            large.run(FAILOVER, "--within", WITHIN)
+            large.run("mirror failover old --accept-data-loss", "--within", WITHIN)
             large.run(f"produce {FIRST} value")
 
     def test_no_producer_was_held_up(self, large: Large):
-        limit_s = lambda name: LONGEST_FAILOVER_WAIT_S if name == FAILOVER else LONGEST_WAIT_S
+        limit_s = lambda name: LONGEST_WAIT_ALL_AT_ONCE_S if name.startswith(ALL_AT_ONCE) else LONGEST_WAIT_S
         assert {name: str(it) for name, it in large.costs.items() if it.wait_s > limit_s(name)} == {}
 
 
