@@ -37,6 +37,13 @@ pub(crate) enum Sweep {
         /// Who asked.
         waiter: Waiter,
     },
+    /// The rest of it, once the state of a share group is deleted.
+    FinishDelete {
+        /// The group.
+        group_id: Arc<str>,
+        /// Who asked.
+        waiter: Waiter,
+    },
 }
 
 /// Whether work is done, or goes on when there is room for more records.
@@ -76,6 +83,9 @@ impl Groups {
                 Sweep::Topics { deleted, done } => self.sweep_topics(step, deleted, done),
                 Sweep::Marks => self.emit_until_full(step, self.lapsed_marks(step)),
                 Sweep::Delete { group_id, waiter } => self.sweep_delete(step, group_id, *waiter),
+                Sweep::FinishDelete { group_id, waiter } => {
+                    self.finish_delete(step, group_id, *waiter)
+                }
             };
             if progress == Progress::Full {
                 self.sweeps.push_front(sweep);
@@ -147,6 +157,20 @@ impl Groups {
             }
         };
         step.reply(waiter, GroupResponse::Delete(error));
+        Progress::Done
+    }
+
+    /// Members that have joined meanwhile form a new group. A refusal would claim that the old offsets are still there.
+    fn finish_delete(
+        &mut self,
+        step: &mut Step<'_>,
+        group_id: &Arc<str>,
+        waiter: Waiter,
+    ) -> Progress {
+        if self.get(group_id).is_some_and(Group::is_empty) {
+            return self.sweep_delete(step, group_id, waiter);
+        }
+        step.reply(waiter, GroupResponse::Delete(ErrorCode::None));
         Progress::Done
     }
 

@@ -91,13 +91,13 @@ fn late_orders_of_a_deleted_group_do_not_touch_its_successor() {
 }
 
 #[test]
-fn a_member_that_joins_while_its_group_is_deleted_keeps_it() {
+fn a_member_that_joins_while_its_group_is_deleted_begins_a_new_one() {
     let mut shares = Shares::new(&[("a", 1)]);
     shares.change(&alter("a", &[(0, 9)])).unwrap();
     let waiter = shares.world.send(delete_group());
     assert_eq!(shares.join("m", &["a"]).1, 1);
-    let busy = GroupResponse::Delete(ErrorCode::NonEmptyGroup);
-    assert_eq!(shares.world.late.remove(&waiter), Some(busy));
+    let deleted = GroupResponse::Delete(OK);
+    assert_eq!(shares.world.late.remove(&waiter), Some(deleted));
     assert_eq!((shares.starts(), shares.states.len()), (vec![-1], 1));
 }
 

@@ -149,7 +149,7 @@ impl Groups {
     }
 
     /// DeleteGroups of an empty group. If it is a share group with state, this takes `waiter` and says so. The state is
-    /// deleted first, and then the request begins anew.
+    /// deleted first, and then the group.
     pub(crate) fn delete_state_first(
         &mut self,
         step: &mut Step<'_>,
@@ -240,7 +240,8 @@ impl Groups {
             Wait::Positions { found, .. } => ShareGroupResponse::Offsets(found),
             Wait::Removal => {
                 let group_id = Arc::clone(group_id);
-                self.sweeps.push_back(Sweep::Delete { group_id, waiter });
+                self.sweeps
+                    .push_back(Sweep::FinishDelete { group_id, waiter });
                 return step.timers.set(TimerKey::Sweep, step.now.mono);
             }
         };
