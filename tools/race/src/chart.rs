@@ -37,7 +37,7 @@ pub(crate) fn render(rows: &[Row<'_>]) -> String {
     let mut out = format!(
         r#"<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}" role="img">
 <title>{TITLE}</title>
-<desc>Bars for Chronik, Kafka syncing and Kafka's default. The README has the same figures as a table.</desc>
+<desc>Bars for Chronik, Kafka syncing and Kafka's default. benchmarks.md has the same figures in tables.</desc>
 <style>
 {STYLE}
 </style>
