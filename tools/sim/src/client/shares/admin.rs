@@ -67,8 +67,12 @@ async fn set_up(client: &mut Client, queues: &[Queue]) -> Result<(), Failure> {
     let request = requests::set_configs(GROUP, queues.iter().map(resource).collect());
     let call = Call::broker(client.any_broker()).refusals(&BELOW_LEVEL);
     client.ask(&call, &request).await?;
-    let config = ("errors.deadletterqueue.group.enable", "true".to_owned());
-    let topic = requests::new_topic(DEAD_LETTERS, DEAD_LETTER_PARTITIONS, &[config]);
+    // A dead letter has the time of the node that writes it, and simulated clocks may stay hours apart.
+    let configs = [
+        ("errors.deadletterqueue.group.enable", "true".to_owned()),
+        ("message.timestamp.after.max.ms", i64::MAX.to_string()),
+    ];
+    let topic = requests::new_topic(DEAD_LETTERS, DEAD_LETTER_PARTITIONS, &configs);
     let request = requests::create_topics(vec![topic], 30_000);
     let call = call.tolerating(&[ErrorCode::TopicAlreadyExists]);
     client.ask(&call, &request).await.map(drop)
