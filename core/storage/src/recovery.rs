@@ -12,6 +12,7 @@
 //! Nothing is served before step 5 is durable, so bytes that were only readable, not durable, can
 //! not vanish after they were seen. A crash anywhere in between starts over from the old checkpoint.
 
+mod gaps;
 mod plan;
 mod rebuild;
 mod recovering;

@@ -60,8 +60,7 @@ impl Shard {
             return Ok(());
         }
         if let Some((epoch, end)) = found.diverging {
-            self.replicas
-                .cut_off(slot, epoch, found.log_start..end, out);
+            self.replicas.cut_off(slot, epoch, end, out);
             return Ok(());
         }
         // Deleting comes first: it may be what a full disk needs.
@@ -168,26 +167,22 @@ impl Replicas {
         Ok(())
     }
 
-    /// This log went another way than the leader's: the records that the leader does not have go (rule T3). `leader` is the
-    /// leader's log up to the end of `epoch`.
+    /// This log went another way than the leader's: the records that the leader does not have go (rule T3). The leader's
+    /// `epoch` ends at `leader_end`.
     fn cut_off(
         &mut self,
         slot: LogSlot,
         epoch: LeaderEpoch,
-        leader: Range<Offset>,
+        leader_end: Offset,
         out: &mut ShardOutputs,
     ) {
         let log = self.held_log(slot);
-        let end = leader.end.min(epoch_end(log, epoch).1);
+        let end = leader_end.min(epoch_end(log, epoch).1);
         out.notes.push(format!(
             "{}: cut from offset {} to {end}, where its leader went another way",
             log.directory, log.log_end
         ));
-        if leader.is_empty() {
-            self.store.truncate(slot, end, None);
-        } else {
-            self.store.truncate_behind_batch(slot, epoch, end);
-        }
+        self.store.truncate(slot, end, None);
         assert!(
             self.held_log(slot).log_end <= end,
             "a truncation takes effect at once"
@@ -261,12 +256,8 @@ mod tests {
     }
 
     /// The end of a follower with batches of epoch 2 at 0, 5 and 9, once it has heard what its leader has of that epoch.
-    fn end_after_cut(is_restored: bool, leader: Range<i64>) -> i64 {
+    fn end_after_cut(leader: Range<i64>) -> i64 {
         let (mut shard, mut followed) = follower();
-        if is_restored {
-            let store = &mut shard.replicas.store;
-            store.note_restored(followed.slot, LeaderEpoch(2));
-        }
         let records = Bytes::from([0, 5, 9].map(|offset| batch(offset, 2)).concat());
         let replicas = &mut shard.replicas;
         replicas.append_copies(&mut followed, &records).unwrap();
@@ -327,11 +318,12 @@ mod tests {
     );
 
     #[test]
-    fn a_cut_among_the_gaps_of_a_restore_keeps_what_the_leader_has() {
-        assert_eq!(end_after_cut(true, 0..6), 6);
-        assert_eq!(end_after_cut(false, 0..6), 1);
+    fn a_cut_among_uncommitted_gaps_keeps_what_the_leader_has() {
+        assert_eq!(end_after_cut(0..6), 6);
+        // A mirror's leader may have a batch that the source had compacted away when this log was written.
+        assert_eq!(end_after_cut(0..8), 6);
         // An empty log may start in a gap.
-        assert_eq!(end_after_cut(true, 7..7), 1);
+        assert_eq!(end_after_cut(7..7), 6);
     }
 
     #[test]

@@ -10,9 +10,10 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use chronik_model::{LeaderEpoch, Offset, mutant};
+use chronik_model::{Offset, mutant};
 
 use super::cuts::{Cut, CutState};
+use super::gaps::Gaps;
 use super::placement::Placement;
 use super::progress::Progress;
 use super::segment::TailRun;
@@ -42,9 +43,8 @@ impl PartitionLog {
 
     /// Where the log ends after a truncation to `end`. A log always ends with a batch, never with a gap.
     ///
-    /// Batches in memory tell the exact place. Among gaps on disk it is the base of the segment. Only committed records are
-    /// compacted, so only an unclean election cuts there, and the follower fetches the segment again. A restore has gaps
-    /// that are not committed yet: see [`crate::LogStore::truncate_behind_batch`].
+    /// The place is exact in memory, and from the high watermark on. Among committed gaps on disk it is the base of the
+    /// segment. Only an unclean election or a mirror's cut goes there, and the segment is then copied again.
     #[must_use]
     pub fn truncation_point(&self, end: Offset) -> Offset {
         if end >= self.log_end {
@@ -59,20 +59,13 @@ impl PartitionLog {
             let mut kept = run.clone();
             kept.truncate(end);
             kept.last_offset.next()
-        } else if segment.id().is_compacted() || end < segment.dense_from {
+        } else if segment.id().is_compacted() {
             segment.base_offset
+        } else if end < segment.dense_from {
+            self.gaps.lower(end).unwrap_or(segment.base_offset)
         } else {
             end
         }
-    }
-
-    /// Whether `end` lies inside the log, and the batches of `epoch` before it are as a restore has brought them.
-    pub(crate) fn is_as_restored(&self, epoch: LeaderEpoch, end: Offset) -> bool {
-        let is_whole = |segment: &Segment| !segment.id().is_compacted();
-        self.transactions.is_restored(epoch)
-            && self.local_start < end
-            && end < self.log_end
-            && self.segment_of(end - 1).is_some_and(is_whole)
     }
 
     /// Takes the log out of service: a truncation to `end` turned out to lie inside a batch. Appends may have followed,
@@ -109,6 +102,7 @@ impl PartitionLog {
         let is_in_flight =
             end > self.tail_end() || (end == self.written_end() && self.tail.newest().is_none());
         self.tail.truncate(end);
+        self.gaps.truncate(end);
         // A file has no batches behind the tail.
         let shortened = self.shortened_by(end).filter(|_| !is_in_flight);
         let removed = self.files_from(end);
@@ -155,6 +149,7 @@ impl PartitionLog {
     pub(crate) fn restart_at(&mut self, start: Offset) {
         self.segments = VecDeque::from([Segment::new(start)]);
         self.tail = Tail::default();
+        self.gaps = Gaps::new(start);
         self.progress = Progress::at(start);
         (self.log_start, self.local_start, self.log_end) = (start, start, start);
     }

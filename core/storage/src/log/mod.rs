@@ -7,6 +7,7 @@ mod config;
 mod cut;
 pub mod cuts;
 pub mod epochs;
+pub(crate) mod gaps;
 pub mod index;
 mod invariants;
 mod mode;

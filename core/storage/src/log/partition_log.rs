@@ -18,6 +18,7 @@ use chronik_model::{LeaderEpoch, LogId, Offset, TopicPartition};
 use super::bulk::Bulk;
 use super::cuts::Cuts;
 use super::epochs::EpochHistory;
+use super::gaps::Gaps;
 use super::naming::Naming;
 use super::placement::{NewBatch, Placement};
 use super::producers::{ProducerTable, Sequenced};
@@ -72,6 +73,8 @@ pub struct PartitionLog {
     pub segments: VecDeque<Segment>,
     /// The batches in memory.
     pub(crate) tail: Tail,
+    /// The gaps above the high watermark.
+    pub(crate) gaps: Gaps,
     /// The last high watermark that was set; `None` for a log without other replicas.
     pub(crate) high_watermark: Option<Offset>,
     /// Counts truncations, resets and changes of mode, so that recovery can order them.
@@ -133,6 +136,7 @@ impl PartitionLog {
             bulk: None,
             segments: VecDeque::from([Segment::new(start)]),
             tail: Tail::default(),
+            gaps: Gaps::new(start),
             high_watermark: None,
             generation: 0,
             journaled_generation: 0,
@@ -208,6 +212,7 @@ impl PartitionLog {
         let position = active.append(&batch, interval);
         if new.base_offset != base_offset {
             active.dense_from = last_offset.next();
+            self.gaps.push(base_offset..last_offset.next());
         }
         // A gap counts for the epoch behind it. Otherwise another replica could keep records of the earlier epoch there
         // that were never committed.

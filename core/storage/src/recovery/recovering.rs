@@ -12,6 +12,7 @@ use std::ops::Range;
 use chronik_model::batch::BatchView;
 use chronik_model::{Offset, mutant};
 
+use super::gaps::find_gaps;
 use super::plan::{Change, LogPlan, Remains};
 use super::scan::{Scan, position_of, segment_files, walk_headers};
 use super::transactions::reread;
@@ -142,6 +143,13 @@ impl Recovering {
         self.apply_changes(disk, &files, known)?;
         self.drop_missing(&files, by_files);
         self.check_sizes(&files);
+        // A checkpoint without a high watermark is a sole replica's, unless a scan has made it.
+        let assumed = if self.rebuilt {
+            Offset::ZERO
+        } else {
+            self.log.log_end
+        };
+        self.log.gaps = find_gaps(disk, &self.log, from.high_watermark.unwrap_or(assumed))?;
         let later = self.plan.remains(generation, u32::MAX);
         if later != Remains::All || point.unjournaled {
             self.unsure_from = Some(self.log.active().base_offset);
@@ -564,8 +572,10 @@ impl Recovering {
         self.log.forget_newest_from(self.log.log_end);
         let open = self.plan.open_at(self.log.local_start);
         self.log.resume_transactions(self.lowest_cut, open);
-        reread(disk, &mut self.log, self.has_high_watermark)?;
-        if self.has_high_watermark {
+        // Gaps come from copies, which may not be committed. The next start has to look for them again.
+        let is_replica = self.has_high_watermark || !self.log.gaps.is_empty();
+        reread(disk, &mut self.log, is_replica)?;
+        if is_replica {
             self.log.producers.settle(self.log.high_watermark());
         } else {
             self.log.high_watermark = None;

@@ -1,6 +1,6 @@
 //! Truncation and reset of a log: in memory at once, then in the journal, then in the files.
 
-use chronik_model::{LeaderEpoch, LogId, Offset};
+use chronik_model::{LogId, Offset};
 
 use super::{LogStore, Pending, Token};
 use crate::disk::{DiskError, DiskErrorKind};
@@ -11,31 +11,17 @@ use crate::request::{DiskData, DiskOp};
 use crate::select::{Selected, Selection};
 
 impl LogStore {
-    /// Removes all records at and behind `end_offset`. The log then ends at its
+    /// Removes all records at and behind `end`. The log then ends at its
     /// [truncation point](PartitionLog::truncation_point), which may be lower. At or below the local start it is emptied.
     /// Appends may follow at once; `token` comes back when the truncation is durable.
     ///
-    /// If `end_offset` lies inside a batch that is not in memory, the log fails once that batch is seen.
-    pub fn truncate(&mut self, slot: LogSlot, end_offset: Offset, token: Option<u64>) {
-        let point = self.held(slot).truncation_point(end_offset);
+    /// If `end` lies inside a batch that is not in memory, the log fails once that batch is seen.
+    pub fn truncate(&mut self, slot: LogSlot, end: Offset, token: Option<u64>) {
+        let end_offset = self.held(slot).truncation_point(end);
         assert!(
-            point <= end_offset,
+            end_offset <= end,
             "a truncation keeps nothing that was to go"
         );
-        self.truncate_at(slot, point, token);
-    }
-
-    /// The same where some replica has a batch of `epoch` that ends at `end`. All replicas of a restore have the same
-    /// batches, so this log ends there too, whatever gaps it has.
-    pub fn truncate_behind_batch(&mut self, slot: LogSlot, epoch: LeaderEpoch, end: Offset) {
-        if self.held(slot).is_as_restored(epoch, end) {
-            self.truncate_at(slot, end, None);
-        } else {
-            self.truncate(slot, end, None);
-        }
-    }
-
-    fn truncate_at(&mut self, slot: LogSlot, end_offset: Offset, token: Option<u64>) {
         let log = self.held_mut(slot);
         if end_offset <= log.local_start {
             return self.truncate_all(slot, end_offset, token);

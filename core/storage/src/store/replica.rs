@@ -92,15 +92,19 @@ impl LogStore {
         producers.forget_before(start, ProducerId(i64::MAX));
     }
 
-    /// Sets the high watermark of a log that has other replicas. Producer state is kept for any truncation above it.
+    /// Sets the high watermark of a log that has other replicas. Producer state and gaps are kept for any truncation above it.
     /// Nothing is written: the next checkpoint has the value.
     pub fn set_high_watermark(&mut self, slot: LogSlot, high_watermark: Offset) {
-        self.held_mut(slot).high_watermark = Some(high_watermark);
+        let log = self.held_mut(slot);
+        log.high_watermark = Some(high_watermark);
+        log.gaps.forget_before(high_watermark);
     }
 
     /// The log is the only replica now: nothing that is durable will be truncated.
     pub fn clear_high_watermark(&mut self, slot: LogSlot) {
-        self.held_mut(slot).high_watermark = None;
+        let log = self.held_mut(slot);
+        log.high_watermark = None;
+        log.gaps.forget_before(log.log_end);
     }
 
     /// The journal begins to write a frame of this store. Its batches can be read up to each log's

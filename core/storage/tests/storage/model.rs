@@ -386,13 +386,13 @@ impl Model {
         let asked = end;
         let end = shell.store.log(slot).unwrap().log_end.0;
         assert!(end <= asked, "log {id}: ends at {end}, not at {asked}");
-        let has_gaps = asked < log.gaps_end;
+        let has_committed_gaps = asked < log.gaps_end.min(log.high_watermark.unwrap_or(i64::MAX));
         let is_exact = !log
             .batches
             .values()
             .any(|kept| end < kept.end && kept.end <= asked);
         assert!(
-            is_exact || has_gaps || log.outdated > 0,
+            is_exact || has_committed_gaps || log.outdated > 0,
             "log {id}: cut to {end}, not to {asked}"
         );
         log.batches.retain(|_, kept| kept.end <= end);

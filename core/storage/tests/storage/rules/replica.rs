@@ -122,21 +122,36 @@ fn j17_copies_replace_an_own_epoch_without_records() {
 #[test]
 fn j18_a_truncated_log_ends_with_a_batch() {
     // Batches 0..2, then in another segment 5..7, 10..12 and 12..14.
-    for (end, in_memory, on_disk) in [
+    for (end, exact, committed_on_disk) in [
         (20, 14, 14),
         (12, 12, 12),
         (11, 7, 2),
         (8, 7, 2),
+        (7, 7, 2),
         (4, 2, 2),
         (0, 0, 0),
     ] {
-        for (restarts, expected) in [(0, in_memory), (2, on_disk)] {
+        for (high_watermark, has_checkpoint, restarts, expected) in [
+            (14, false, 0, exact),
+            (14, true, 2, committed_on_disk),
+            (7, true, 2, exact),
+            (7, false, 1, exact),
+            (7, false, 2, exact),
+        ] {
             let mut story = Story::new();
             let id = story.log(DURABLE);
             for gap in [0, 3, 3, 0] {
                 story.copy(id, gap, 3, 100);
             }
             story.drain();
+            let slot = story.shell.slot_of(id).unwrap();
+            story
+                .shell
+                .store
+                .set_high_watermark(slot, Offset(high_watermark));
+            if has_checkpoint {
+                story.shell.checkpoint_now().unwrap();
+            }
             for _ in 0..restarts {
                 story.crash(Crash::Power);
             }
@@ -144,7 +159,11 @@ fn j18_a_truncated_log_ends_with_a_batch() {
             for _ in 0..2 {
                 story.model.truncate(&mut story.shell, id, end, false);
             }
-            assert_eq!(story.of(id).log_end.0, expected, "{end}");
+            assert_eq!(
+                story.of(id).log_end.0,
+                expected,
+                "{end} {high_watermark} {restarts}"
+            );
             story.copy(id, 1, 4, 100);
             story.drain();
             story.crash(Crash::Power);
