@@ -16,6 +16,9 @@ pub(super) fn find_gaps(
     log: &PartitionLog,
     committed: Offset,
 ) -> Result<Gaps, DiskError> {
+    if log.failed.is_some() {
+        return Ok(Gaps::new(log.log_end));
+    }
     let committed = committed.min(log.log_end);
     let mut gaps = Gaps::new(committed);
     for segment in &log.segments {

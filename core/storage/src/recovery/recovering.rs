@@ -572,10 +572,9 @@ impl Recovering {
         self.log.forget_newest_from(self.log.log_end);
         let open = self.plan.open_at(self.log.local_start);
         self.log.resume_transactions(self.lowest_cut, open);
+        reread(disk, &mut self.log, self.has_high_watermark)?;
         // Gaps come from copies, which may not be committed. The next start has to look for them again.
-        let is_replica = self.has_high_watermark || !self.log.gaps.is_empty();
-        reread(disk, &mut self.log, is_replica)?;
-        if is_replica {
+        if self.has_high_watermark || !self.log.gaps.is_empty() {
             self.log.producers.settle(self.log.high_watermark());
         } else {
             self.log.high_watermark = None;
