@@ -1,6 +1,6 @@
 """Three nodes under full load while retention deletes: nothing is lost, and nothing grows.
 
-CHRONIK_SOAK_SECONDS  how long; 7200 for a release
+CHRONIK_SOAK_SECONDS  how long; 7200 is the full length
 """
 
 import os
