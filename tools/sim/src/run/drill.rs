@@ -85,11 +85,10 @@ fn perform(stand: &mut Stand, seed: Seed, case: Case, seen: &mut Drilled) -> Res
     stand.meter.borrow_mut().waits.clear();
     stand.pass(HEALTHY_NS)?;
 
-    let onset = stand.world.now();
+    let mut onset = stand.world.now();
     let hosts = stand.world.hosts();
-    let (faults, sick) = case.faults(onset, u16::try_from(hosts.len()).unwrap_or(0), &mut rng);
+    let (mut faults, sick) = case.faults(onset, u16::try_from(hosts.len()).unwrap_or(0), &mut rng);
     seen.is_controller_sick = hosts[0].raft_leader().is_some_and(|it| sick.contains(&it));
-    seen.faults.clone_from(&faults);
     let latency = case.latency(seen.is_controller_sick);
     let lanes = promised_lanes(stand, &sick, latency);
     stand.calm.borrow_mut().sick = sick.iter().map(|it| NodeId(it.node_id())).collect();
@@ -99,7 +98,14 @@ fn perform(stand: &mut Stand, seed: Seed, case: Case, seen: &mut Drilled) -> Res
             .take(PARTITIONS as usize)
             .filter(|it| !lanes.contains(it));
         stand.meter.borrow_mut().muted = others.collect();
+        // So would a record of theirs that is still on its way.
+        stand.pass(SECOND / 10)?;
+        onset = stand.world.now();
+        for fault in &mut faults {
+            fault.at = onset;
+        }
     }
+    seen.faults.clone_from(&faults);
     stand.world.suffer(Plan { faults });
     if case == Case::FlappingDisk {
         stand.pace(Some(LIGHT_GAP_NS));
