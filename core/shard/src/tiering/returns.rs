@@ -260,8 +260,11 @@ impl Tiering {
         if cx.now.mono < leaver.retry_at {
             return;
         }
-        // Only a recovery gives another root.
-        if leaver.part.is_some_and(|(root, _)| root != head.root) {
+        // Only a recovery gives another root. And to go on at a later log start would leave a gap in the part's files.
+        if leaver
+            .part
+            .is_some_and(|(root, at)| root != head.root || at < head.start)
+        {
             self.returns.drop_part(cx.replicas, partition, cx.out);
         }
         let returns = &mut self.returns;

@@ -194,6 +194,23 @@ fn the_log_start_may_pass_the_beginning_of_a_part() {
 }
 
 #[test]
+fn a_part_begins_again_if_the_log_start_overtakes_it() {
+    let mut bench = Bench::new(&[1], &[ALL_GOES]);
+    for _ in 0..5 {
+        bench.produce_at(&[10; 4]);
+        bench.tier();
+    }
+    bench.is_disk_paused = true;
+    bench.step_return(ReturnStep::Begin);
+    assert_eq!(bench.delete_records(14), Ok(14));
+    bench.is_disk_paused = false;
+    bench.run();
+    bench.pass(1_000);
+    assert_eq!(bench.log(LEADER).segments[0].base_offset.0, 14);
+    bench.assert_left(14..20);
+}
+
+#[test]
 fn a_short_disk_and_a_failing_store_are_reported_and_outlasted() {
     let mut bench = evicted(&[1]);
     let objects = std::mem::take(bench.bucket.objects_mut());
