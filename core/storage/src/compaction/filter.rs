@@ -27,8 +27,8 @@ pub struct Rules {
     /// Whether tombstones and markers go when that time is over.
     pub expires: bool,
     /// Last offsets of batches that stay, at least without records: each is one of the last batches or the last
-    /// marker of a producer. In order.
-    pub last_of_producers: Vec<Offset>,
+    /// marker of a producer, or the last batch of a leader epoch. In order.
+    pub staying: Vec<Offset>,
 }
 
 /// What is left of a batch.
@@ -167,7 +167,7 @@ impl Rules {
         // A follower may have copied the marker with the leader's horizon. Its time begins when the batches go here.
         let horizon = header.delete_horizon_ms();
         if let Some(horizon) = horizon.filter(|_| batches == Batches::GoneBefore) {
-            let stays = !self.is_over(horizon) || keep_offsets || self.is_last_of_producer(header);
+            let stays = !self.is_over(horizon) || keep_offsets || self.must_stay(header);
             return Ok(if stays {
                 Remainder::Whole
             } else {
@@ -191,9 +191,8 @@ impl Rules {
         self.expires && horizon_ms <= self.now_ms
     }
 
-    fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
-        let last = header.last_offset();
-        header.has_producer_id() && self.last_of_producers.binary_search(&last).is_ok()
+    fn must_stay(&self, header: &BatchHeader) -> bool {
+        self.staying.binary_search(&header.last_offset()).is_ok()
     }
 
     /// Whether a record is the newest of its key, and no tombstone whose time is over. Records that
@@ -216,7 +215,7 @@ impl Rules {
         keep_offsets: bool,
     ) -> Result<Remainder, FilterError> {
         let last = header.last_offset();
-        if !self.is_last_of_producer(header) && !keep_offsets {
+        if !self.must_stay(header) && !keep_offsets {
             return Ok(Remainder::Nothing);
         }
         if header.record_count() == 0 {
@@ -272,7 +271,7 @@ mod tests {
             now_ms: NOW_MS,
             delete_retention_ms: 100,
             expires: true,
-            last_of_producers: vec![Offset(19)],
+            staying: vec![Offset(19)],
         }
     }
 
@@ -453,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_without_records_stays_for_its_producer_or_its_offsets() {
+    fn a_batch_without_records_stays_for_its_producer_its_epoch_or_its_offsets() {
         let outdated = map(&[("a", 50)]);
         let check = |producer: i64, records: usize, keep_offsets: bool, expected: bool| {
             let spec = BatchSpec {
@@ -483,7 +482,8 @@ mod tests {
         };
         check(3, 10, false, true);
         check(3, 9, false, false);
-        check(-1, 10, false, false);
+        check(-1, 10, false, true);
+        check(-1, 9, false, false);
         check(-1, 9, true, true);
     }
 

@@ -53,7 +53,7 @@ impl Pass {
             now_ms,
             delete_retention_ms,
             expires: true,
-            last_of_producers: Vec::new(),
+            staying: Vec::new(),
         });
         Self { step, rules }
     }

@@ -206,7 +206,7 @@ mod tests {
             now_ms: 5000,
             delete_retention_ms: 100,
             expires: true,
-            last_of_producers: Vec::new(),
+            staying: Vec::new(),
         };
         step.work = Work::Copy {
             rules: Arc::new(rules),

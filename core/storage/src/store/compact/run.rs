@@ -85,11 +85,15 @@ impl Run {
         let end = dirt.end();
         let keys = end.since(dirt.first_dirty).unsigned_abs();
         let map = OffsetMap::new(keys, settings.map_bytes, Rng::new(seed).next_u64());
+        // A new replica learns producers and the ends of epochs from the batches that it copies (rules J17 and J19).
+        let mut staying = log.producers.last_offsets(end);
+        staying.extend(log.epochs.pairs().skip(1).map(|(_, start)| start - 1));
+        staying.sort_unstable();
         let rules = Rules {
             now_ms: now.wall_ms,
             delete_retention_ms: config.delete_retention_ms,
             expires: committed.is_on_all_replicas,
-            last_of_producers: log.producers.last_offsets(end),
+            staying,
         };
         let mut sources: VecDeque<Source> = dirt.sources.iter().copied().collect();
         sources.retain(|source| source.end > dirt.first_dirty);

@@ -112,6 +112,30 @@ fn tombstones_stay_for_their_time_and_take_what_they_delete_along() {
 }
 
 #[test]
+fn the_batches_of_a_compacted_log_tell_where_each_epoch_ends() {
+    let mut story = Story::new(2);
+    for epoch in [1, 1, 1, 2, 2, 4, 4] {
+        let mut builder = BatchBuilder::new(BatchSpec::default());
+        builder.append(1000, Some(b"k"), Some(b"v"), &[]).unwrap();
+        let batch = builder.finish().unwrap();
+        story
+            .model
+            .copy(&mut story.shell, story.id, (0, epoch), batch);
+    }
+    let slot = story.shell.slot_of(story.id).unwrap();
+    story.shell.store.clear_high_watermark(slot);
+    story.drain();
+    story.roll();
+    assert_eq!(story.compact(LARGE), 1);
+    assert_eq!(story.offsets(), [6]);
+    let left = story.headers_of_first_segment();
+    let ends = left
+        .iter()
+        .map(|it| (it.leader_epoch().0, it.next_offset().0));
+    assert_eq!(Vec::from_iter(ends), [(1, 3), (2, 5), (4, 7)]);
+}
+
+#[test]
 fn an_idempotent_producer_goes_on_behind_a_compaction_and_a_crash() {
     let mut story = Story::new(2);
     let batch = |sequence: i32| {
