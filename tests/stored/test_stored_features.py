@@ -16,7 +16,7 @@ from stored.test_stored_cluster import own_network
 from stored.test_stored_raise import upgrade
 from support.commands import command, output_of
 from support.harness import ChronikBroker
-from support.statuses import NEWEST_LEVEL
+from tiers.tools import NEWEST_LEVEL
 
 __all__ = ["own_network"]
 

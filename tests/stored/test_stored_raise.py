@@ -22,7 +22,7 @@ from support.deadline import wait_for_all, wait_until
 from support.harness import Broker
 from support.producing import transactional
 from support.reading import messages
-from support.statuses import NEWEST_LEVEL
+from tiers.tools import NEWEST_LEVEL
 from upgrade.versions import wait_raisable
 
 __all__ = ["own_network", "root"]

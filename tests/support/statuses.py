@@ -12,8 +12,6 @@ from support.web import get_page
 # Exit status of a question whose answer is no.
 NO = 3
 WAIT = f"--wait={PATIENCE_S:.0f}s"
-# The highest level of `chronik.version` that the server under test knows.
-NEWEST_LEVEL = 2
 
 
 def ask(brokers: str, *arguments: str | int, expect: int = 0) -> str:

@@ -14,6 +14,8 @@ PYTHON = VENV / "bin/python"
 PIP_INSTALL = (PYTHON, "-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check")
 REQUIREMENTS = REPOSITORY / "tests/requirements.txt"
 CONSOLE = REPOSITORY / "features/console/web"
+# The highest level of `chronik.version` that the server under test knows.
+NEWEST_LEVEL = 2
 # What pytest ends with when it has selected no test.
 NO_TESTS = 5
 # The load generator's librdkafka needs a C++ compiler and make, and changes the features of what the server uses.
@@ -172,15 +174,16 @@ def everything_to_install(shell: Shell) -> None:
 
 
 def old_releases() -> dict[int, str]:
-    """The commit of the last release of each level, from which tests/upgrade raises the level."""
+    """The commit of the last release of each earlier level, from which tests/upgrade raises the level."""
     lines = (REPOSITORY / "tests/released.txt").read_text().splitlines()
-    return {int(level): commit for commit, level in (line.split() for line in lines if not line.startswith("#"))}
+    releases = (line.split() for line in lines if not line.startswith("#"))
+    return {int(level): commit for commit, level in releases if int(level) < NEWEST_LEVEL}
 
 
 def released_server_path(level: int) -> Path:
     """Where the server of an old release is kept, unless a variable names a built one.
 
-    CHRONIK_OLD_SERVER names that of the last release, and CHRONIK_OLD_SERVER_<level> an earlier one.
+    CHRONIK_OLD_SERVER names that of the last old release, and CHRONIK_OLD_SERVER_<level> an earlier one.
     """
     kept = TARGET / "released" / old_releases()[level] / "chronik-server"
     return Path(os.environ.get(_server_variable(level)) or kept)

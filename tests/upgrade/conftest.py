@@ -6,8 +6,7 @@ from pathlib import Path
 import pytest
 
 from support.harness import server_binary
-from support.statuses import NEWEST_LEVEL
-from tiers.tools import released_server_path
+from tiers.tools import NEWEST_LEVEL, released_server_path
 from upgrade.versions import Release
 
 

@@ -9,7 +9,7 @@ from cluster.members import quorum
 from support.clusters import Cluster, partitions_of
 from support.commands import command
 from support.harness import SMALL_JOURNAL, server_binary
-from support.statuses import NEWEST_LEVEL
+from tiers.tools import NEWEST_LEVEL
 from upgrade.versions import (
     LATER_KEY,
     NEWEST_MARK,

@@ -5,7 +5,8 @@ import pytest
 from support import kafka_tools
 from support.clusters import Cluster
 from support.commands import command
-from support.statuses import NEWEST_LEVEL, ask, wait_status
+from support.statuses import ask, wait_status
+from tiers.tools import NEWEST_LEVEL
 from upgrade.versions import (
     FEATURES,
     LATER_KEY,

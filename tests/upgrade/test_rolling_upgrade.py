@@ -15,8 +15,9 @@ from support.harness import HOST, server_binary
 from support.nodes import Node
 from support.reader import Reader
 from support.routes import add_forwarding_listener, call
-from support.statuses import NEWEST_LEVEL, WAIT, ask
+from support.statuses import WAIT, ask
 from support.writer import Writer
+from tiers.tools import NEWEST_LEVEL
 from transactions.copying import Copier, Input
 from upgrade.chores import Chores
 from upgrade.versions import (

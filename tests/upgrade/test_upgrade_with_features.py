@@ -16,7 +16,8 @@ from support.deadline import PATIENCE_S, wait_for_all
 from support.harness import SMALL, Broker, server_binary
 from support.nodes import Node
 from support.reading import offsets_call
-from support.statuses import NEWEST_LEVEL, WAIT, ask
+from support.statuses import WAIT, ask
+from tiers.tools import NEWEST_LEVEL
 from upgrade.versions import (
     NEWEST_MARK,
     Release,

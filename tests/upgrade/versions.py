@@ -9,7 +9,7 @@ from support.codes import NOT_YET
 from support.commands import command, json_of
 from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import ChronikBroker
-from support.statuses import NEWEST_LEVEL
+from tiers.tools import NEWEST_LEVEL
 
 FEATURES = "org.apache.kafka.tools.FeatureCommand"
 # A key of level 1. The release of level 0 takes it for that of a plug-in.
