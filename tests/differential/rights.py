@@ -15,7 +15,7 @@ from typing import Any
 from differential.comparing import Line, differences, plain
 from differential.questions import Answers, Question
 from differential.running import with_names
-from differential.scenarios import share_groups
+from differential.scenarios import records, share_groups
 from differential.scenarios.groups import find
 from differential.scenarios.transacting import FIRST, UNKNOWN_PRODUCER, Writer
 from security.acls import AUTHORIZER, CLUSTER, EVERY_ACL, LITERAL, PREFIXED, REFUSALS, Acl, User, grant, plain_users
@@ -294,7 +294,7 @@ def ask_matrix(broker: Broker, versions: dict[str, range]) -> Answers:
     port = int(broker.properties["advertised.listeners"].rpartition(":")[2])
     with closing(Peer(broker)) as admin:
         grant(admin, *(acl for case in cases() for acl in case.acls()))
-        topics = [topic(TOPIC.replace("~", case.mark)) for case in cases()]
+        topics = [records.topic(TOPIC.replace("~", case.mark)) for case in cases()]
         admin.ask("CreateTopics", topics=topics, timeoutMs=60_000)
         admin.settle()
         for number, case in enumerate(cases()):

@@ -5,9 +5,10 @@ from typing import Any
 
 from differential.scenarios import consumer_groups
 from differential.scenarios.groups import commit, committed, describe, find, forget, join, remove
+from differential.scenarios.records import topic
 from support.batches import Batch
 from support.exchange import UNKNOWN_ID, Kept, LeaderEpoch, Request, TopicId
-from support.requests import NEVER_USED, ask, create, produce, topic
+from support.requests import NEVER_USED, ask, create, produce
 
 QUEUE, GROUP = "~queue", "~workers"
 QUEUE_ID = TopicId(QUEUE)
