@@ -256,7 +256,12 @@ impl RaftConsensus {
         let committed = taken.take_committed_entries();
         let applied = committed.last().map(|entry| entry.index);
         out.committed.extend(committed.into_iter().map(entry));
+        let number = taken.number();
         self.node.advance_append_async(taken);
+        // The library remembers each ready until it is reported durable, also that of a heartbeat, which writes nothing.
+        if self.written <= self.durable {
+            self.node.on_persist_ready(number);
+        }
         if let Some(index) = applied {
             self.node.advance_apply_to(index);
         }
