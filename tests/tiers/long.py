@@ -112,6 +112,7 @@ def simulations(first: int, count: int) -> list[tuple[Word, ...]]:
         *map(simulate, ("mirror", "registry", "disaster")),
         simulate("drill", slowness=2),
         simulate("drill", "--case", "flapping-disk", slowness=60),
+        (SIMULATOR, "soak", "--no-faults", "--hours", "12", "--seed", str(first)),
         (TARGET / "debug/chronik-hostile", "--frames", str(count * 2_000), "--seed", str(first)),
     ]
 

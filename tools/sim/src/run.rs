@@ -31,7 +31,7 @@ pub use queues::QueueSetup;
 pub use registry::registry;
 pub use script::{Options, Script, Share};
 pub use setup::{Joining, Pace, Setup, TransactionSetup};
-pub use soak::{GAUGES, Sample, Soaked, soak};
+pub use soak::{GAUGES, Sample, Soak, Soaked, soak};
 pub use tiering::{Switch, TierSetup};
 
 /// Brokers without faults serve within this time.

@@ -14,9 +14,15 @@ use super::script::{ATTEMPTS, Call, Client};
 /// The mean time between two rounds.
 const ROUND_MS: u64 = 600_000;
 const TIMEOUT_MS: i32 = 1_000;
+/// Of so many deleted topics the metadata keeps the ids (rule C10).
+const RETIRED_IDS: usize = 4_096;
 
 /// Its groups name `topic`. `rounds` counts the rounds in which everything was done.
 pub(crate) async fn run(client: &mut Client, topic: &'static str, rounds: &Cell<u64>) {
+    // The rounds alone would take a month to fill that list, which would look like a leak.
+    for _ in 0..RETIRED_IDS {
+        create_and_delete(client).await;
+    }
     let mut group = 0_u16;
     while client.may_begin() {
         group = group.wrapping_add(2);

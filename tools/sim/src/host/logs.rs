@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_model::batch::batches;
-use chronik_model::{LogId, Offset};
+use chronik_model::{LeaderEpoch, LogId, Offset};
 use chronik_node::{ClusterView, Shard};
 use chronik_storage::log::PartitionLog;
 
@@ -84,13 +84,25 @@ impl Host {
     /// The directory of a partition's open log. A crash may have left others, of logs that were never durable.
     #[must_use]
     pub fn directory(&self, place: Place) -> Option<String> {
-        let State::Up(node) = &self.state else {
-            return None;
-        };
-        let stores = node.shards.iter().map(Shard::store);
-        let mut logs = stores.flat_map(|store| store.slots().filter_map(|slot| store.log(slot)));
+        let mut logs = self.open_logs();
         let log = logs.find(|log| Place::from(log.partition) == place && log.failed.is_none())?;
         Some(format!("{}/", log.directory))
+    }
+
+    /// About the bytes of heap that the leader epochs of its compacted logs take, in vectors that grow by doubling.
+    pub(crate) fn compacted_epoch_bytes(&self) -> usize {
+        let compacted = self.open_logs().filter(|log| log.config.compact.is_some());
+        let capacities = compacted.map(|log| log.epochs.pairs().len().next_power_of_two());
+        capacities.sum::<usize>() * size_of::<(LeaderEpoch, Offset)>()
+    }
+
+    fn open_logs(&self) -> impl Iterator<Item = &PartitionLog> {
+        let shards = match &self.state {
+            State::Up(node) => &node.shards[..],
+            State::Dark | State::Idle => &[],
+        };
+        let stores = shards.iter().map(Shard::store);
+        stores.flat_map(|store| store.slots().filter_map(|slot| store.log(slot)))
     }
 
     /// The batches that were written to a log's directory, from an offset on.

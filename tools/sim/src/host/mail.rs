@@ -7,6 +7,9 @@ use chronik_model::rng::Rng;
 
 use crate::run::Pace;
 
+/// Messages that an empty line keeps room for. The soak would take the room of a burst for a leak.
+const KEPT_CAPACITY: usize = 16;
+
 /// Messages to machines of one kind.
 #[derive(Debug)]
 pub(super) struct Mail<T> {
@@ -85,6 +88,9 @@ impl<T> Mail<T> {
     pub(super) fn take(&mut self, number: u16) -> Option<(u16, T)> {
         let line = self.lines.get_mut(usize::from(number))?;
         let message = line.waiting.pop_front()?;
+        if line.waiting.is_empty() {
+            line.waiting.shrink_to(KEPT_CAPACITY);
+        }
         Some((number / self.senders, message))
     }
 }

@@ -2,7 +2,7 @@
 //! sockets and latency have to be flat.
 //!
 //! No clock or timer is scaled. The load is light instead, and the run keeps no history. One broker never dies, since a start
-//! would hide what it leaks.
+//! would hide what it leaks. An election or a change of the metadata can hide a leak too, so a soak can run without them.
 //!
 //! Of the other checkers, only those of drills about ISRs and leaders run.
 
@@ -71,6 +71,15 @@ pub const GAUGES: [(&str, u64, u64); 5] = [
     ("p99 in us", 30, 0),
 ];
 
+/// Which soak to run.
+#[derive(Debug, Clone, Copy)]
+pub struct Soak {
+    /// Of virtual time.
+    pub hours: u64,
+    /// Without faults there are no chores either, and only records flow.
+    pub has_faults: bool,
+}
+
 /// The state at the end of a round.
 #[derive(Debug, Clone, Copy)]
 pub struct Sample {
@@ -91,10 +100,10 @@ pub struct Soaked {
     pub violation: Option<Violation>,
 }
 
-/// Soaks for so many hours. `heap_bytes` tells what the calling thread has allocated, and `tell` hears of each round.
+/// Runs a soak. `heap_bytes` tells what the calling thread has allocated, and `tell` hears of each round.
 pub fn soak(
     seed: Seed,
-    hours: u64,
+    Soak { hours, has_faults }: Soak,
     heap_bytes: fn() -> usize,
     mut tell: impl FnMut(&Sample),
 ) -> Soaked {
@@ -111,32 +120,43 @@ pub fn soak(
         stand.begin(seed, topics)?;
         let rounds = Rc::clone(&chores_done);
         let script = async move |it: &mut Client| chores::run(it, name, &rounds).await;
-        let chores = Terms::new(BROKERS, dice).play("chores", script);
-        stand.world.enter(chores);
+        if has_faults {
+            let chores = Terms::new(BROKERS, dice).play("chores", script);
+            stand.world.enter(chores);
+        }
         let mut rng = seed.stream(Purpose::Faults, 0);
         while stand.world.now().0 < hours * HOUR {
-            round(stand, &mut rng)?;
+            if has_faults {
+                round(stand, &mut rng)?;
+            } else {
+                calm_round(stand)?;
+            }
             samples.push(sample(stand, heap_bytes));
             samples.last().map(&mut tell);
         }
         stand.drain()
     });
     let meter = stand.meter.borrow();
-    let counts = vec![
-        ("rounds with a fault", samples.len() as u64),
-        (
-            "nodes set aside",
-            stand.calm.borrow().verdicts.values().sum(),
-        ),
+    let mut counts = vec![
         ("records acknowledged and read", meter.acknowledged),
         ("records found expired", meter.expired),
         ("records found compacted", meter.compacted),
-        ("rounds of chores", chores_done.get()),
     ];
+    if has_faults {
+        let set_aside = stand.calm.borrow().verdicts.values().sum();
+        counts.extend([
+            ("rounds with a fault", samples.len() as u64),
+            ("nodes set aside", set_aside),
+            ("rounds of chores", chores_done.get()),
+        ]);
+    }
     let medians = medians(&samples);
     let missing = counts.iter().find(|(_, count)| *count == 0);
     let missing = missing.map(|(name, _)| stand.broken(Rule::Unexercised, format!("no {name}")));
-    let grown = growth(&medians).map(|what| stand.broken(Rule::Growth, what));
+    // What chores leave behind gathers for half of the run before it expires. Without them an earlier sixth can count,
+    // which also finds a buffer that grows only by doubling.
+    let settled = if has_faults { 3 } else { 1 };
+    let grown = growth(&medians, settled).map(|what| stand.broken(Rule::Growth, what));
     Soaked {
         medians,
         violation: violation.or(grown).or(missing),
@@ -218,6 +238,19 @@ fn round(stand: &mut Stand, rng: &mut Rng) -> Result<(), Violation> {
         let what = format!("broker 0 has died of {fault:?}, which hides what it leaks");
         return Err(stand.broken(Rule::Unexercised, what));
     }
+    end_round(stand, begun)
+}
+
+fn calm_round(stand: &mut Stand) -> Result<(), Violation> {
+    let begun = stand.world.now();
+    stand.pace(Some(BUSY_GAP_NS));
+    stand.pass(BUSY_NS)?;
+    stand.pace(Some(CALM_GAP_NS));
+    end_round(stand, begun)
+}
+
+/// Passes the calm time, in which latency is measured.
+fn end_round(stand: &mut Stand, begun: Mono) -> Result<(), Violation> {
     stand.world.sweep();
     stand.pass(BUSY_NS)?;
     stand.meter.borrow_mut().waits.clear();
@@ -226,14 +259,15 @@ fn round(stand: &mut Stand, rng: &mut Rng) -> Result<(), Violation> {
 }
 
 /// Memory is the whole heap without the content of the disks. So it has the simulator's own queues in it.
+/// The leader epochs of compacted logs are left out too: a log keeps them back to its start, which compaction never moves.
 fn sample(stand: &Stand, heap_bytes: fn() -> usize) -> Sample {
-    let (mut files, mut disk_bytes) = (0, 0);
+    let (mut files, mut exempt_bytes) = (0, 0);
     for host in stand.world.hosts() {
         let (count, bytes) = host.files();
         files += count as u64;
-        disk_bytes += bytes;
+        exempt_bytes += bytes + host.compacted_epoch_bytes();
     }
-    let memory_kib = heap_bytes().saturating_sub(disk_bytes) as u64 >> 10;
+    let memory_kib = heap_bytes().saturating_sub(exempt_bytes) as u64 >> 10;
     let waits = &stand.meter.borrow().waits;
     let micros = |percent| percentile(waits.iter().map(|it| it.took_ns / 1_000), percent);
     let sockets = stand.world.sockets() as u64;
@@ -252,12 +286,13 @@ fn medians(samples: &[Sample]) -> [[u64; 6]; GAUGES.len()] {
     })
 }
 
-/// What has grown from the fourth sixth to the last, in words. In the first half, things are gathered that expire later.
-fn growth(medians: &[[u64; 6]; GAUGES.len()]) -> Option<String> {
+/// What has grown from the sixth with the index `settled` to the last, in words.
+fn growth(medians: &[[u64; 6]; GAUGES.len()], settled: usize) -> Option<String> {
     let mut gauges = GAUGES.iter().zip(medians);
-    gauges.find_map(|((name, percent, amount), [.., early, _, late])| {
+    gauges.find_map(|((name, percent, amount), sixths)| {
+        let (early, late) = (sixths[settled], sixths[5]);
         let most = early + early * percent / 100 + amount;
-        (*late > most).then(|| format!("{name} went from {early} to {late}, above {most}"))
+        (late > most).then(|| format!("{name} went from {early} to {late}, above {most}"))
     })
 }
 
@@ -271,7 +306,7 @@ mod tests {
             gauges: [memory_kib(round), 1, 1, 1, 1],
         };
         let samples: Vec<_> = (0..1_440).map(sample).collect();
-        growth(&medians(&samples)).is_some()
+        growth(&medians(&samples), 3).is_some()
     }
 
     #[test]
