@@ -37,6 +37,8 @@ const RETURN_NS: u64 = 2 * HOUR;
 /// How long offsets and transactional ids are kept. A topic of a coordinator is compacted about once in this time, and reaches its
 /// size after four times. That must be before the first sixth that counts, and each sixth must have whole turns of compaction.
 const EXPIRY_DAYS: u64 = 2;
+/// A broker holds one or two buffers of this size for journal frames. A soak without faults has too few rounds to even that out.
+const FRAME_BUFFER_KIB: u64 = 128;
 /// Faults that a process survives.
 const SURVIVED: [FaultKind; 11] = [
     FaultKind::SlowDisk,
@@ -153,10 +155,7 @@ pub fn soak(
     let medians = medians(&samples);
     let missing = counts.iter().find(|(_, count)| *count == 0);
     let missing = missing.map(|(name, _)| stand.broken(Rule::Unexercised, format!("no {name}")));
-    // What chores leave behind gathers for half of the run before it expires. Without them an earlier sixth can count,
-    // which also finds a buffer that grows only by doubling.
-    let settled = if has_faults { 3 } else { 1 };
-    let grown = growth(&medians, settled).map(|what| stand.broken(Rule::Growth, what));
+    let grown = growth(&medians, has_faults).map(|what| stand.broken(Rule::Growth, what));
     Soaked {
         medians,
         violation: violation.or(grown).or(missing),
@@ -286,13 +285,18 @@ fn medians(samples: &[Sample]) -> [[u64; 6]; GAUGES.len()] {
     })
 }
 
-/// What has grown from the sixth with the index `settled` to the last, in words.
-fn growth(medians: &[[u64; 6]; GAUGES.len()], settled: usize) -> Option<String> {
-    let mut gauges = GAUGES.iter().zip(medians);
-    gauges.find_map(|((name, percent, amount), sixths)| {
-        let (early, late) = (sixths[settled], sixths[5]);
+/// What has grown until the last sixth, in words.
+fn growth(medians: &[[u64; 6]; GAUGES.len()], has_faults: bool) -> Option<String> {
+    // What chores leave behind gathers for half of the run before it expires. Without them the second sixth can count,
+    // which also finds a buffer that grows only by doubling.
+    let mut settled = medians.map(|sixths| sixths[if has_faults { 3 } else { 1 }]);
+    if !has_faults {
+        settled[0] += u64::from(BROKERS) * FRAME_BUFFER_KIB;
+    }
+    let mut gauges = GAUGES.iter().zip(settled).zip(medians);
+    gauges.find_map(|(((name, percent, amount), early), &[.., late])| {
         let most = early + early * percent / 100 + amount;
-        (late > most).then(|| format!("{name} went from {early} to {late}, above {most}"))
+        (late > most).then(|| format!("{name} went to {late}, above {most}"))
     })
 }
 
@@ -306,7 +310,7 @@ mod tests {
             gauges: [memory_kib(round), 1, 1, 1, 1],
         };
         let samples: Vec<_> = (0..1_440).map(sample).collect();
-        growth(&medians(&samples), 3).is_some()
+        growth(&medians(&samples), true).is_some()
     }
 
     #[test]
