@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_model::batch::batches;
+use chronik_model::batch::{HEADER_BYTES, batches};
 use chronik_model::{LeaderEpoch, LogId, Offset};
 use chronik_node::{ClusterView, Shard};
 use chronik_storage::log::PartitionLog;
@@ -94,6 +94,17 @@ impl Host {
         let compacted = self.open_logs().filter(|log| log.config.compact.is_some());
         let capacities = compacted.map(|log| log.epochs.pairs().len().next_power_of_two());
         capacities.sum::<usize>() * size_of::<(LeaderEpoch, Offset)>()
+    }
+
+    /// About the files that those epochs fill. Each leaves a batch header, a log grows to twice its clean part before it
+    /// is compacted, and a segment has two files.
+    pub(crate) fn compacted_epoch_files(&self) -> u64 {
+        let compacted = self.open_logs().filter(|log| log.config.compact.is_some());
+        let segments = compacted.map(|log| {
+            let bytes = 2 * HEADER_BYTES * log.epochs.pairs().len();
+            bytes as u64 / log.config.segment_bytes
+        });
+        2 * segments.sum::<u64>()
     }
 
     fn open_logs(&self) -> impl Iterator<Item = &PartitionLog> {

@@ -258,12 +258,12 @@ fn end_round(stand: &mut Stand, begun: Mono) -> Result<(), Violation> {
 }
 
 /// Memory is the whole heap without the content of the disks. So it has the simulator's own queues in it.
-/// The leader epochs of compacted logs are left out too: a log keeps them back to its start, which compaction never moves.
+/// Memory and files leave out the leader epochs of compacted logs: a log keeps them back to its start, which compaction never moves.
 fn sample(stand: &Stand, heap_bytes: fn() -> usize) -> Sample {
     let (mut files, mut exempt_bytes) = (0, 0);
     for host in stand.world.hosts() {
         let (count, bytes) = host.files();
-        files += count as u64;
+        files += (count as u64).saturating_sub(host.compacted_epoch_files());
         exempt_bytes += bytes + host.compacted_epoch_bytes();
     }
     let memory_kib = heap_bytes().saturating_sub(exempt_bytes) as u64 >> 10;
