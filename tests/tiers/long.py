@@ -42,7 +42,9 @@ def build_simulations(shell: Shell) -> None:
 
 def seeds(shell: Shell) -> None:
     """The first seeds of each kind of simulation. The soak tier has long ranges of new ones."""
-    _run_all(shell, simulations(0, SEEDS_IN_A_RANGE))
+    # A leak that needs no fault shows with any seed, so the soak tier does not repeat this.
+    leaks = (SIMULATOR, "soak", "--no-faults", "--hours", "12", "--seed", "0")
+    _run_all(shell, [*simulations(0, SEEDS_IN_A_RANGE), leaks])
 
 
 OF_RUST: dict[str, Work] = {"lints": lints, "unit": unit, "seeds": seeds}
@@ -112,7 +114,6 @@ def simulations(first: int, count: int) -> list[tuple[Word, ...]]:
         *map(simulate, ("mirror", "registry", "disaster")),
         simulate("drill", slowness=2),
         simulate("drill", "--case", "flapping-disk", slowness=60),
-        (SIMULATOR, "soak", "--no-faults", "--hours", "12", "--seed", str(first)),
         (TARGET / "debug/chronik-hostile", "--frames", str(count * 2_000), "--seed", str(first)),
     ]
 
