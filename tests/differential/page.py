@@ -231,6 +231,13 @@ OTHERS = (
         "diverging epoch.",
     ),
     Row(
+        Subject.RECORDS,
+        "Fetch",
+        "Compaction keeps more batches without records: a producer's last five, and the last of each leader epoch. "
+        "Below version 12, a response leaves them out unless it ends with one.",
+        "New replicas and mirrors need them, but kafka-go fails on two in a row.",
+    ),
+    Row(
         Subject.TRANSACTIONS,
         "DescribeProducers",
         "A follower answers NOT_LEADER_OR_FOLLOWER. In Kafka it lists its own producers.",

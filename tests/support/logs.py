@@ -11,10 +11,12 @@ from support.clusters import partitions_of
 from support.codes import MOVING
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.harness import Broker
+from support.messages import decode_response, encode_request
 from support.reading import assert_same
 
-# Fetch v4 and ListOffsets v1.
-FETCHED = ["i", ["s", ["i", "h", "q", "q", ["q", "q"], "B"]]]
+# The first version of Fetch that gets every batch.
+WITH_EMPTY_BATCHES = 12
+# ListOffsets v1.
 OFFSETS = [["s", ["i", "h", "q", "q"]]]
 EARLIEST, LATEST = -2, -1
 
@@ -46,11 +48,15 @@ def offset_at(connection: wire.Connection, topic: str, partition: int, time: int
     return offsets_at(connection, topic, [partition], time).get(partition)
 
 
-def fetch(connection: wire.Connection, topic: str, partition: int, offset: int) -> tuple[int, list[bytes]]:
+def fetch(
+    connection: wire.Connection, topic: str, partition: int, offset: int, version: int = raw.FETCH_VERSION
+) -> tuple[int, list[bytes]]:
     """The error code and the batches."""
-    connection.sock.sendall(raw.fetch_request(topic, partition, offset, 1 << 20))
-    _throttle, [(_name, [(_index, error, *_ends, records)])] = wire.decode(FETCHED, connection.receive()[1])
-    return error, split(records or b"")
+    wanted = {"partition": partition, "fetchOffset": offset, "partitionMaxBytes": 1 << 20}
+    body = {"minBytes": 1, "maxBytes": 1 << 20, "topics": [{"topic": topic, "partitions": [wanted]}]}
+    answer = connection.exchange(encode_request("Fetch", version, body, wire.CLIENT_ID))
+    (found,) = decode_response("Fetch", version, answer)["responses"][0]["partitions"]
+    return found["errorCode"], split(found["records"] or b"")
 
 
 def log_of(brokers: list[Broker], topic: str, partition: int) -> Log:
@@ -64,7 +70,7 @@ def log_of(brokers: list[Broker], topic: str, partition: int) -> Log:
             batches, at, deadline = [], start, Deadline(PATIENCE_S)
             while at < end:
                 deadline.check(f"offset {at} of {topic} [{partition}]")
-                error, found = fetch(connection, topic, partition, at)
+                error, found = fetch(connection, topic, partition, at, WITH_EMPTY_BATCHES)
                 if error:
                     # Retention may have taken the offset meanwhile.
                     assert error in MOVING or offset_at(connection, topic, partition, EARLIEST) != start, error

@@ -10,6 +10,7 @@
 //! (topic ids, v13), KIP-595 (diverging epochs, v12), KIP-951 (v16).
 
 mod bucket;
+mod empty_batches;
 mod follower;
 mod session;
 pub(crate) mod share;
@@ -78,6 +79,7 @@ pub(crate) struct FetchSlot {
     reads_bucket: bool,
     /// No load from the bucket makes it wait any longer.
     is_wait_final: bool,
+    skipped: empty_batches::Skipped,
     /// Set once it has begun.
     deadline: Option<Mono>,
     shard_count: u16,
@@ -207,6 +209,7 @@ impl Frontend {
             is_report: fetch.is_report,
             reads_bucket: false,
             is_wait_final: false,
+            skipped: empty_batches::Skipped::default(),
             deadline: None,
             shard_count: self.env.config.shard_count,
             wanted,
@@ -331,6 +334,7 @@ impl Frontend {
                 parts,
                 rack: slot.rack.clone(),
                 is_committed: slot.is_committed,
+                omits_empty_batches: slot.omits_empty_batches(),
                 max_bytes,
                 watch,
                 replica,
@@ -362,11 +366,16 @@ impl Frontend {
                 .replace(part);
             assert!(known.is_none(), "one shard answers for each partition");
         }
+        let reads_on =
+            slot.outstanding == 0 && slot.omits_empty_batches() && slot.skip_empty_batches();
         if slot.reads_bucket && slot.outstanding == 0 {
             let until = now.mono + self.env.view.broker.remote.fetch_max_wait;
             if let Some(shard) = slot.wait_for_bucket(ticket, until, &mut self.timers) {
                 self.connections.of_request(ticket.connection).bucket_shard = Some(shard);
             }
+        }
+        if reads_on {
+            return self.start_round(now, ticket, out);
         }
         self.judge(now, ticket, out);
     }
@@ -420,6 +429,7 @@ impl Frontend {
             }
             return;
         }
+        slot.restore_skipped_batches();
         slot.keep_to_max_bytes();
         let (version, bytes) = (slot.version, slot.bytes());
         let is_counted = slot.replica.is_none() && bytes > 0 && self.throttles.is_on;
@@ -453,11 +463,7 @@ impl Frontend {
         if let Some(deadline) = slot.deadline {
             self.timers.disarm(deadline, ticket);
         }
-        let failed = slot
-            .found
-            .iter()
-            .flatten()
-            .any(|part| !part.error.is_none());
+        let failed = slot.found.iter().flatten().any(|it| !it.error.is_none());
         if slot.replica.is_none() {
             self.observations.push(Observation::Fetched {
                 bytes: slot.bytes() as u64,

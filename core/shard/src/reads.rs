@@ -158,6 +158,11 @@ impl Reads {
         }
         let ticket = replicas.read_ticket();
         let (slot, leader_epoch) = replicas.readable(partition).expect("the read was prepared");
+        if fetch.omits_empty_batches {
+            let log = replicas.held_log(slot);
+            request.as_range &=
+                log.config.compact.is_none() && part.offset >= log.compaction.clean_end;
+        }
         let (outcome, aborted) = match fetch.is_committed {
             true => replicas.store.read_committed(slot, &request, ticket),
             false => (replicas.store.read(slot, &request, ticket), Vec::new()),

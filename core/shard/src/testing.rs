@@ -122,6 +122,7 @@ pub(crate) const fn fetch(ticket: Ticket, parts: Vec<FetchPart>) -> FetchParts {
         watch: false,
         rack: None,
         is_committed: false,
+        omits_empty_batches: false,
         replica: None,
         session: None,
     }

@@ -116,6 +116,7 @@ impl FetchSlot {
                 replica: self.replica,
                 rack: None,
                 is_committed: false,
+                omits_empty_batches: false,
                 session: Some(change),
             };
             out.push(FrontendOutput::Shard(*shard, ShardRequest::Fetch(parts)));

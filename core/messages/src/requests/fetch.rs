@@ -20,6 +20,8 @@ pub struct FetchParts {
     pub rack: Option<Arc<str>>,
     /// `read_committed`: records end at the last stable offset, and come with their aborted transactions.
     pub is_committed: bool,
+    /// The frontend removes batches without records, so those of a compacted log have to come in memory.
+    pub omits_empty_batches: bool,
     /// Most bytes over all of them; the first batch is returned even if it is larger.
     pub max_bytes: usize,
     /// Send [`ShardReply::FetchReady`] once when one of them can give more than it did now.

@@ -86,6 +86,7 @@ impl Shares {
             rack: None,
             is_committed,
             max_bytes,
+            omits_empty_batches: false,
             watch: false,
             replica: None,
             session: None,

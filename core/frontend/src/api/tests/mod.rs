@@ -4,6 +4,7 @@ mod access;
 mod configs;
 mod coordinator;
 mod describing;
+mod empty_batches;
 mod failover;
 mod farewell;
 mod features;

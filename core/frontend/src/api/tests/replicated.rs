@@ -26,7 +26,7 @@ pub(super) const CONNECTION: ConnectionId = ConnectionId {
 pub(super) const VERSION: i16 = 12;
 
 /// This broker leads partition 0 of "t" and follows the other two. "alone" has no follower.
-fn frontend(listener: usize) -> Frontend {
+pub(super) fn frontend(listener: usize) -> Frontend {
     let mut cluster = Cluster::new(&[]);
     cluster.create_on("t", &[&[1, 2], &[2, 1], &[2, 1]], &[]);
     cluster.create("alone", &[1], &[]);
