@@ -144,8 +144,16 @@ fn perform(
         world.heal();
         world.tell_all(&ActorInput::WindDown);
         within(world, "after the faults", |world| {
-            all_serve(world) && all_done(world) && replicas::converge(world)
+            all_serve(world) && all_done(world)
         })?;
+        let healing = within(world, "after the faults", replicas::converge);
+        if healing.is_err() && replicas::wait_for_bucket(world) {
+            within(world, "the bucket", tiering::settle)?;
+            world.audit_transactions();
+            let [first, _] = scanners;
+            return within(world, "the last look", |world| scan(world, first));
+        }
+        healing?;
         within(world, "the raise", |world| {
             upgrade::finish(world, &script.setup)
         })?;

@@ -56,6 +56,10 @@ excuses! {
         "A leader that has begun anew at the log start may refuse a repeated batch for its sequence.",
     StoredAnew "stored-anew":
         "A leader that has begun anew may store a repeated batch again if the first copy lies before its start.",
+    DeletedAtSource "deleted-at-source":
+        "A replica that has begun anew at the log start of a mirror's source may lack the records before it, although the next leader still has them.",
+    StoppedTiering "stopped-tiering":
+        "While a copy of the cluster owns the bucket, a new replica waits if its leader lacks records that no catalog names. If all other partitions heal, the run ends with a scan of the leaders' logs.",
     CrashedInElr "crashed-in-elr":
         "A member of the ELR whose disk lost data may lack committed records. The controller compares its log before it leads.",
     SilentVoter "silent-voter":

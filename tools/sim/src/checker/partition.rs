@@ -80,6 +80,8 @@ pub(super) struct Partition {
     shortened_in: i32,
     /// Whether it follows a mirror, which may begin it anew at any offset.
     pub(super) is_mirrored: bool,
+    /// The log starts beyond the committed records at which replicas of a mirror have begun anew (rule C3).
+    skipped_to: BTreeMap<BrokerId, i64>,
     /// A recovery has given it the records below this offset. They are in the bucket, and no replica needs to have them.
     pub(super) recovered_end: i64,
     /// Whether it has had an unclean election. A leader that was alone in sync does not resign (rule L2).
@@ -114,6 +116,7 @@ impl Partition {
         }
         (self.committed.by_epoch, self.shortened_in) = (by_epoch, by_epoch);
         self.batches.clear();
+        self.skipped_to.clear();
     }
 
     /// A broker has lost its process or its log.
@@ -132,6 +135,9 @@ impl Partition {
         epochs: Vec<(i32, i64)>,
     ) -> Result<(), String> {
         self.was_lazy |= replica.is_lazy;
+        if self.is_mirrored && replica.log_start > self.committed.end {
+            self.skipped_to.insert(broker, replica.log_start);
+        }
         let before = self.running.insert(broker, Running { replica, epochs });
         if let Some((epoch, end)) = replica.leads {
             let before = before.and_then(|it| it.replica.leads);
@@ -226,6 +232,10 @@ impl Partition {
         };
         let epochs = log.epoch_of(committed.end - 1).zip(committed.last_epoch);
         if log.replica.stable_end >= committed.end && epochs.is_none_or(|(own, due)| own == due) {
+            return Ok(());
+        }
+        let is_deleted = self.skipped_to.get(&broker) > Some(&committed.end);
+        if self.excuses.grant(Excuse::DeletedAtSource, is_deleted) {
             return Ok(());
         }
         Err(format!(

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use chronik_model::batch::{batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{Mono, NodeId};
+use chronik_model::{Mono, NodeId, TopicPartition};
 
 use crate::actor::BrokerId;
-use crate::checker::{Replay, Rule, Violation};
+use crate::checker::{Excuse, Replay, Rule, Violation};
 use crate::history::Place;
 use crate::host::{Host, Span};
 use crate::world::World;
@@ -29,7 +29,24 @@ pub(super) fn converge(world: &mut World) -> bool {
 
 /// Whether every partition has its preferred leader, and replicas that have caught up.
 pub(super) fn has_healed(world: &World) -> bool {
-    world.is_whole() && first_difference(world).is_none()
+    world.is_whole() && first_difference(world, |_, _| false).is_none()
+}
+
+/// Whether nothing keeps the cluster from healing but that a copy of it owns the bucket. A leader sends a follower no base
+/// beyond the published head.
+pub(super) fn wait_for_bucket(world: &World) -> bool {
+    let Some(view) = world.hosts().iter().find_map(Host::view) else {
+        return false;
+    };
+    let has_no_base = |partition, leader: Option<Span>| {
+        let published = view.image.heads(partition).and_then(|it| it.published);
+        let end = published.map_or(0, |it| it.all.end.0);
+        leader.is_some_and(|log| log.local_start > end.max(log.log_start))
+    };
+    let waits = view.image.catalogs().is_stopped
+        && first_difference(world, |_, _| false).is_some()
+        && first_difference(world, has_no_base).is_none();
+    world.excuses().grant(Excuse::StoppedTiering, waits)
 }
 
 /// The logs of a cluster that has healed.
@@ -72,11 +89,15 @@ pub(super) fn differences(world: &World) -> String {
     let offsets: Vec<_> = views
         .map(|view| view.map(|it| it.image.offset().0))
         .collect();
-    let difference = first_difference(world).unwrap_or_default();
+    let difference = first_difference(world, |_, _| false).unwrap_or_default();
     format!("metadata at {offsets:?}; {difference}")
 }
 
-fn first_difference(world: &World) -> Option<String> {
+/// `may_lag` picks partitions, by their leaders' logs, whose replicas need not be in sync.
+fn first_difference(
+    world: &World,
+    may_lag: impl Fn(TopicPartition, Option<Span>) -> bool,
+) -> Option<String> {
     let view = world.hosts().iter().find_map(Host::view)?;
     let logs: Vec<_> = world.hosts().iter().map(Host::logs).collect();
     view.partitions().find_map(|(topic, partition)| {
@@ -85,6 +106,12 @@ fn first_difference(world: &World) -> Option<String> {
             logs.get(usize::from(BrokerId::of_node(node.0)?.0))?
                 .get(&place)
         };
+        if may_lag(
+            partition,
+            state.leader.as_ref().and_then(log).map(|it| it.0),
+        ) {
+            return None;
+        }
         let found: Vec<_> = state.replicas.iter().map(log).collect();
         let is_healed = state.leader == state.replicas.first().copied()
             && state.isr.len() == state.replicas.len()

@@ -144,6 +144,23 @@ fn a_high_watermark_goes_back_with_a_new_epoch_only() {
 }
 
 #[test]
+fn only_a_replica_that_has_skipped_to_the_start_of_its_source_may_lack_older_records() {
+    for (lacking, holds) in [(A, true), (B, false)] {
+        let mut partition = committed(false);
+        partition.is_mirrored = true;
+        let skipped = Replica {
+            log_start: 25,
+            log_end: 25,
+            ..log(25, Some((1, 25)))
+        };
+        partition.look(A, skipped, Vec::new()).unwrap();
+        partition.members = members(2, &[B, A], &[]);
+        let verdict = partition.look(lacking, log(0, None), Vec::new());
+        assert_eq!(verdict.is_ok(), holds, "{verdict:?}");
+    }
+}
+
+#[test]
 fn an_epoch_and_an_offset_name_one_batch() {
     let mut partition = Partition::default();
     for (epoch, checksum, holds) in [(1, 7, true), (1, 7, true), (2, 8, true), (1, 8, false)] {
