@@ -367,8 +367,8 @@ pub enum Happening {
     Forgets(Place, BrokerId, i64),
     /// This broker leads the quorum without a committed entry, as a rollback and a silent voter allow. The run ends here.
     MetadataLost(BrokerId),
-    /// The only broker begins an emptied log at 0 again: its disk was too full for the file that names the end, and both
-    /// checkpoints are lost. The run ends here.
+    /// The only broker begins an emptied log at 0 again, or leaves it offline: its disk was too full for the file that names
+    /// the end, and both checkpoints are lost. The run ends here.
     EndForgotten(Place),
     /// The faults are over.
     Healed,

@@ -45,7 +45,7 @@ excuses! {
     LostCheckpoints "lost-checkpoints":
         "Deleted records may be there again after both checkpoints of the only disk were damaged.",
     ForgottenEnd "forgotten-end":
-        "A log without records begins at offset 0 again if the only disk was too full for its empty file, and then loses both checkpoints. The run ends.",
+        "A log without records begins at offset 0 again if the only disk was too full for its empty file, and then loses both checkpoints. It stays offline if its old batches in the journal have a gap. The run ends.",
     StrayRetry "stray-retry":
         "A batch that is sent by name while its topic is removed may reach the next topic of that name.",
     LeaderAlone "leader-alone":

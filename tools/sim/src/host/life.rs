@@ -106,9 +106,13 @@ impl Host {
     fn tell_forgotten_end(&self, stage: &mut Stage, shards: &[Shard]) {
         let is_known = |partition: &TopicPartition| {
             let mut logs = shards.iter().flat_map(Shard::unclaimed);
-            self.setup.brokers > 1
-                || (stage.bucket.as_ref()).is_some_and(|it| it.has_objects(*partition))
-                || logs.any(|log| log.partition == *partition && log.log_end.0 > 0)
+            let log = logs.find(|log| log.partition == *partition);
+            let has_end = log.is_some_and(|log| log.log_end.0 > 0)
+                || (stage.bucket.as_ref()).is_some_and(|it| it.has_objects(*partition));
+            // Large batches bypass the journal, so what it still has of a removed segment may have a gap.
+            let failure = log.and_then(|log| log.failed.as_ref());
+            let has_gap = failure.is_some_and(|it| it.contains("does not follow"));
+            self.setup.brokers > 1 || (has_end && !has_gap)
         };
         if let Some(partition) = stage.fileless.values().copied().find(|it| !is_known(it)) {
             stage.excuses.grant(Excuse::ForgottenEnd, true);
