@@ -20,6 +20,8 @@ pub(crate) struct Calm {
     pub(crate) sick: Vec<NodeId>,
     /// How often each node was set aside.
     pub(crate) verdicts: BTreeMap<NodeId, u64>,
+    /// When the metadata last skipped a term, as it does after an election that nobody has won.
+    pub(crate) skipped_term_at: Option<Mono>,
     newest: Option<Arc<ClusterView>>,
 }
 
@@ -34,6 +36,9 @@ impl Calm {
             return Ok(());
         };
         let (old, new) = (&*old.image, &*view.image);
+        if new.term() > old.term() + 1 {
+            self.skipped_term_at = Some(at);
+        }
         for (node_id, aside) in new.asides().filter(|(it, _)| old.aside(*it).is_none()) {
             *self.verdicts.entry(node_id).or_default() += 1;
             // If all disks are full, the metadata says so of each, and nothing moves.

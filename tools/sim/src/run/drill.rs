@@ -13,7 +13,7 @@ use super::steady::{SECOND, Stand, percentile};
 use crate::actor::BrokerId;
 use crate::checker::{Judge, Rule, Violation};
 use crate::client::steady::{SteadyTopic, Wait};
-use crate::plan::{Fault, Plan};
+use crate::plan::{Fault, FaultKind, Plan};
 use crate::random::{Purpose, Seed};
 use crate::world::{Trace, Tracer};
 
@@ -26,6 +26,8 @@ const HEALTHY_NS: u64 = 3 * SECOND;
 /// A node that was sick once is back within this time, and one that has flapped within that.
 const RETURN_NS: u64 = 30 * SECOND;
 const RETURN_AFTER_FLAPPING_NS: u64 = 3_600 * SECOND;
+/// The longest election timeout of a voter.
+const ELECTION_NS: u64 = 2 * SECOND;
 /// A disk that flaps for an hour is set aside this often at most.
 const MOST_RELAPSES: u64 = 8;
 
@@ -88,8 +90,9 @@ fn perform(stand: &mut Stand, seed: Seed, case: Case, seen: &mut Drilled) -> Res
     let mut onset = stand.world.now();
     let hosts = stand.world.hosts();
     let (mut faults, sick) = case.faults(onset, u16::try_from(hosts.len()).unwrap_or(0), &mut rng);
-    seen.is_controller_sick = hosts[0].raft_leader().is_some_and(|it| sick.contains(&it));
-    let latency = case.latency(seen.is_controller_sick);
+    let controller = hosts[0].raft_leader();
+    seen.is_controller_sick = controller.is_some_and(|it| sick.contains(&it));
+    let mut latency = case.latency(seen.is_controller_sick);
     let lanes = promised_lanes(stand, &sick, latency);
     stand.calm.borrow_mut().sick = sick.iter().map(|it| NodeId(it.node_id())).collect();
     if case == Case::TwoOfFive && !lanes.is_empty() {
@@ -112,6 +115,14 @@ fn perform(stand: &mut Stand, seed: Seed, case: Case, seen: &mut Drilled) -> Res
     }
     stand.pass(case.lasts_ns())?;
 
+    // A controller that wakes between the pre-vote and the vote makes that election fail (rule Q6).
+    let pauses = |it: &Fault| it.kind == FaultKind::Stutter && Some(it.broker) == controller;
+    if let Latency::HealthyAfter(after_ns) = &mut latency
+        && seen.faults.iter().any(pauses)
+        && stand.calm.borrow().skipped_term_at > Some(onset)
+    {
+        *after_ns += ELECTION_NS;
+    }
     let end = stand.world.now();
     stand.world.heal();
     stand.drain()?;
