@@ -16,7 +16,8 @@ REASON_CHARACTERS = 200
 INTRODUCTION = """
 Each suite also runs against three nodes during a rolling restart. A node
 [stops gracefully](../operate/cluster.md#stopping-a-node) and is down for a second. The next one stops when all replicas
-are in sync and the preferred leaders are back.
+are in sync and the preferred leaders are back. A node that has taken over a classic group keeps it for 15 s, or until
+it is empty, so that [a member that has left](../use/clients.md#limits) can expire.
 
 These runs differ from those against a single broker:
 
@@ -26,6 +27,7 @@ These runs differ from those against a single broker:
   kafka-python 2.0 and in Go, `produce-*` looks for each record at its acknowledged offset, and allows duplicates.
 - Java's members wait for their automatic commits before the next rebalance.
 - Sarama's members keep the default of automatic commits, because the library does not retry an explicit one.
+- `kafka-leader-election` and `kafka-reassign-partitions` are run again while they refuse because a node is down.
 - kcat is run again if the leader changes while it queries an offset.
 - Sarama retries admin, metadata, commit and rebalance requests 20 times. Its admin client refreshes metadata every
   200 ms, because it otherwise keeps trying a controller that refuses connections.

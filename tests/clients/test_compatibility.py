@@ -67,7 +67,7 @@ def test_only_a_listed_error_of_a_listed_library_and_check_is_repeated():
     assert not is_listed("librdkafka_old", "admin-offsets", "got (0, 69), expected (0, 70)")
     assert is_listed("sarama", "admin-groups", "list groups: dial tcp: connect: connection refused")
     assert not is_listed("sarama", "group-of-two", "waited for 9 records: got 8, trouble: connect: connection refused")
-    assert not is_listed("kafka_python", "group-of-two", "waiting for 1 members to share 4 partitions after a join")
+    assert not is_listed("sarama", "group-of-two", "waited for 1 members to share 4 partitions after a member has left")
     assert is_listed("kafkajs", "admin-delete-records", "Cannot read properties of undefined (reading 'some')")
     twice = '"a" was consumed 2 times: partition 0 offset 25 by member 1{},partition 0 offset 25 by member 2'
     assert is_listed("kafkajs", "group-of-two", twice.format(" (revoked before its commit)"))

@@ -10,7 +10,9 @@ import pytest
 from clients import rolling_page, suites, unretried
 from support import wire
 from support.clusters import Cluster, metadata
-from support.deadline import PATIENCE_S, Deadline, wait_until
+from support.codes import NO_COORDINATOR
+from support.deadline import PATIENCE_S, Deadline, wait_until, watch
+from support.messages import ApiConnection
 from support.nodes import Node
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.slow]
@@ -19,6 +21,8 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.slow]
 AWAY_S = 1.0
 POLL_S = 0.2
 REPETITIONS = 3
+# The session timeout of the suites' members, which is 10 s, and the rebalance that follows.
+EXPIRY_S = 15.0
 
 
 class Rolling:
@@ -27,8 +31,11 @@ class Rolling:
     def __init__(self, cluster: Cluster):
         self.cluster = cluster
         self.restarts = 0
+        # By node id: the groups that the node took over after its start, and when their absent members have expired.
+        self.loaded: dict[int, tuple[set[str], Deadline]] = {}
 
     def restart(self, node: Node) -> None:
+        self.wait_for_expiry(node)
         node.stop()
         time.sleep(AWAY_S)
         node.start()
@@ -36,6 +43,17 @@ class Rolling:
         deadline = Deadline(PATIENCE_S)
         while unhealed := unhealed_partitions(node):
             deadline.check(f"full ISRs and preferred leaders of {unhealed}")
+            time.sleep(POLL_S)
+        self.loaded[node.node_id] = groups_with_members(node), Deadline(EXPIRY_S)
+
+    def wait_for_expiry(self, node: Node) -> None:
+        """Lets a coordinator keep its groups for one session timeout.
+
+        As in Kafka, a new coordinator can load a member that has left, and gives it a whole session. With quicker moves
+        that member would stay for ever.
+        """
+        groups, expiry = self.loaded.get(node.node_id, (set(), Deadline(0)))
+        while not expiry.expired() and groups & groups_with_members(node):
             time.sleep(POLL_S)
 
     def wait_for_round(self) -> None:
@@ -59,6 +77,15 @@ class Rolling:
             outcome.problem = again.problem
         outcome.restarts = self.restarts
         return outcome
+
+
+def groups_with_members(node: Node) -> set[str]:
+    """The classic groups that the node coordinates, but for empty ones."""
+    with ApiConnection(node.port, PATIENCE_S) as connection:
+        ask = lambda: connection.ask("ListGroups", typesFilter=["classic"])
+        listed = watch("loaded groups", ask, lambda it: it["errorCode"] not in NO_COORDINATOR)
+    assert listed["errorCode"] == 0, listed
+    return {it["groupId"] for it in listed["groups"] if it["groupState"] != "Empty"}
 
 
 def unhealed_partitions(node: Node) -> list[str]:

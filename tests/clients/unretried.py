@@ -115,27 +115,6 @@ UNRETRIED = (
         r"was consumed 2 times: .* again before its commit\]$",
         "A reader joins anew after any failed heartbeat, and reads again what it has not committed.",
     ),
-    Unretried(
-        "Kafka's tools",
-        "kafka_command_line",
-        "tools-leader-election",
-        "PreferredLeaderNotAvailable",
-        "`kafka-leader-election` fails while the preferred leader is down.",
-    ),
-    Unretried(
-        "Kafka's tools",
-        "kafka_command_line",
-        "tools-reassign-partitions",
-        "Unknown broker id",
-        "`kafka-reassign-partitions` refuses a plan that names a node which is down.",
-    ),
-    Unretried(
-        "All",
-        ".*",
-        "group-of-two|admin-groups",
-        r"(?i)partitions after a member has left|the group to be \{?empty",
-        "A member whose LeaveGroup misses the coordinator stays until its session ends, which each move puts off.",
-    ),
 )
 
 

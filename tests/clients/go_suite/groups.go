@@ -141,7 +141,7 @@ func checkFencedMember(t *T) {
 }
 
 func hasState(t *T, group string, expected Group) {
-	t.Until(fmt.Sprintf("the group to be %v", expected), waitTime, func() (bool, error) {
+	t.Until(fmt.Sprintf("the group to be %v", expected), settleTime, func() (bool, error) {
 		described, err := t.DescribeGroup(t, group)
 		return described == expected, errors.Join(fmt.Errorf("it is %v", described), err)
 	})

@@ -3,7 +3,7 @@
 'use strict';
 
 const { Ended, Skip, restartBroker, waitUntil } = require('./report');
-const { WAIT_MS, code, equal, newName, newTopic, refuses, send } = require('./common');
+const { code, equal, newName, newTopic, refuses, send } = require('./common');
 const { call, recordOf } = require('./library');
 
 const PARTITIONS = 4;
@@ -200,7 +200,7 @@ async function adminGroups(library, cleanup) {
 }
 
 async function hasState(library, group, expected) {
-  await waitUntil(`the group to be ${expected.state}`, WAIT_MS, async () => {
+  await waitUntil(`the group to be ${expected.state}`, SETTLE_MS, async () => {
     equal(await library.describeGroup(group), expected, 'the described group');
     return true;
   });

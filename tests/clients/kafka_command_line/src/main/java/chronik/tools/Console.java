@@ -3,6 +3,7 @@ package chronik.tools;
 import chronik.harness.Expect;
 import chronik.harness.Security;
 import chronik.harness.Settings;
+import chronik.harness.Wait;
 import chronik.tools.Tool.Output;
 import chronik.tools.Tool.Program;
 import java.nio.file.Files;
@@ -10,6 +11,7 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.Collectors;
 import org.apache.kafka.tools.ConsoleProducer;
 import org.apache.kafka.tools.TopicCommand;
@@ -38,6 +40,17 @@ final class Console {
     /** The standard output of a tool that must succeed; it is given {@code --bootstrap-server} first. */
     String run(Program program, String... arguments) throws Exception {
         return succeeded(attempt(program, "", arguments), arguments);
+    }
+
+    /** As {@link #run}, for a tool that needs a certain node. A cluster may first answer {@code away}. */
+    String runWhenBack(String away, Program program, String... arguments) throws Exception {
+        var last = new AtomicReference<Output>();
+        Wait.until("another answer than " + away, () -> {
+            Output output = attempt(program, "", arguments);
+            last.set(output);
+            return settings.nodes() == 1 || !(output.out() + output.err()).contains(away);
+        });
+        return succeeded(last.get(), arguments);
     }
 
     /** The output of a tool that must fail, of both kinds. */

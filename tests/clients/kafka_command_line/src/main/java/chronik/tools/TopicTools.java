@@ -131,7 +131,7 @@ final class TopicTools {
 
     private void leaderElection() throws Exception {
         String topic = console.topic("leader-election", 1);
-        String said = console.run(LeaderElectionCommand::main,
+        String said = console.runWhenBack("PreferredLeaderNotAvailable", LeaderElectionCommand::main,
                 "--election-type", "preferred", "--topic", topic, "--partition", "0");
         // A node that has just come back may not lead yet.
         boolean moved = console.settings().nodes() > 1 && said.contains("Successfully completed leader election");
@@ -150,7 +150,8 @@ final class TopicTools {
                 .formatted(topic, replicas));
         String said = console.run(ReassignPartitionsCommand::main, "--verify", "--reassignment-json-file", wanted);
         Expect.contains(said, "Reassignment of partition " + topic + "-0 is completed.");
-        said = console.run(ReassignPartitionsCommand::main, "--execute", "--reassignment-json-file", wanted);
+        said = console.runWhenBack("Unknown broker id", ReassignPartitionsCommand::main,
+                "--execute", "--reassignment-json-file", wanted);
         Expect.contains(said, "Successfully started partition reassignment for " + topic + "-0");
     }
 }
