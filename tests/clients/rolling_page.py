@@ -33,7 +33,8 @@ These runs differ from those against a single broker:
   200 ms, because it otherwise keeps trying a controller that refuses connections.
 - confluent-kafka takes a new admin client for each call about groups, offsets or records, and asks again while a
   coordinator moves. An admin client of librdkafka 2.16 keeps outdated brokers, leaders and coordinators.
-- KafkaJS's admin client has its default of 5 retries.
+- KafkaJS's admin client has its default of 5 retries. Its consumer joins anew when a leader or coordinator moves, so
+  one that commits nothing then seeks to its last position.
 - kcat and the consumers of Sarama and of the rdkafka crate report a lost node and continue. That is not a failure.
 
 Some libraries leave it to the application to retry when a leader has moved or a node is down. A check that fails in one

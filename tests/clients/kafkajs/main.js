@@ -111,6 +111,11 @@ class KafkaJs extends Library {
     };
   }
 
+  /** The library joins anew when a leader or the coordinator moves. */
+  onLostPositions(consumer, restore) {
+    consumer.on(consumer.events.GROUP_JOIN, restore);
+  }
+
   ownership(consumer, topic) {
     let owned = [];
     const { GROUP_JOIN, REBALANCING, CRASH, STOP } = consumer.events;

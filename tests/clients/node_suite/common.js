@@ -67,7 +67,14 @@ async function refuses(expected, what, action) {
 
 function equal(got, expected, what) {
   if (isDeepStrictEqual(got, expected)) return;
-  throw new Error(`${what}: got ${shown(got)}, expected ${shown(expected)}`);
+  throw new Error(`${what}: got ${shown(got)}, expected ${shown(expected)}${firstDifference(got, expected)}`);
+}
+
+/** Of two lists, which may be too long to be shown whole. */
+function firstDifference(got, expected) {
+  if (!Array.isArray(got) || !Array.isArray(expected)) return '';
+  const index = expected.findIndex((item, at) => !isDeepStrictEqual(got[at], item));
+  return index < 0 ? '' : `; item ${index} is ${shown(got[index])}, not ${shown(expected[index])}`;
 }
 
 function shown(value) {

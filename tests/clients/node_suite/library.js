@@ -89,16 +89,24 @@ class Library {
     const group = `${settings.prefix}reader-${++readers}`;
     const consumer = this.consumer({ group, fromBeginning, protocol: 'eager', ...options });
     const records = [];
+    const positions = fromBeginning ? {} : { ...starts };
+    const seek = () => {
+      for (const [partition, offset] of Object.entries(positions)) {
+        consumer.seek({ topic, partition: Number(partition), offset: String(offset) });
+      }
+    };
     try {
       await call(consumer.connect());
       await call(this.subscribe(consumer, topic, fromBeginning));
       await call(consumer.run({
-        eachMessage: async ({ partition, message }) => void records.push(recordOf(partition, message)),
+        eachMessage: async ({ partition, message }) => {
+          records.push(recordOf(partition, message));
+          positions[partition] = Number(message.offset) + 1;
+        },
       }));
       // Without a place to start from, a consumer is at the end, where nothing comes until it is sent elsewhere.
-      for (const [partition, offset] of fromBeginning ? [] : Object.entries(starts)) {
-        consumer.seek({ topic, partition: Number(partition), offset: String(offset) });
-      }
+      if (!fromBeginning) seek();
+      this.onLostPositions(consumer, seek);
       await waitUntil(`${count} records of ${topic}`, READ_DEADLINE_MS, () => {
         if (records.length >= count) return true;
         throw new Error(`got ${records.length}`);
@@ -108,6 +116,9 @@ class Library {
     }
     return records.slice(0, count);
   }
+
+  /** Calls `restore` whenever a consumer that is alone in its group, and commits nothing, forgets how far it is. */
+  onLostPositions(_consumer, _restore) {}
 
   async readCommitted(topic, start, count) {
     return this.read(topic, { 0: start }, count, { uncommitted: false });
